@@ -7,7 +7,7 @@ import { keyOperations } from './accounts/keys.js';
 import { policyOperations } from './accounts/policies.js';
 import { roleOperations } from './accounts/roles.js';
 import { userOperations } from './accounts/users.js';
-import type { Operation, Parsed } from './api/operation.js';
+import type { AdminOperation, Parsed } from './api/operation.js';
 import { OperationTable } from './api/table.js';
 import { applyOperations } from './apply/operations.js';
 import { backupOperations } from './backups/operations.js';
@@ -75,7 +75,7 @@ const ALL = [
   ...tokenOperations,
 ];
 
-export const operations = new OperationTable<Operation>(ALL);
+export const operations = new OperationTable<AdminOperation>(ALL);
 
 type ByVerb = { [Each in (typeof ALL)[number] as Each['name']]: Each };
 export type Verb = keyof ByVerb;
@@ -95,7 +95,7 @@ export type AnswerOf<V extends Verb> = Infer<ByVerb[V]['answer']>;
 export type Requester = <R extends ControlRequest>(request: R) => Promise<AnswerOf<R['verb']>>;
 
 /** A connection to a daemon, over its control socket or over HTTP. */
-export interface Client {
+export interface DaemonClient {
   /** The path that the user typed, for the audit log. */
   path?: string | undefined;
   readonly request: Requester;

@@ -3,7 +3,7 @@
  * of Node.
  */
 import type { TaskPage } from './api/paged-task.js';
-import type { Client, AnswerOf, ControlRequest } from './operations.js';
+import type { DaemonClient, AnswerOf, ControlRequest } from './operations.js';
 import type { QuotaReport } from './quotas/operations.js';
 
 type ListVerb = `${'bucket' | 'user' | 'group' | 'role' | 'policy' | 'key' | 'migrate'}-list` | 'quota-usage';
@@ -27,7 +27,7 @@ export async function allItems<Position, Item>(
 }
 
 export function allPages<V extends ListVerb>(
-  client: Pick<Client, 'request'>,
+  client: Pick<DaemonClient, 'request'>,
   verb: V,
 ): Promise<AnswerOf<V>['items'][number][]> {
   return allItems<string, AnswerOf<ListVerb>['items'][number]>('', (after) =>
@@ -35,14 +35,14 @@ export function allPages<V extends ListVerb>(
   );
 }
 
-export function directoryQuotas(client: Pick<Client, 'request'>): Promise<QuotaReport[]> {
+export function directoryQuotas(client: Pick<DaemonClient, 'request'>): Promise<QuotaReport[]> {
   return allItems(0, (from) =>
     client.request({ verb: 'quota-list', from }).then(({ quotas, next }) => ({ items: quotas, next })),
   );
 }
 
 export async function* taskPages<R extends ControlRequest<TaskVerb>>(
-  client: Pick<Client, 'request'>,
+  client: Pick<DaemonClient, 'request'>,
   request: R,
 ): AsyncGenerator<AnswerOf<R['verb']>> {
   let page: TaskPage<unknown, unknown> = await client.request<ControlRequest<TaskVerb>>(request);

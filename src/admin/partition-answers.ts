@@ -3,9 +3,9 @@
  * it needs nothing of Node.
  */
 import type { PartitionsPage, PartitionStep } from './api/partitions-page.js';
-import type { Client, ControlRequest } from './operations.js';
+import type { DaemonClient, ControlRequest } from './operations.js';
 
-type Asker = Pick<Client, 'request'>;
+type Asker = Pick<DaemonClient, 'request'>;
 
 /** What one partition has answered. */
 export interface PartitionAnswer {

@@ -73,7 +73,7 @@ export function unescapeName(escaped: string): string {
 }
 
 /** Quotes a word for the shell if it needs it, so that a command in a message can be copied as it is shown. */
-export function shellWord(word: string): string {
+export function shellWordForMessage(word: string): string {
   if (/^[\p{L}\p{N}_@%+=:,./-]+$/u.test(word)) return word;
   return printable(word) === word
     ? `'${word.replaceAll("'", "'\\''")}'`

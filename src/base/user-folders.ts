@@ -37,7 +37,7 @@ function homeOf(uid: number): string {
  * Returns a user's directories: $OSTRAKA_{CONFIG,STATE,RUN}_DIR if set, else the system directories for root, else the
  * XDG ones.
  */
-export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
+export function resolveUserFolders(env: NodeJS.ProcessEnv, uid: number): Folders {
   const root = uid === 0;
   // Evaluated lazily, because a user who is not in passwd(5) has no home directory.
   const home = (): string => absolute(env.HOME) ?? homeOf(uid);

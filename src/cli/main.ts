@@ -11,7 +11,7 @@ import { asOperatingError, OperatingError } from '../base/errors.js';
 import { ownFolders } from '../pool/config/folders.js';
 import { surviveHangups } from '../pool/process/stop-signals.js';
 import { runCommand } from './program.js';
-import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
+import { chooseExitCode, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';
 import { ownArguments } from './input/typed-paths.js';
 
@@ -32,7 +32,7 @@ async function main(): Promise<void> {
       const { code, message } = asOperatingError(error);
       const failure = new OperatingError(code, `the output cannot be written: ${message}`);
       output.error(failure);
-      process.exit(exitCodeOf(failure));
+      process.exit(chooseExitCode(failure));
     });
   }
   try {
@@ -41,7 +41,7 @@ async function main(): Promise<void> {
     reportIfBug(error);
     // commander prints its own errors, and `crash` prints a programmer error.
     if (!(error instanceof CommanderError) && !isBug(error)) output.error(error);
-    process.exitCode = exitCodeOf(error);
+    process.exitCode = chooseExitCode(error);
   }
 }
 

@@ -5,13 +5,13 @@
 import { Command } from 'commander';
 import { packageVersion } from '../base/package-root.js';
 import type { Declared } from './shared/command.js';
-import type { Context } from './shared/context.js';
+import type { CommandContext } from './shared/context.js';
 import { exitCodeHelp } from './shared/exit-codes.js';
-import { columnsOf } from './shared/terminal.js';
+import { terminalColumns } from './shared/terminal.js';
 
 interface Verb {
   readonly summary: string;
-  readonly load: (context: Context) => Promise<Declared>;
+  readonly load: (context: CommandContext) => Promise<Declared>;
 }
 
 /**
@@ -345,7 +345,7 @@ const subcommandTerm = (command: Command): string =>
  * Builds the command with only the requested verb, or with all verbs if `verb` names none, as for `--help` or a typing
  * error.
  */
-export async function buildProgram(context: Context, verb?: string): Promise<Command> {
+export async function buildProgram(context: CommandContext, verb?: string): Promise<Command> {
   const command = new Command('ostraka')
     .description('Combines several ordinary disks into one file system that survives disk failures.')
     .version(await packageVersion())
@@ -353,8 +353,8 @@ export async function buildProgram(context: Context, verb?: string): Promise<Com
     .showSuggestionAfterError()
     .configureOutput({
       outputError: (text) => context.output.usageError(text),
-      getOutHelpWidth: () => Math.min(HELP_COLUMNS, columnsOf(process.stdout, process.env)),
-      getErrHelpWidth: () => Math.min(HELP_COLUMNS, columnsOf(process.stderr, process.env)),
+      getOutHelpWidth: () => Math.min(HELP_COLUMNS, terminalColumns(process.stdout, process.env)),
+      getErrHelpWidth: () => Math.min(HELP_COLUMNS, terminalColumns(process.stderr, process.env)),
     })
     .configureHelp({ minWidthToWrap: DESCRIPTION_COLUMNS_MIN, subcommandTerm })
     .addHelpText('after', () => HELP + exitCodeHelp());
@@ -381,7 +381,7 @@ function splitEndpoint(line: readonly string[]): { endpoint: string | undefined;
   return { endpoint: undefined, words: line };
 }
 
-export async function runCommand(context: Context, line: readonly string[]): Promise<void> {
+export async function runCommand(context: CommandContext, line: readonly string[]): Promise<void> {
   const { endpoint, words } = splitEndpoint(line);
   const program = await buildProgram({ ...context, endpoint }, words[0]);
   let ordered = words;

@@ -5,7 +5,7 @@
 import { shareObject } from '../admin/access/operations.js';
 import { OperatorAccount } from '../admin/access/operator-account.js';
 import type { LoginReport } from '../admin/api/host.js';
-import { type Call, isChange, ACCESS } from '../admin/api/operation.js';
+import { type OperationCall, isChange, ACCESS } from '../admin/api/operation.js';
 import type { OperationTable } from '../admin/api/table.js';
 import { openSelection } from '../admin/backups/browsing.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
@@ -18,11 +18,11 @@ import type { ConsoleBackend, ConsoleServer } from '../frontend/console/api/serv
 import type { S3Report } from '../admin/monitoring/api/server-report.js';
 import type { StatusReport } from '../admin/monitoring/api/status-report.js';
 import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
-import type { Caller } from '../admin/monitoring/audit/caller.js';
+import type { AuditCaller } from '../admin/monitoring/audit/caller.js';
 import {
   type ConsoleRunnerOptions,
   ConsoleRunner,
-  hostNamesOf,
+  listConsoleHostNames,
   OPERATOR_SERVICE,
 } from '../admin/servers/console-runner.js';
 import type { PartitionFront } from '../cluster/node/partition/front.js';
@@ -38,7 +38,7 @@ export interface ConsoleServiceOptions extends ConsoleRunnerOptions {
   readonly s3: { readonly report: S3Report | null };
   readonly status: () => Promise<StatusReport>;
   /** Runs and records a request, as if it had come over the control socket. */
-  readonly control: (call: Call) => Promise<unknown>;
+  readonly control: (call: OperationCall) => Promise<unknown>;
   readonly table: OperationTable;
   readonly metrics: ConsoleBackend['metrics'];
   readonly front?: PartitionFront | undefined;
@@ -50,10 +50,10 @@ export interface ConsoleServiceOptions extends ConsoleRunnerOptions {
  */
 const BEHIND_NODES: ConsoleSettings = { host: '127.0.0.1', port: 0 };
 
-const callerOf = (actor: Actor): Caller => ({ ...actor, uid: actor.uid ?? ownUid() });
+const callerOf = (actor: Actor): AuditCaller => ({ ...actor, uid: actor.uid ?? ownUid() });
 
 /** Returns the partition on whose socket a request of the console's operator is sent. @throws OperatingError EINVAL */
-function partitionFor({ operation: { route }, request }: Call, chosen: number): number {
+function partitionFor({ operation: { route }, request }: OperationCall, chosen: number): number {
   // Only partition 0 applies such a change to all partitions, and a store may have another number there.
   if (route === 'stores' && chosen !== 0 && request.on_host === undefined) {
     throw new OperatingError('EINVAL', 'the stores belong to the whole cluster', {
@@ -79,7 +79,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
   }
 
   /** @throws OperatingError ENOTCONN */
-  login({ uid, user, sudoUser }: Caller): Promise<LoginReport> {
+  login({ uid, user, sudoUser }: AuditCaller): Promise<LoginReport> {
     return this.link(async (server) => server.createLink({ uid, user, sudoUser }));
   }
 
@@ -99,7 +99,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
 
     return startConsole({
       ...settings,
-      domains: hostNamesOf(settings),
+      domains: listConsoleHostNames(settings),
       isDelegate,
       partition: front?.serving(isDelegate ? OPERATOR_SERVICE : 'console', 'http://console'),
       others: front?.others,
@@ -119,7 +119,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
   }
 
   /** Runs a request of the HTTP API. In a cluster the requests go to the node, as those of a command do. */
-  async #controlPool(call: Call, name: string | undefined): Promise<unknown> {
+  async #controlPool(call: OperationCall, name: string | undefined): Promise<unknown> {
     const { definition, front, control } = this.#options;
     const isOwnPool = name === undefined || name === definition.name;
     const partition = isOwnPool ? 0 : front?.partitionNamed(name, definition.name);

@@ -14,8 +14,8 @@
 import { rm } from 'node:fs/promises';
 import { Deferred } from '../base/async/waiting.js';
 import { ControlAudit } from '../admin/api/control-audit.js';
-import type { Host, Service } from '../admin/api/host.js';
-import type { Call } from '../admin/api/operation.js';
+import type { OperationContext, ControlService } from '../admin/api/host.js';
+import type { OperationCall } from '../admin/api/operation.js';
 import { Tasks } from '../admin/api/paged-task.js';
 import { settleInterruptedApply } from '../admin/apply/interrupted.js';
 import { checkNewDisk } from '../admin/disks/new-disk.js';
@@ -26,7 +26,7 @@ import { checkDelegatedCall } from '../admin/tokens/delegated.js';
 import { scopeNames } from '../admin/tokens/scope.js';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
-import { cipherFor } from '../base/crypto/message-cipher.js';
+import { createCipher } from '../base/crypto/message-cipher.js';
 import { ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../pool/config/folders.js';
 import { hasScrubTimer } from '../pool/config/units.js';
@@ -39,7 +39,7 @@ import type { StatusReport } from '../admin/monitoring/api/status-report.js';
 import { AuditLog } from '../admin/monitoring/audit/audit-log.js';
 import { reportPool, reportSnapshots, reportUnwritten } from '../admin/monitoring/status/pool-report.js';
 import { nativeEnvironment } from '../pool/environment.js';
-import { pathsOf } from '../pool/jobs/inode-paths.js';
+import { findInodePaths } from '../pool/jobs/inode-paths.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
 import type { Pool } from '../pool/pool.js';
 import { SERVE, SERVED_BACKUP } from '../pool/process/launch.js';
@@ -126,7 +126,7 @@ export class Daemon {
 
     const audit = new AuditLog({
       folder: paths.audit,
-      cipher: cipherFor('audit', environment),
+      cipher: createCipher('audit', environment),
       clock: systemClock,
       log,
       sizeBytes: () => pool.settings.auditBytes,
@@ -154,12 +154,12 @@ export class Daemon {
     this.#s3 = s3;
 
     const recorder = new ControlAudit(audit.admin);
-    const control = (call: Call): Promise<unknown> =>
+    const control = (call: OperationCall): Promise<unknown> =>
       recorder.run(call, () => {
         if (front === undefined) return runLocally(call);
         return front.control(call, (request) => runLocally({ ...call, request }));
       });
-    const send: Host['send'] = async (request, origin, partition) => {
+    const send: OperationContext['send'] = async (request, origin, partition) => {
       const call = { ...table.parse(request), ...origin };
       await checkDelegatedCall(pool.index, table, call);
       if (front === undefined) return control(call);
@@ -204,7 +204,7 @@ export class Daemon {
       checkNewDisk,
       hidesFiles: () => this.#session.hidesFiles(),
     };
-    const host = (): Host => ({ ...operationServices, mount: mounted(), server: s3.report });
+    const host = (): OperationContext => ({ ...operationServices, mount: mounted(), server: s3.report });
     const service = withServer(this.#service(pool, s3, monitoring), {
       folders,
       definition,
@@ -212,7 +212,7 @@ export class Daemon {
       operator,
       listen: () => this.#openPorts(s3, monitoring),
     });
-    const runLocally = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
+    const runLocally = async ({ operation, request, ...origin }: OperationCall): Promise<unknown> => {
       if (this.#closing !== undefined && operation.whileStopping !== true) {
         throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
       }
@@ -569,14 +569,14 @@ export class Daemon {
     return this.#pool?.namespace.writers() ?? [];
   }
 
-  #service(pool: Pool, s3: S3Service, monitoring: Monitoring): Service {
+  #service(pool: Pool, s3: S3Service, monitoring: Monitoring): ControlService {
     const served = this.#served;
     return {
       status: () => this.status(),
       writers: async () => {
         if (served) return { mountpoint: null, paths: [] };
         const mountpoint = await this.#needPlace();
-        const paths = await pathsOf(pool.index, systemClock, this.#writers());
+        const paths = await findInodePaths(pool.index, systemClock, this.#writers());
         return { mountpoint, paths };
       },
       release: () => {

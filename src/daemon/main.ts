@@ -23,7 +23,7 @@ import { parseMountOptions } from '../pool/config/mount-options.js';
 import { clusterOfStore } from '../pool/config/partition-name.js';
 import { readDefinition } from '../pool/config/pool-definition.js';
 import { settleState } from '../pool/config/state-on-disks.js';
-import { summaryOf, type StatusReport } from '../admin/monitoring/api/status-report.js';
+import { formatStatusLine, type StatusReport } from '../admin/monitoring/api/status-report.js';
 import type { OfflineLead } from '../cluster/node/partition/lead-offline.js';
 import { concealedLog } from '../pool/process/concealed-log.js';
 import { errorMessage } from '../pool/process/error-message.js';
@@ -34,9 +34,9 @@ import { startWatchdog } from '../pool/process/liveness.js';
 import { stderrLog } from '../pool/process/logger.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
 import { sendToParent } from '../pool/process/parent-channel.js';
-import { serviceManagerOf, type ServiceManager } from '../pool/process/service-manager.js';
+import { findServiceManager, type ServiceManager } from '../pool/process/service-manager.js';
 import { surviveHangups } from '../pool/process/stop-signals.js';
-import { execNextDaemon, CONNECTION_NAME, takeoverOf } from '../pool/process/takeover.js';
+import { execNextDaemon, CONNECTION_NAME, findTakeover } from '../pool/process/takeover.js';
 import { checkDescriptorLimit } from '../data/storage/segments/descriptor-budget.js';
 import { Daemon } from './daemon.js';
 import { reopenWhenWritable } from './reopen.js';
@@ -64,8 +64,8 @@ function die(log: Log, why: string, detail?: Readonly<Record<string, unknown>>):
 
 /** Reports readiness and health to the service manager until the daemon stops. */
 async function serve(daemon: Daemon, manager: ServiceManager, first: StatusReport): Promise<void> {
-  const summary = async (): Promise<string> => summaryOf(await daemon.status());
-  await manager.ready(systemClock, summaryOf(first));
+  const summary = async (): Promise<string> => formatStatusLine(await daemon.status());
+  await manager.ready(systemClock, formatStatusLine(first));
   // The service manager keeps the connection, so that the mount and its open files survive if this process is killed.
   if (daemon.connection !== undefined) await manager.keep(systemClock, CONNECTION_NAME, daemon.connection);
 
@@ -144,7 +144,7 @@ async function main(args: readonly string[]): Promise<number> {
   let isEncrypted = false;
   const plainLog = await stderrLog(name, poolPaths(folders, name).log);
   const log = concealedLog(plainLog, () => isEncrypted);
-  const takeover = takeoverOf(process.env, process.pid);
+  const takeover = findTakeover(process.env, process.pid);
   const listeners = new KeptListeners(process.env);
   const stops = new StopRequests(takeover, log);
   onAnyBug((error) => die(log, 'internal error', { error }));
@@ -152,7 +152,7 @@ async function main(args: readonly string[]): Promise<number> {
   let daemon: Daemon;
   let lead: OfflineLead | undefined;
   keepMemory(systemClock);
-  const manager = serviceManagerOf(process.env, process.pid);
+  const manager = findServiceManager(process.env, process.pid);
   try {
     keys = inheritedKeys(process.env);
     const definition = await readDefinition(folders, name);

@@ -11,7 +11,7 @@ import type { Log } from '../base/log.js';
 import { probePath } from '../base/native/native-fuse.js';
 import { nativeIo } from '../base/native/native-io.js';
 import type { CachedContent } from '../engine/namespace/files/takeover.js';
-import { mountBy } from '../frontend/bindings.js';
+import { mountWithBinding } from '../frontend/bindings.js';
 import { coversFiles, moveCoveredFiles } from '../frontend/fuse/cover-mountpoint.js';
 import { takeOverFuse } from '../frontend/fuse/mount.js';
 import type { MountState } from '../frontend/fuse/session/mount-state.js';
@@ -186,7 +186,7 @@ export class MountSession {
     const state = this.#state;
     let mount: Mount;
     if (takeover === undefined || state === undefined) {
-      mount = await mountBy(binding, { ...options, onStrayFiles });
+      mount = await mountWithBinding(binding, { ...options, onStrayFiles });
     } else {
       const restore = async (cached: CachedContent): Promise<void> => {
         const restored = new Set(await pool.namespace.takeover.restore(cached));

@@ -54,7 +54,7 @@ import { keepMemory } from '../pool/process/memory-keeper.js';
 import { sendToParent } from '../pool/process/parent-channel.js';
 import { Daemon } from './daemon.js';
 import { defaultWorkers } from './s3-service.js';
-import { templatesOf } from '../cluster/node/growth/template.js';
+import { createTemplates } from '../cluster/node/growth/template.js';
 
 const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
@@ -173,7 +173,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     log,
     environment,
     front,
-    templatesOf: (pool) => templatesOf(pool, front),
+    templatesOf: (pool) => createTemplates(pool, front),
     sharedS3Settings: () => ({ workers, ...withSharedSettings(UNUSED_ADDRESS, view.registry) }),
     mountpoint: undefined,
     work: SERVE,

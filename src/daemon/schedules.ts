@@ -1,6 +1,6 @@
 /** Creates the services that act on a pool by the clock. `Daemon` starts and stops them. */
-import type { Host } from '../admin/api/host.js';
-import { partOf } from '../admin/snapshots/parts.js';
+import type { OperationContext } from '../admin/api/host.js';
+import { createSnapshotPart } from '../admin/snapshots/parts.js';
 import type { Task } from '../base/tasks/task.js';
 import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
 import type { EventService } from '../admin/monitoring/alerts/event-service.js';
@@ -14,7 +14,7 @@ import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
 import { MigrationService, type MigrationOptions } from '../copies/migration/migration-service.js';
 import { TargetService } from '../copies/targets/target-service.js';
 
-export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & {
+export type Schedules = Pick<OperationContext, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & {
   readonly scrubs: Task;
 };
 
@@ -60,7 +60,8 @@ export function createSchedules(
       inherited: front?.shared?.schedule,
       createPart:
         front &&
-        (async (name, identity) => snapshots.create(name, { scheduled: true, part: await partOf(front, identity) })),
+        (async (name, identity) =>
+          snapshots.create(name, { scheduled: true, part: await createSnapshotPart(front, identity) })),
       tasks: tasks.group(dependencies),
       gate,
       bases: () => schedules.backups.neededSnapshots(),

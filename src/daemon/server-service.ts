@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import type { OperatorAccount } from '../admin/access/operator-account.js';
 import { setRoot } from '../admin/accounts/root.js';
-import type { Service, ServerControl } from '../admin/api/host.js';
+import type { ControlService, ServerControl } from '../admin/api/host.js';
 import { must } from '../base/assert.js';
 import { Mutex } from '../base/async/mutex.js';
 import { text } from '../base/data/schemas.js';
@@ -90,7 +90,7 @@ class Server implements ServerControl {
   #beforeStart: Copy | undefined;
 
   constructor(
-    private readonly service: Service,
+    private readonly service: ControlService,
     private readonly dependencies: Dependencies,
   ) {}
 
@@ -243,7 +243,7 @@ class Server implements ServerControl {
 }
 
 /** Returns the service with `server`, and with changes that reach the disks. */
-export function withServer(service: Service, dependencies: Dependencies): Service {
+export function withServer(service: ControlService, dependencies: Dependencies): ControlService {
   const server = new Server(service, dependencies);
   const alerts = must(service.alerts, 'a daemon has receivers of its own');
   const changeReceivers: typeof alerts.changeReceivers = (edit) => {

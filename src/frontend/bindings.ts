@@ -1,6 +1,6 @@
 /** Mounts with either binding. The fuse-native package is loaded only when it is requested. */
 import { coverMountpoint, type CoverOptions } from './fuse/cover-mountpoint.js';
-import { mountFuse, type MountOptions } from './fuse/mount.js';
+import { mountFuse, type FuseMountOptions } from './fuse/mount.js';
 import { mayMount } from './fuse/stale-mount.js';
 import type { Binding, Mount } from './api/mount.js';
 
@@ -10,9 +10,9 @@ import type { Binding, Mount } from './api/mount.js';
  * @throws OperatingError ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; ENOSYS if the binding is not
  * installed; other codes if mounting itself fails
  */
-export async function mountBy(
+export async function mountWithBinding(
   binding: Binding,
-  options: MountOptions & Pick<CoverOptions, 'onStrayFiles'>,
+  options: FuseMountOptions & Pick<CoverOptions, 'onStrayFiles'>,
 ): Promise<Mount> {
   const isChannel = binding === 'channel';
   const mount = isChannel ? mountFuse : (await import('./fuse-native/mount.js')).mountFuseNative;

@@ -3,12 +3,12 @@
  * client.
  */
 import * as v from 'valibot';
-import { accessText, jsonSchemaOf, queryTypes } from '../admin/http/openapi.js';
+import { describeOperationAccess, toApiJsonSchema, queryTypes } from '../admin/http/openapi.js';
 import { isOverHttp } from '../admin/api/operation.js';
 import { operations } from '../admin/operations.js';
 import { API_PATH } from '../frontend/console/api/messages.js';
 
-type Schema = ReturnType<typeof jsonSchemaOf> | boolean;
+type Schema = ReturnType<typeof toApiJsonSchema> | boolean;
 
 const comment = (text: string, indent: string): string =>
   text === '' ? '' : `${indent}/** ${text.replaceAll('*/', '* /')} */\n`;
@@ -32,7 +32,7 @@ function typeOf(schema: Schema, indent: string): string {
 }
 
 const requestOf = (fields: v.ObjectEntries, indent: string): string =>
-  typeOf(jsonSchemaOf(v.strictObject(fields)), indent);
+  typeOf(toApiJsonSchema(v.strictObject(fields)), indent);
 
 export function apiPage(): string[] {
   return [
@@ -49,8 +49,8 @@ export function apiPage(): string[] {
       return [
         `## ${name}`,
         `\`${queryTypes(operation) === undefined ? 'POST' : 'GET'} ${API_PATH}${name}\`: ${summary}.`,
-        `${accessText(operation)} ${stepText}`.trim(),
-        `\`\`\`ts\ntype Request = ${requestOf(request, '')};\ntype Answer = ${typeOf(jsonSchemaOf(answer), '')};\n\`\`\``,
+        `${describeOperationAccess(operation)} ${stepText}`.trim(),
+        `\`\`\`ts\ntype Request = ${requestOf(request, '')};\ntype Answer = ${typeOf(toApiJsonSchema(answer), '')};\n\`\`\``,
       ];
     }),
   ];
@@ -61,7 +61,7 @@ export function apiPage(): string[] {
  */
 export function clientDeclarations(): string {
   const entries = operations.all.filter(isOverHttp).map(({ name, summary, request, answer, closesServers }) => {
-    const answerType = typeOf(jsonSchemaOf(answer), '    ').replace(
+    const answerType = typeOf(toApiJsonSchema(answer), '    ').replace(
       /( \| null)?$/,
       closesServers === true ? ' | null' : '$&',
     );

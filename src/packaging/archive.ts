@@ -2,9 +2,9 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { packageRoot } from '../base/package-root.js';
-import { readManifest } from './licences.js';
+import { readPackageManifest } from './licences.js';
 import type { ProgramFiles } from './program-files.js';
-import { filesBelow, publish, runTool, Tree } from './tree.js';
+import { filesBelow, publish, runTool, PackageTree } from './tree.js';
 
 /** Two builds of one version must not share a folder, because a daemon may run from the first. */
 async function digestOf(folder: string): Promise<string> {
@@ -15,8 +15,8 @@ async function digestOf(folder: string): Promise<string> {
 
 /** Writes the archive into the folder `out`, and returns its path. */
 export async function buildArchive(files: ProgramFiles, work: string, out: string): Promise<string> {
-  const { version } = await readManifest(packageRoot);
-  const tree = new Tree(join(work, 'ostraka'));
+  const { version } = await readPackageManifest(packageRoot);
+  const tree = new PackageTree(join(work, 'ostraka'));
   const copy = `copies/${version}-${await digestOf(files.folder)}`;
   await tree.shareFolder(files.folder, copy);
   await tree.link('current', copy);

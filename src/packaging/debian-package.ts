@@ -8,11 +8,11 @@ import type { Command } from 'commander';
 import { packageRoot } from '../base/package-root.js';
 import { DEBIAN_FOLDER } from '../base/packaged-layout.js';
 import { completionScript } from '../cli/completion/scripts.js';
-import { readManifest } from './licences.js';
+import { readPackageManifest } from './licences.js';
 import { manPages } from './man-pages.js';
 import type { ProgramFiles } from './program-files.js';
 import { addSystemFiles } from './system-files.js';
-import { filesBelow, publish, runTool, Tree } from './tree.js';
+import { filesBelow, publish, runTool, PackageTree } from './tree.js';
 
 const DOCUMENTS = '/usr/share/doc/ostraka';
 
@@ -23,7 +23,7 @@ const DESCRIPTION = `file system on several disks that survives disk failures
  .
  The package contains its own copies of Node.js and of its libraries.`;
 
-export interface Release {
+export interface PackageRelease {
   /** The Debian version, such as 0.2.0-1. */
   readonly version: string;
   /** A name and an address, as in "Name <address>". */
@@ -31,7 +31,7 @@ export interface Release {
   readonly date: Date;
 }
 
-async function addCommandHelp(tree: Tree, program: Command, { date }: Release): Promise<void> {
+async function addCommandHelp(tree: PackageTree, program: Command, { date }: PackageRelease): Promise<void> {
   for (const { file, links, text } of manPages(program, date)) {
     const folder = `/usr/share/man/man${file.slice(-1)}`;
     await tree.writeCompressed(`${folder}/${file}`, text);
@@ -42,7 +42,11 @@ async function addCommandHelp(tree: Tree, program: Command, { date }: Release): 
   await tree.write('/usr/share/fish/vendor_completions.d/ostraka.fish', completionScript(program, 'fish'));
 }
 
-async function addDocuments(tree: Tree, { version, maintainer, date }: Release, notices: string): Promise<void> {
+async function addDocuments(
+  tree: PackageTree,
+  { version, maintainer, date }: PackageRelease,
+  notices: string,
+): Promise<void> {
   await tree.copy(join(packageRoot, 'README.md'), `${DOCUMENTS}/README.md`);
   await tree.copyFolder(join(packageRoot, 'docs'), `${DOCUMENTS}/docs`);
   await tree.writeCompressed(`${DOCUMENTS}/changelog`, await readFile(join(packageRoot, 'CHANGELOG.md'), 'utf8'));
@@ -65,8 +69,8 @@ async function libraryPackages(work: string, { architecture, glibc, external, no
 }
 
 async function addControlFiles(
-  tree: Tree,
-  { version, maintainer }: Release,
+  tree: PackageTree,
+  { version, maintainer }: PackageRelease,
   architecture: string,
   libraries: string,
 ): Promise<void> {
@@ -100,8 +104,8 @@ async function addControlFiles(
 }
 
 /** Returns the release of this checkout. The variables are those of Debian's own tools. */
-export async function releaseOf(revision: string, env: NodeJS.ProcessEnv): Promise<Release> {
-  const { version } = await readManifest(packageRoot);
+export async function describeRelease(revision: string, env: NodeJS.ProcessEnv): Promise<PackageRelease> {
+  const { version } = await readPackageManifest(packageRoot);
   const epoch = env.SOURCE_DATE_EPOCH ?? '';
   return {
     // In Debian's order of versions, a tilde puts a pre-release before its release.
@@ -117,12 +121,12 @@ export async function releaseOf(revision: string, env: NodeJS.ProcessEnv): Promi
  */
 export async function buildPackage(
   program: Command,
-  release: Release,
+  release: PackageRelease,
   files: ProgramFiles,
   work: string,
   out: string,
 ): Promise<string> {
-  const tree = new Tree(join(work, 'debian/ostraka'));
+  const tree = new PackageTree(join(work, 'debian/ostraka'));
   await tree.shareFolder(files.folder, `${DEBIAN_FOLDER}/files`);
   await addSystemFiles(tree);
   await addCommandHelp(tree, program, release);

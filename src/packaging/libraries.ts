@@ -5,9 +5,9 @@
 import { existsSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { refuse } from '../base/errors.js';
-import { noticeAt } from './licences.js';
-import type { Target } from './target.js';
-import { runTool, type Tree } from './tree.js';
+import { readLicenceNotice } from './licences.js';
+import type { BuildTarget } from './target.js';
+import { runTool, type PackageTree } from './tree.js';
 
 const GLIBC = /^(ld-linux|ld64|lib(c|dl|m|pthread|rt)\.so)/;
 
@@ -31,23 +31,27 @@ export interface Libraries {
   readonly notices: string;
 }
 
-async function requirementsOf(path: string, target: Target): Promise<{ needed: string[]; glibcMinors: number[] }> {
+async function requirementsOf(path: string, target: BuildTarget): Promise<{ needed: string[]; glibcMinors: number[] }> {
   const headers = await runTool(`${target.triplet}-objdump`, ['--private-headers', path]);
   const names = [...headers.matchAll(/^ +NEEDED +(\S+)/gm)].map(([, name = '']) => name);
   const glibcMinors = [...headers.matchAll(/ GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor));
   return { needed: names.filter((name) => !GLIBC.test(name)), glibcMinors };
 }
 
-function findLibrary(name: string, { systemRoot, triplet }: Target): string {
+function findLibrary(name: string, { systemRoot, triplet }: BuildTarget): string {
   const candidates = ['usr/lib', 'lib'].map((folder) => join(systemRoot, folder, triplet, name));
   return candidates.find((path) => existsSync(path)) ?? refuse('ENOENT', `there is no ${candidates.join(' or ')}`);
 }
 
-export const copyrightPath = (debianPackage: string, { systemRoot }: Target): string =>
+export const copyrightPath = (debianPackage: string, { systemRoot }: BuildTarget): string =>
   join(systemRoot, 'usr/share/doc', debianPackage, 'copyright');
 
 /** @param binaries their paths in the tree */
-export async function addLibraries(tree: Tree, binaries: readonly string[], target: Target): Promise<Libraries> {
+export async function addLibraries(
+  tree: PackageTree,
+  binaries: readonly string[],
+  target: BuildTarget,
+): Promise<Libraries> {
   const external = new Set<string>();
   let glibcMinor = 0;
   let notices = '';
@@ -65,7 +69,7 @@ export async function addLibraries(tree: Tree, binaries: readonly string[], targ
       } else if (!files.has(copy)) {
         await tree.copy(findLibrary(name, target), copy);
         files.add(copy);
-        notices += await noticeAt(`${name}, from Debian`, [copyrightPath(debianPackage, target)]);
+        notices += await readLicenceNotice(`${name}, from Debian`, [copyrightPath(debianPackage, target)]);
       }
     }
     if (needed.some((name) => name in MOVABLE)) {

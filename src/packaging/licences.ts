@@ -9,14 +9,14 @@ import { packageRoot } from '../base/package-root.js';
 /** The notices of the npm packages in the bundles and in the console. */
 export const BUNDLE_NOTICES: string = join(BUNDLE_FOLDER, 'licences.txt');
 
-export interface Manifest {
+export interface PackageManifest {
   readonly name: string;
   readonly version: string;
   readonly license?: string;
 }
 
-export async function readManifest(folder: string): Promise<Manifest> {
-  return JSON.parse(await readFile(join(folder, 'package.json'), 'utf8')) as Manifest;
+export async function readPackageManifest(folder: string): Promise<PackageManifest> {
+  return JSON.parse(await readFile(join(folder, 'package.json'), 'utf8')) as PackageManifest;
 }
 
 function notice(subject: string, text: string): string {
@@ -24,7 +24,7 @@ function notice(subject: string, text: string): string {
 }
 
 /** @throws OperatingError ENOENT if none of the files exists */
-export async function noticeAt(subject: string, candidates: readonly string[]): Promise<string> {
+export async function readLicenceNotice(subject: string, candidates: readonly string[]): Promise<string> {
   const path = candidates.find((each) => existsSync(each));
   if (path === undefined) {
     throw new OperatingError('ENOENT', `the licence of ${subject} was not found`, {
@@ -35,7 +35,7 @@ export async function noticeAt(subject: string, candidates: readonly string[]): 
 }
 
 export async function npmNotice(folder: string): Promise<string> {
-  const { name, version, license = 'not stated' } = await readManifest(folder);
+  const { name, version, license = 'not stated' } = await readPackageManifest(folder);
   const files = await readdir(folder);
   const file = files.find((each) => /^licen[cs]e/i.test(each));
   const text = file === undefined ? `Licence: ${license}` : await readFile(join(folder, file), 'utf8');

@@ -7,11 +7,11 @@ import { systemClock } from '../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { packageRoot } from '../base/package-root.js';
 import { buildProgram } from '../cli/program.js';
-import { exitCodeOf } from '../cli/shared/exit-codes.js';
+import { chooseExitCode } from '../cli/shared/exit-codes.js';
 import { Output } from '../cli/shared/output.js';
 import { ownFolders } from '../pool/config/folders.js';
 import { buildArchive } from './archive.js';
-import { buildPackage, releaseOf } from './debian-package.js';
+import { buildPackage, describeRelease } from './debian-package.js';
 import { identifyNode, supportWarning, type PackagedNode } from './packaged-node.js';
 import { collectProgramFiles } from './program-files.js';
 
@@ -57,7 +57,7 @@ async function build(packaged: PackagedNode, work: string, folder: string): Prom
   }
   if (only !== 'archive') {
     const program = await buildProgram({ folders: ownFolders(), output });
-    const release = await releaseOf(revision, process.env);
+    const release = await describeRelease(revision, process.env);
     output.line(await buildPackage(program, release, files, work, folder));
   }
 }
@@ -86,5 +86,5 @@ try {
 } catch (thrown) {
   const error = asOperatingError(thrown);
   output.error(error);
-  process.exitCode = exitCodeOf(error);
+  process.exitCode = chooseExitCode(error);
 }

@@ -43,13 +43,13 @@ function section(macro: '.SH' | '.SS', heading: string, body: readonly string[])
 }
 
 /** The sub-commands that the help lists, without commander's own `help`. */
-export function childrenOf(command: Command): Command[] {
+export function listSubcommands(command: Command): Command[] {
   const visible = command.createHelp().visibleCommands(command);
   return command.commands.filter((child) => visible.includes(child));
 }
 
-export function nameOf(command: Command): string {
-  return command.parent === null ? command.name() : `${nameOf(command.parent)} ${command.name()}`;
+export function fullCommandName(command: Command): string {
+  return command.parent === null ? command.name() : `${fullCommandName(command.parent)} ${command.name()}`;
 }
 
 /** Returns the text that the help prints after the options. commander offers it only as a part of the help's output. */
@@ -89,16 +89,16 @@ function notesOf(command: Command): Notes {
 }
 
 /** Returns what follows the command's name on a command line. */
-export function usageOf(command: Command): string {
+export function commandUsage(command: Command): string {
   return [command.usage(), ...command.options.filter(({ mandatory }) => mandatory).map(({ flags }) => flags)].join(' ');
 }
 
-function synopsis(command: Command, name = nameOf(command)): string[] {
-  return ['.PP', `\\fB${roff(name)}\\fR ${roff(usageOf(command))}`];
+function synopsis(command: Command, name = fullCommandName(command)): string[] {
+  return ['.PP', `\\fB${roff(name)}\\fR ${roff(commandUsage(command))}`];
 }
 
 /** Returns the arguments and options, each with its description. */
-export function parametersOf(command: Command): (readonly [string, string])[] {
+export function describeParameters(command: Command): (readonly [string, string])[] {
   const help = command.createHelp();
   return [
     ...help.visibleArguments(command).map((each) => [help.argumentTerm(each), help.argumentDescription(each)] as const),
@@ -109,7 +109,7 @@ export function parametersOf(command: Command): (readonly [string, string])[] {
 }
 
 function parameters(command: Command): string[] {
-  return parametersOf(command).flatMap(([term, meaning]) => item(term, meaning));
+  return describeParameters(command).flatMap(([term, meaning]) => item(term, meaning));
 }
 
 function description(command: Command, { prose }: Notes): string[] {
@@ -117,12 +117,12 @@ function description(command: Command, { prose }: Notes): string[] {
   return [sentence(command.description()), ...aliases, ...prose];
 }
 
-export function descendantsOf(command: Command): Command[] {
-  return childrenOf(command).flatMap((child) => [child, ...descendantsOf(child)]);
+export function listDescendants(command: Command): Command[] {
+  return listSubcommands(command).flatMap((child) => [child, ...listDescendants(child)]);
 }
 
 /** Describes a command as a part of another command's page. */
-function subsection(command: Command, name = nameOf(command)): string[] {
+function subsection(command: Command, name = fullCommandName(command)): string[] {
   const notes = notesOf(command);
   const blocks = [...notes.blocks].flatMap(([heading, block]) => ['.PP', `${roff(heading)}:`, ...block]);
   return section('.SS', name, [...description(command, notes), ...parameters(command), ...blocks]);
@@ -145,7 +145,7 @@ function page(name: string, manSection: number, summary: string, title: string, 
 
 function verbPage(verb: Command, title: string): ManPage {
   const notes = notesOf(verb);
-  const children = descendantsOf(verb);
+  const children = listDescendants(verb);
   const text = page(`ostraka-${verb.name()}`, 1, verb.description().replace(/(;| \().*/, ''), title, [
     ...section(
       '.SH',
@@ -173,7 +173,7 @@ function mainPage(program: Command, title: string): ManPage {
     ...section(
       '.SH',
       'COMMANDS',
-      childrenOf(program).flatMap((verb) => item(`ostraka-${verb.name()}(1)`, verb.description())),
+      listSubcommands(program).flatMap((verb) => item(`ostraka-${verb.name()}(1)`, verb.description())),
     ),
     ...section('.SH', 'OPTIONS', parameters(program)),
     ...section(
@@ -246,7 +246,7 @@ export function manPages(program: Command, date: Date): ManPage[] {
   const title = `${date.toISOString().slice(0, 10)} "Ostraka ${roff(program.version() ?? '')}" "Ostraka Manual"`;
   return [
     mainPage(program, title),
-    ...childrenOf(program).map((verb) => verbPage(verb, title)),
+    ...listSubcommands(program).map((verb) => verbPage(verb, title)),
     helperPage(program, title),
   ];
 }

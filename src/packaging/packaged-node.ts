@@ -26,7 +26,7 @@ const MACHINE_OFFSET = 18;
 const EM_AARCH64 = 183;
 
 /** Returns the folder that contains a Node's bin/ and include/. */
-export const prefixOf = (path: string): string => dirname(dirname(path));
+export const nodePrefix = (path: string): string => dirname(dirname(path));
 
 async function isForArm64(file: string): Promise<boolean> {
   const handle = await open(file);
@@ -46,7 +46,7 @@ async function askNode(file: string): Promise<PackagedNode> {
 
 async function readHeaders(file: string): Promise<PackagedNode> {
   const path = await realpath(file);
-  const header = join(prefixOf(path), 'include/node/node_version.h');
+  const header = join(nodePrefix(path), 'include/node/node_version.h');
   const text = await readFile(header, 'utf8').catch(orElse(''));
   if (text === '') refuse('ENOENT', `a Node for arm64 needs its headers, and ${header} cannot be read`);
   const macro = (name: string): string | undefined => new RegExp(`#define NODE_${name} (\\d+)`).exec(text)?.[1];

@@ -9,10 +9,10 @@ import { packageRoot, packageVersion } from '../base/package-root.js';
 import { heapOptions, isHeapOption } from '../pool/config/memory.js';
 import { daemonCommand } from '../pool/process/launch.js';
 import { addLibraries, copyrightPath, type Libraries } from './libraries.js';
-import { BUNDLE_NOTICES, noticeAt, sqliteNotices } from './licences.js';
-import { prefixOf, type PackagedNode } from './packaged-node.js';
-import { nativeFiles, targetOf } from './target.js';
-import { runTool, Tree } from './tree.js';
+import { BUNDLE_NOTICES, readLicenceNotice, sqliteNotices } from './licences.js';
+import { nodePrefix, type PackagedNode } from './packaged-node.js';
+import { nativeFiles, describeBuildTarget } from './target.js';
+import { runTool, PackageTree } from './tree.js';
 
 export interface ProgramFiles extends Libraries {
   readonly folder: string;
@@ -40,7 +40,7 @@ exec "$root/node" ${words.join(' ')} "$@"
 `;
 }
 
-async function addScripts(tree: Tree): Promise<void> {
+async function addScripts(tree: PackageTree): Promise<void> {
   const manifest = { name: 'ostraka', version: await packageVersion(), type: 'module' };
   await tree.write('package.json', `${JSON.stringify(manifest)}\n`);
   for (const folder of ['dist/bundle', 'dist/process', 'dist/web']) {
@@ -56,17 +56,19 @@ async function addScripts(tree: Tree): Promise<void> {
 
 /** @param work the temporary folder of the build */
 export async function collectProgramFiles(node: PackagedNode, work: string): Promise<ProgramFiles> {
-  const target = await targetOf(node);
+  const target = await describeBuildTarget(node);
   const nodeLicences = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) =>
-    join(prefixOf(node.path), path),
+    join(nodePrefix(node.path), path),
   );
   const notices = [
-    await noticeAt(`Node.js ${node.version}`, nodeLicences),
-    await noticeAt('xxHash, which is compiled into the native modules', [copyrightPath('libxxhash-dev', target)]),
+    await readLicenceNotice(`Node.js ${node.version}`, nodeLicences),
+    await readLicenceNotice('xxHash, which is compiled into the native modules', [
+      copyrightPath('libxxhash-dev', target),
+    ]),
     await sqliteNotices(),
     await readFile(BUNDLE_NOTICES, 'utf8'),
   ];
-  const tree = new Tree(join(work, 'program'));
+  const tree = new PackageTree(join(work, 'program'));
   await addScripts(tree);
 
   const binaries = await nativeFiles(node, target, join(work, 'build'));

@@ -5,7 +5,14 @@ import { Output } from '../cli/shared/output.js';
 import { ownFolders } from '../pool/config/folders.js';
 import { defaultSettings, settingKeys, CACHE_FIELDS } from '../pool/config/settings.js';
 import { apiPage, clientDeclarations } from './api-reference.js';
-import { childrenOf, descendantsOf, nameOf, parametersOf, textAfterHelp, usageOf } from './man-pages.js';
+import {
+  listSubcommands,
+  listDescendants,
+  fullCommandName,
+  describeParameters,
+  textAfterHelp,
+  commandUsage,
+} from './man-pages.js';
 
 /** Matches the descriptions of the options that the page mentions only once. */
 const COMMON_OPTION = /^(display help for command|print JSON|unlock an encrypted pool with the key .*)$/;
@@ -16,11 +23,11 @@ function plain(text: string): string {
 }
 
 function commandSection(command: Command): string[] {
-  const parameters = parametersOf(command).filter(([, meaning]) => !COMMON_OPTION.test(meaning));
+  const parameters = describeParameters(command).filter(([, meaning]) => !COMMON_OPTION.test(meaning));
   const notes = textAfterHelp(command).trim();
   return [
-    `${command.parent?.parent ? '###' : '##'} ${nameOf(command)}`,
-    `\`${nameOf(command)} ${usageOf(command)}\`: ${plain(command.description())}`,
+    `${command.parent?.parent ? '###' : '##'} ${fullCommandName(command)}`,
+    `\`${fullCommandName(command)} ${commandUsage(command)}\`: ${plain(command.description())}`,
     command.aliases().length === 0 ? '' : `Other names: ${command.aliases().join(', ')}.`,
     parameters.map(([term, meaning]) => `- \`${term}\`: ${plain(meaning)}`).join('\n'),
     notes === '' ? '' : `\`\`\`text\n${notes}\n\`\`\``,
@@ -33,10 +40,10 @@ async function commands(): Promise<string[]> {
     '# Commands',
     'Every command also takes `--help` and [`--json`](../command-line.md#json). The [exit codes](#ostraka) follow this list.',
     'A command that opens a pool takes [`--key-file FILE`](../../guides/encryption.md#giving-the-key) for an encrypted one.',
-    childrenOf(program)
+    listSubcommands(program)
       .map((verb) => `- [\`${verb.name()}\`](#ostraka-${verb.name()}): ${plain(verb.description())}`)
       .join('\n'),
-    ...[program, ...descendantsOf(program)].flatMap(commandSection),
+    ...[program, ...listDescendants(program)].flatMap(commandSection),
   ];
 }
 

@@ -4,10 +4,10 @@
  */
 import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/packaged-layout.js';
 import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
-import { unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
-import { foldersOf } from '../pool/config/folders.js';
+import { buildUnits, type Unit } from '../cli/commands/mounting/service-units.js';
+import { resolveUserFolders } from '../pool/config/folders.js';
 import { unitNames } from '../pool/config/units.js';
-import type { Tree } from './tree.js';
+import type { PackageTree } from './tree.js';
 
 /** Until an upgrade is configured, the current copy may be that of 0.4.0 or earlier, which has no launcher. */
 const COMMAND = `#!/bin/sh
@@ -22,8 +22,8 @@ exec "$root/ostraka" "$@"
 /** Returns the units that `ostraka systemd install` would write, as templates for a pool of root at /srv/NAME. */
 export function templateUnits(): Unit[] {
   const pool = 'INSTANCE';
-  const { config, state } = foldersOf({}, 0);
-  const units = unitsOf({
+  const { config, state } = resolveUserFolders({}, 0);
+  const units = buildUnits({
     pool,
     mountpoint: `/srv/${pool}`,
     mountOptions: '',
@@ -52,7 +52,7 @@ export function templateUnits(): Unit[] {
   });
 }
 
-export async function addSystemFiles(tree: Tree): Promise<void> {
+export async function addSystemFiles(tree: PackageTree): Promise<void> {
   await tree.write(DEBIAN_COMMAND, COMMAND, 0o755);
   for (const [name, verb] of Object.entries(HELPERS)) {
     await tree.write(`/usr/sbin/${name}`, `#!/bin/sh\n${PACKAGE_MARK}\nexec ${DEBIAN_COMMAND} ${verb} "$@"\n`, 0o755);

@@ -4,10 +4,10 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { OperatingError } from '../base/errors.js';
 import { packageRoot } from '../base/package-root.js';
-import { prefixOf, type PackagedNode } from './packaged-node.js';
+import { nodePrefix, type PackagedNode } from './packaged-node.js';
 import { runTool } from './tree.js';
 
-export interface Target {
+export interface BuildTarget {
   /** Debian's name, such as amd64. */
   readonly architecture: string;
   /** The name of its compiler and of its folder of libraries, such as x86_64-linux-gnu. */
@@ -32,7 +32,7 @@ export function unpackedFolder(name: string): string {
   return join(cache === '' ? join(homedir(), '.cache') : cache, 'ostraka', name);
 }
 
-export async function targetOf(node: PackagedNode): Promise<Target> {
+export async function describeBuildTarget(node: PackagedNode): Promise<BuildTarget> {
   if (!node.isForeign) {
     const architecture = await runTool('dpkg', ['--print-architecture']);
     return { architecture, triplet: await runTool('g++', ['-print-multiarch']), systemRoot: '/' };
@@ -50,11 +50,11 @@ export async function targetOf(node: PackagedNode): Promise<Target> {
  * Returns the native files that suit this Node, as a map from the path in the program to the built file.
  * @param work a folder for those that the checkout lacks
  */
-export async function nativeFiles(node: PackagedNode, target: Target, work: string): Promise<Map<string, string>> {
+export async function nativeFiles(node: PackagedNode, target: BuildTarget, work: string): Promise<Map<string, string>> {
   let builtIn = packageRoot;
   let sqlite = join(work, SQLITE_MODULE);
   if (node.isForeign) {
-    await runTool('sh', [join(packageRoot, 'native/cross.sh'), prefixOf(node.path), target.systemRoot, work]);
+    await runTool('sh', [join(packageRoot, 'native/cross.sh'), nodePrefix(node.path), target.systemRoot, work]);
     builtIn = work;
   } else if (node.path === process.execPath) {
     sqlite = join(packageRoot, 'node_modules/better-sqlite3/build/Release/better_sqlite3.node');

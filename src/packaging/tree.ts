@@ -6,7 +6,7 @@ import { gzipSync } from 'node:zlib';
 import { OperatingError } from '../base/errors.js';
 
 /** Paths are those of the installed package. */
-export class Tree {
+export class PackageTree {
   constructor(readonly root: string) {}
 
   async write(path: string, content: string | Uint8Array, mode = 0o644): Promise<void> {

@@ -46,7 +46,7 @@ import { machineShareFile, machineSharePath, type ShareFile } from './secrets/sh
 const JOURNAL_HEADER_BYTES = 4 * KiB;
 
 /** The identity of a process. */
-export interface Owner {
+export interface ProcessIdentity {
   readonly uid: number;
   readonly gid: number;
   readonly pid: number;
@@ -73,7 +73,7 @@ export interface PoolEnvironment {
   /** Opens the voters' durable replicas. */
   readonly replicas: ReplicaStore;
   /** The user who first mounts a pool becomes the owner of its root directory. */
-  readonly owner: Owner;
+  readonly owner: ProcessIdentity;
   /** Opens the working replica as the last process left it. After a reboot it has no log point, and must be rebuilt. */
   openWorkingReplica(): Promise<ReadableReplica>;
   /** Opens the journal. Its `recover` returns the entries that an earlier process left since the last reboot. */
@@ -109,7 +109,7 @@ export interface Layers {
 }
 
 /** Returns the environment's layers, with the defaults filled in. */
-export function layersOf({ layers }: PoolEnvironment): Layers {
+export function resolveLayers({ layers }: PoolEnvironment): Layers {
   return { openQuorumLog, createIndexStore, createStorage, createNamespace, ...layers };
 }
 

@@ -5,7 +5,7 @@
 import { newestAuthentic } from '../base/crypto/key-slots.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { OperatingError } from '../base/errors.js';
-import { isEncrypted, type Superblock } from '../data/disk/identity/superblock.js';
+import { isEncryptedPool, type Superblock } from '../data/disk/identity/superblock.js';
 import type { PoolDefinition } from './config/pool-definition.js';
 
 /** The error for disks without encryption, if the definition or the operator expects it. */
@@ -30,7 +30,7 @@ export function checkKeys(
   keys: PoolKeys | undefined,
 ): void {
   const { name, poolId, encryption } = definition;
-  if (!superblocks.some(isEncrypted)) {
+  if (!superblocks.some(isEncryptedPool)) {
     if (keys !== undefined || encryption !== undefined) throw notEncrypted(definition);
     return;
   }

@@ -9,7 +9,7 @@
  * layers (I8).
  */
 import { must } from '../base/assert.js';
-import { cipherFor } from '../base/crypto/message-cipher.js';
+import { createCipher } from '../base/crypto/message-cipher.js';
 import { DecodeError } from '../base/data/bytes.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { makeBlobId, type DiskNumber } from '../base/data/ids.js';
@@ -31,12 +31,12 @@ import { ROOT_INO } from '../metadata/index/schema/inode-row.js';
 import { inodeKey } from '../metadata/index/schema/tables.js';
 import type { NamespaceOptions } from '../engine/filesystem/options.js';
 import type { PoolNamespace } from '../engine/filesystem/pool-namespace.js';
-import { votersOf } from '../metadata/quorum/change-membership.js';
+import { describeVoters } from '../metadata/quorum/change-membership.js';
 import type { Journal, OpenedLog, QuorumLog, QuorumOptions, Voter } from '../metadata/quorum/api/quorum-log.js';
 import type { Storage } from '../data/storage/api/storage.js';
 import { CheckJob } from './jobs/check-job.js';
 import { markCleanStop, takeCleanStop } from './clean-stop.js';
-import { layersOf, type Layers, type PoolEnvironment } from './environment.js';
+import { resolveLayers, type Layers, type PoolEnvironment } from './environment.js';
 import { DeadDisks } from './jobs/dead-disks.js';
 import { UnevenDisks, type UnevenDisksOptions } from './jobs/uneven-disks.js';
 import { DiskContents } from './jobs/disk-contents.js';
@@ -46,7 +46,7 @@ import { DiskErrors } from './members/disk-errors.js';
 import { blobsThatNeed, namesDisk } from './members/disk-use.js';
 import { OfflineDisks } from './members/offline-disks.js';
 import { openPoolDisks, type PoolDisks } from './pool-disks.js';
-import { withDirectoryOf, type PoolDefinition } from './config/pool-definition.js';
+import { withMemberDirectory, type PoolDefinition } from './config/pool-definition.js';
 import { PoolSettings } from './pool-settings.js';
 import { openRecoveredData, type RecoveredData } from './recovered-data.js';
 import { MembershipChanger } from './members/membership-changer.js';
@@ -57,11 +57,11 @@ import type { RecoveredState } from './process/takeover.js';
 import {
   effectiveSettings,
   LiveSettings,
-  type Settings,
+  type EffectiveSettings,
   type StoredSettings,
   type CachePlan,
 } from './config/settings.js';
-import { closeAll, poolOf, type Closing, type Pool } from './pool.js';
+import { closeAll, assemblePool, type Closing, type Pool } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
 import { PoolSecrets } from './secrets/pool-secrets.js';
 import { Wiring } from './wiring.js';
@@ -158,7 +158,7 @@ class PoolOpener {
 
   constructor(options: PoolOptions, closing: Closing[]) {
     this.#options = options;
-    this.#layers = layersOf(options.environment);
+    this.#layers = resolveLayers(options.environment);
     this.#closing = closing;
   }
 
@@ -194,7 +194,7 @@ class PoolOpener {
     const lastStop = await takeCleanStop(index, readOnly);
     const offlineDisks = new OfflineDisks(index, quorum.epoch, clock, log);
     await offlineDisks.recover((disk) => diskSet.disk(disk) !== undefined);
-    const inForce = (): Settings => wiring.pool?.settings ?? settings;
+    const inForce = (): EffectiveSettings => wiring.pool?.settings ?? settings;
     followStoreTimeout(() => inForce().storeTimeoutMs);
     const features = new OptionalFeatures(diskSet, log);
     const contents = new DiskContents(index, diskSet, clock, log);
@@ -221,7 +221,7 @@ class PoolOpener {
     const jobs = new JobRunner({ index, clock, log, readOnly: readOnly || damage !== undefined });
     namespace.tasks.include(async () => jobs.statuses());
     contents.follow(namespace.metadataStore.locations, jobs);
-    const cipher = cipherFor('export', environment);
+    const cipher = createCipher('export', environment);
     const backups = new BackupJobs({ index, diskSet, clock, log, settings: inForce, kept: namespace.kept, cipher });
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
@@ -285,7 +285,7 @@ class PoolOpener {
       settings,
       damage,
     };
-    wiring.pool = poolOf(
+    wiring.pool = assemblePool(
       { ...parts, backups, backupSchedule, deadDisks, diskErrors, settingsStore, traffic, outages, keySlots, sealing },
       this.#closing,
     );
@@ -346,7 +346,7 @@ class PoolOpener {
       awaitSearch,
       changed: (membership) => membershipChanged?.(membership, namespace.classes.defined.get()) ?? Promise.resolve(),
       moved: async ({ id }, directory) =>
-        environment.changeDefinition?.((definition) => withDirectoryOf(definition, id, directory)),
+        environment.changeDefinition?.((definition) => withMemberDirectory(definition, id, directory)),
       leaving: async (disk) => sealing?.shares.release(disk),
       left: (disk) => offlineDisks.returned(disk),
     });
@@ -410,12 +410,12 @@ class PoolOpener {
           voterFailed(diskSet, number, error);
         },
         poolId: definition.poolId,
-        cipher: cipherFor('log', environment),
+        cipher: createCipher('log', environment),
         clock: environment.clock,
         voters,
         disks: diskSet,
         others: diskSet.members().flatMap(({ member, disk }) => (member.voter || disk === undefined ? [] : [disk])),
-        acknowledgements: votersOf(diskSet.membership).acknowledgements,
+        acknowledgements: describeVoters(diskSet.membership).acknowledgements,
         working,
         replicas: environment.replicas,
         journal,
@@ -481,7 +481,7 @@ class PoolOpener {
     }: Pick<MembersDependencies, 'index' | 'quorum' | 'diskSet' | 'offlineDisks'>,
     wiring: Wiring,
     features: OptionalFeatures,
-    inForce: () => Settings,
+    inForce: () => EffectiveSettings,
   ): Promise<Storage> {
     const { definition, environment, log } = this.#options;
     const { clock, random, stripeIo, chunkCodec } = environment;
@@ -521,7 +521,7 @@ class PoolOpener {
       sealing,
     }: Pick<MembersDependencies, 'index' | 'quorum'> & Pick<Pool, 'storage' | 'sealing'>,
     features: OptionalFeatures,
-    inForce: () => Settings,
+    inForce: () => EffectiveSettings,
     readOnly: boolean,
   ): Promise<{ namespace: PoolNamespace; damage: string | undefined }> {
     const { log } = this.#options;

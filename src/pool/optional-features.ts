@@ -10,7 +10,7 @@ import type { DiskSet } from '../data/disk/disk-set.js';
 import type { OptionalFeature } from '../data/disk/identity/features.js';
 import { addFeatures, readSuperblock, type SuperblockDirectory } from '../data/disk/identity/superblock-file.js';
 import type { IndexStore } from '../metadata/index/api/index-store.js';
-import { encodeSetting, featureKey, featuresOf } from '../metadata/index/schema/pool-rows.js';
+import { encodeSetting, featureKey, readIndexFeatures } from '../metadata/index/schema/pool-rows.js';
 import { votersNeeded } from '../metadata/quorum/change-membership.js';
 
 export class OptionalFeatures {
@@ -74,7 +74,7 @@ export class OptionalFeatures {
    * next start.
    */
   async follow(index: IndexStore): Promise<void> {
-    const features = await featuresOf(index);
+    const features = await readIndexFeatures(index);
     if (features.length > 0) await this.#addToAll(features);
   }
 

@@ -24,10 +24,10 @@ import {
   parseSettingKey,
   scrubPresetKey,
   SETTING_ROWS_MAX,
-  settingKey as rowKey,
+  settingRowKey as rowKey,
   settingRange,
   settingsRevisionKey,
-  settingsRevisionOf,
+  findSettingsRevision,
 } from '../metadata/index/schema/pool-rows.js';
 import { tableRange, TABLES } from '../metadata/index/schema/tables.js';
 import type { PoolDefinition } from './config/pool-definition.js';
@@ -38,7 +38,7 @@ import {
   type StoredSettings,
   settingsInForce,
   type CachePlan,
-  type Settings,
+  type EffectiveSettings,
 } from './config/settings.js';
 
 type Revised = NonNullable<PoolDefinition['synced']>;
@@ -114,7 +114,7 @@ export class PoolSettings {
   }
 
   /** The settings with this machine's defaults and limits. */
-  get effective(): Settings {
+  get effective(): EffectiveSettings {
     return settingsInForce(this.stored, this.#options.caches);
   }
 
@@ -227,7 +227,7 @@ async function readRows(index: IndexStore, log: Log): Promise<Revised> {
       log('warn', `the setting ${name} in the index cannot be used`, { error: asOperatingError(thrown).message });
     }
   }
-  return { revision: settingsRevisionOf(rows), settings };
+  return { revision: findSettingsRevision(rows), settings };
 }
 
 /** Writes the rows that differ, in one transaction. */

@@ -4,7 +4,7 @@
  */
 import { UNSEALED, type StoredSecrets } from '../base/crypto/stored-secrets.js';
 import { crashOnBug } from '../base/errors.js';
-import { settingKeys, type SettingKey, type Settings, type StoredSettings } from './config/settings.js';
+import { settingKeys, type SettingKey, type EffectiveSettings, type StoredSettings } from './config/settings.js';
 import type { DiskSet } from '../data/disk/disk-set.js';
 import type { PoolKeySlots } from '../data/disk/pool-key-slots.js';
 import type { TrafficMeter } from '../data/disk/traffic-meter.js';
@@ -62,7 +62,7 @@ export interface Pool {
   /** Undefined while the pool is read-only. */
   readonly members: MembershipChanger | undefined;
   /** The settings in force. */
-  settings: Settings;
+  settings: EffectiveSettings;
   readonly settingsStore: PoolSettings;
   /** Set if a row that every change depends on is damaged. The pool is then read-only until a check repairs the row. */
   readonly damage: string | undefined;
@@ -80,7 +80,7 @@ export interface Pool {
   close(): Promise<void>;
 }
 
-export function poolOf(
+export function assemblePool(
   parts: Omit<Pool, 'secrets' | 'managed' | 'changeSettings' | 'close' | 'readOnlyReason'>,
   closing: readonly Closing[],
 ): Pool {

@@ -2,7 +2,7 @@
 import { render } from 'preact';
 import './shell.css';
 import { OverviewPage } from './overview/page.js';
-import { Application, type PageEntry } from './shell.js';
+import { ConsoleShell, type PageEntry } from './shell.js';
 import { restoreTheme } from './ui/theme.js';
 
 /** The pages in the order of the navigation. A session starts on the first one that it may see. */
@@ -81,4 +81,4 @@ const PAGES: readonly PageEntry[] = [
 ];
 
 restoreTheme();
-render(<Application pages={PAGES} />, document.getElementById('app') ?? document.body);
+render(<ConsoleShell pages={PAGES} />, document.getElementById('app') ?? document.body);

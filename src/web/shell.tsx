@@ -9,8 +9,8 @@ import {
   currentSession,
   inPartition,
   leave,
-  type Session,
-  controlWith,
+  type BrowserSession,
+  createControl,
 } from './api/client.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';
@@ -18,13 +18,13 @@ import { Select } from './ui/field.js';
 import { errorText } from './ui/format.js';
 import { Icon, Logo, type IconName } from './ui/icons.js';
 import { Badge, Notice } from './ui/indicators.js';
-import { useLoad, useStore, type Load } from './ui/load.js';
+import { useLoad, useStore, type LoadedData } from './ui/load.js';
 import { Card, Page, type PageProps } from './ui/page.js';
 import { HEALTH, PoolStatus, WholeStatus } from './ui/pool-status.js';
 import { href, useRoute } from './ui/router.js';
 import { Empty, ErrorState, Loaded, Loading } from './ui/states.js';
 import { chooseTheme, theme } from './ui/theme.js';
-import { attempt, Toasts } from './ui/toast.js';
+import { runWithToast, Toasts } from './ui/toast.js';
 
 export interface PageEntry {
   /** The first segment of the page's routes. */
@@ -56,9 +56,9 @@ const THEMES = {
 } as const;
 
 const fetchStatus = (): Promise<StatusReport> =>
-  controlWith({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status' });
+  createControl({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status' });
 const fetchCluster = (): Promise<ClusterStatus> =>
-  controlWith({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status-all' });
+  createControl({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status-all' });
 
 function PartitionChoice({
   whole,
@@ -80,7 +80,7 @@ function PartitionChoice({
   );
 }
 
-function Account({ session }: { readonly session: Session }) {
+function Account({ session }: { readonly session: BrowserSession }) {
   const chosen = useStore(theme);
   const { icon, next } = THEMES[chosen];
   return (
@@ -94,12 +94,12 @@ function Account({ session }: { readonly session: Session }) {
           chooseTheme(next);
         }}
       />
-      <Button variant="ghost" icon="sign-out" label="Sign out" onClick={() => void attempt(leave)} />
+      <Button variant="ghost" icon="sign-out" label="Sign out" onClick={() => void runWithToast(leave)} />
     </div>
   );
 }
 
-function Health({ status }: { readonly status: Load<Pick<StatusReport, 'health'> | undefined> }) {
+function Health({ status }: { readonly status: LoadedData<Pick<StatusReport, 'health'> | undefined> }) {
   const { label, tone } = HEALTH[status.error === undefined ? (status.data?.health ?? 'unknown') : 'unknown'];
   return (
     <span role="status">
@@ -147,7 +147,7 @@ function Content({ entry, ...props }: PageProps & { readonly entry: PageEntry })
   return code.data === undefined ? <Loading /> : <code.data {...props} />;
 }
 
-function Shell({ session, pages }: { readonly session: Session; readonly pages: readonly PageEntry[] }) {
+function Shell({ session, pages }: { readonly session: BrowserSession; readonly pages: readonly PageEntry[] }) {
   const operator = session.role === 'operator';
   const route = useRoute();
   const main = useRef<HTMLElement>(null);
@@ -156,7 +156,7 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
     [operator],
     operator ? STATUS_EVERY_MS : SESSION_EVERY_MS,
   );
-  const status = poll as Load<StatusReport>;
+  const status = poll as LoadedData<StatusReport>;
   const isCluster = operator && session.cluster === true;
   const whole = useLoad(
     async () => (isCluster ? fetchCluster() : undefined),
@@ -233,7 +233,7 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
   );
 }
 
-export function Application({ pages }: { readonly pages: readonly PageEntry[] }) {
+export function ConsoleShell({ pages }: { readonly pages: readonly PageEntry[] }) {
   return (
     <Loaded load={useLoad(() => currentSession(), [])}>{(session) => <Shell session={session} pages={pages} />}</Loaded>
   );

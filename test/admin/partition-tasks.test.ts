@@ -4,7 +4,7 @@ import { PartitionTasks } from '../../src/admin/api/partition-tasks.js';
 import type { PartitionsPage } from '../../src/admin/api/partitions-page.js';
 import { partitionSteps } from '../../src/admin/api/reach.js';
 import { withFanOut } from '../../src/admin/client/all-partitions.js';
-import { type Client, operations } from '../../src/admin/operations.js';
+import { type DaemonClient, operations } from '../../src/admin/operations.js';
 import type { AnyRequest, Partitions } from '../../src/admin/api/operation.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import { OperatingError, refuse } from '../../src/base/errors.js';
@@ -149,7 +149,7 @@ t.test('a command that stands in for an earlier node sends `partitions` only whe
       sent.push(each.partitions);
       return Promise.resolve({});
     };
-    const leader = { request, close: () => undefined } as unknown as Client;
+    const leader = { request, close: () => undefined } as unknown as DaemonClient;
     await withFanOut(
       leader,
       { partitions: 2, scope },

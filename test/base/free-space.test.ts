@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { MiB } from '../../src/base/limits.js';
-import { checkRoom } from '../../src/base/free-space.js';
+import { checkFreeSpace } from '../../src/base/free-space.js';
 
 t.test(
   'root has what is kept from others',
@@ -23,10 +23,10 @@ t.test(
       rmSync(folder, { recursive: true });
     });
     const { bavail, bsize } = statfsSync(there);
-    checkRoom(there, bavail * bsize + 4 * MiB);
+    checkFreeSpace(there, bavail * bsize + 4 * MiB);
     t.throws(
       () => {
-        checkRoom(there, 16 * MiB);
+        checkFreeSpace(there, 16 * MiB);
       },
       { code: 'ENOSPC', message: /^16 MiB are needed, and 1\d MiB are free/ },
     );

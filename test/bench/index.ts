@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import { MiB } from '../../src/base/limits.js';
-import { keyOf } from '../../src/metadata/index/kv/keys.js';
+import { startKey } from '../../src/metadata/index/kv/keys.js';
 import { createIndexStore } from '../../src/metadata/index/log-index.js';
 import { SqliteReplicaStore } from '../../src/metadata/index/sqlite/sqlite-durable.js';
 import { openWorkingReplica } from '../../src/metadata/index/sqlite/sqlite-working.js';
@@ -28,7 +28,7 @@ const INODE = 2;
 const UPLOAD = 3;
 const DATA = 4;
 
-const inode = (number: number): Buffer => keyOf(INODE).number(number).end();
+const inode = (number: number): Buffer => startKey(INODE).number(number).end();
 
 function report(what: string, sinceMs: number, count: number): void {
   process.stdout.write(
@@ -83,7 +83,7 @@ try {
     for (let i = 0; i < creates; i++) {
       const parent = 1 + (i % 50);
       const number = base + 1000 + i;
-      const name = keyOf(ENTRY)
+      const name = startKey(ENTRY)
         .number(parent)
         .restText(`file-${(i * 7919) % creates}.${dataBytes}`)
         .end();
@@ -91,14 +91,14 @@ try {
         await tx.get(name);
         await tx.get(inode(parent));
         await tx.get(inode(number));
-        await tx.get(keyOf(UPLOAD).number(number).end());
-        await tx.get(keyOf(DATA).number(number).number(0).end());
+        await tx.get(startKey(UPLOAD).number(number).end());
+        await tx.get(startKey(DATA).number(number).number(0).end());
         await tx.get(inode(parent));
         tx.put(name, Buffer.alloc(12, 1));
         tx.put(inode(number), attributes);
         tx.put(inode(parent), attributes);
-        tx.put(keyOf(UPLOAD).number(number).end(), attributes);
-        tx.put(keyOf(DATA).number(number).number(0).end(), data);
+        tx.put(startKey(UPLOAD).number(number).end(), attributes);
+        tx.put(startKey(DATA).number(number).number(0).end(), data);
       });
       if (i % 50 === 0) await systemClock.yield();
     }
@@ -109,7 +109,7 @@ try {
     start = performance.now();
     for (let i = 0; i < 1000; i++) {
       await store.scan(
-        keyOf(ENTRY)
+        startKey(ENTRY)
           .number(1 + (i % 50))
           .range(100),
       );

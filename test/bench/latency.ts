@@ -10,7 +10,7 @@ import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { must } from '../../src/base/assert.js';
-import { durationsOf } from '../../src/base/async/histogram.js';
+import { summariseDurations } from '../../src/base/async/histogram.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import type { FrontEndReport } from '../../src/admin/monitoring/api/front-end-report.js';
 import { STALL_MS } from '../../src/pool/process/loop-delay.js';
@@ -153,7 +153,7 @@ class LoopTicks {
 
   /** `belowMs`: all took less, to a factor of two. */
   get figures(): { count: number; stalls: number; ownStalls: number; belowMs: number } {
-    const { count, buckets } = durationsOf(this.#buckets, Infinity);
+    const { count, buckets } = summariseDurations(this.#buckets, Infinity);
     return { count, stalls: this.#stalls, ownStalls: this.#ownStalls, belowMs: 2 ** (buckets.length - 1) / 1000 };
   }
 }

@@ -24,7 +24,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { packageRoot } from '../../src/base/package-root.js';
-import { mountBy } from '../../src/frontend/bindings.js';
+import { mountWithBinding } from '../../src/frontend/bindings.js';
 import type { Binding } from '../../src/frontend/api/mount.js';
 import { NullNamespace } from './null-namespace.js';
 
@@ -45,7 +45,11 @@ const variants: readonly Variant[] = [
 ];
 
 async function serve(mountpoint: string, variant: Variant): Promise<void> {
-  const mount = await mountBy(variant.binding ?? 'channel', { ...variant, mountpoint, namespace: new NullNamespace() });
+  const mount = await mountWithBinding(variant.binding ?? 'channel', {
+    ...variant,
+    mountpoint,
+    namespace: new NullNamespace(),
+  });
   process.stdout.write('ready\n');
   process.once('SIGTERM', () => void mount.unmount({ lazy: true }));
   await mount.closed;

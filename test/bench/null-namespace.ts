@@ -4,7 +4,7 @@
  */
 import { MiB } from '../../src/base/limits.js';
 import { MemoryNamespace } from '../frontend/memory-namespace.js';
-import type { AttributeChange, Attributes, OpenPlace } from '../../src/engine/namespace/api/namespace.js';
+import type { AttributeChange, Attributes, OpenFileOffset } from '../../src/engine/namespace/api/namespace.js';
 
 /** Content that programs such as git depend on is smaller than this. */
 const KEPT_BYTES_MAX = 16 * MiB;
@@ -53,7 +53,7 @@ export class NullNamespace extends MemoryNamespace {
   }
 
   /** Of large files in one go, as there is nothing to copy. */
-  override async copyRange(source: OpenPlace, target: OpenPlace, bytes: number): Promise<number> {
+  override async copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number): Promise<number> {
     const large = this.#large.get(source.ino);
     if (large === undefined) return super.copyRange(source, target, bytes);
     const length = Math.max(0, Math.min(bytes, large - source.offset));

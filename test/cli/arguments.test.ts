@@ -11,14 +11,14 @@ import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { pathResolver } from '../../src/frontend/fuse/physical-path.js';
 import { resolveArguments } from '../../src/cli/shared/pool-arguments.js';
-import { foldersOf } from '../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../src/pool/config/folders.js';
 import { readDefinition, writeDefinition } from '../../src/pool/config/pool-definition.js';
 import { exists, TestPool } from '../support/pool.js';
 import { longOnly } from '../support/tier.js';
 
 const pool = await TestPool.create(t, { disks: 4, raw: true });
 const at = (...parts: string[]): string => join(pool.root, ...parts);
-const folders = foldersOf(pool.env, 0);
+const folders = resolveUserFolders(pool.env, 0);
 const [, second = ''] = pool.disks;
 await symlink(relative(pool.root, pool.mountpoint), at('link'));
 await symlink(second, at('disk-link'));

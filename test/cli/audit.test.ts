@@ -5,13 +5,13 @@ import { parsePast } from '../../src/base/values/moment.js';
 import { buildProgram } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { AuditLog } from '../../src/admin/monitoring/audit/audit-log.js';
-import { foldersOf, poolPaths } from '../../src/pool/config/folders.js';
+import { resolveUserFolders, poolPaths } from '../../src/pool/config/folders.js';
 import { AUDIT_BYTES_MIN } from '../../src/pool/config/limits.js';
 import { ended } from '../admin/monitoring/audit/rig.js';
 import { disks, Place } from './place.js';
 
 const place = await Place.create(t);
-const folders = foldersOf(place.env, 0);
+const folders = resolveUserFolders(place.env, 0);
 
 async function ostraka(...words: string[]): Promise<string> {
   let text = '';

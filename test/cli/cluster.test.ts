@@ -3,24 +3,24 @@
  * anything.
  */
 import t from 'tap';
-import { etcdSettingsOf, etcdWarnings } from '../../src/cli/commands/cluster/etcd-options.js';
+import { parseEtcdSettings, etcdWarnings } from '../../src/cli/commands/cluster/etcd-options.js';
 import { TestPool } from '../support/pool.js';
 
 t.test('the addresses of etcd', (t) => {
-  t.same(etcdSettingsOf({ etcd: ['h1', 'h2:1', 'http://[::1]/', 'h1:2379', 'h3:80'] })?.endpoints, [
+  t.same(parseEtcdSettings({ etcd: ['h1', 'h2:1', 'http://[::1]/', 'h1:2379', 'h3:80'] })?.endpoints, [
     'http://h1:2379',
     'http://h2:1',
     'http://[::1]:2379',
     'http://h3',
   ]);
-  t.same(etcdSettingsOf({ etcd: ['h1'], etcdCa: '/ca' }), { endpoints: ['https://h1:2379'], caFile: '/ca' });
-  t.throws(() => etcdSettingsOf({ etcd: ['https://root:hunter2@h1'] }), {
+  t.same(parseEtcdSettings({ etcd: ['h1'], etcdCa: '/ca' }), { endpoints: ['https://h1:2379'], caFile: '/ca' });
+  t.throws(() => parseEtcdSettings({ etcd: ['https://root:hunter2@h1'] }), {
     message: /^a URL for --etcd must not contain a user or a password$/,
   });
-  t.throws(() => etcdSettingsOf({ etcd: ['http://h1', 'https://h2'] }), /mix http and https/);
-  t.throws(() => etcdSettingsOf({ etcd: ['http://h1'], etcdCa: '/ca' }), /need URLs that begin with https/);
-  t.throws(() => etcdSettingsOf({ etcd: ['h1/v3'] }), /not a valid value/);
-  t.throws(() => etcdSettingsOf({ etcd: ['h1'], etcdUser: 'u' }), /must be given together/);
+  t.throws(() => parseEtcdSettings({ etcd: ['http://h1', 'https://h2'] }), /mix http and https/);
+  t.throws(() => parseEtcdSettings({ etcd: ['http://h1'], etcdCa: '/ca' }), /need URLs that begin with https/);
+  t.throws(() => parseEtcdSettings({ etcd: ['h1/v3'] }), /not a valid value/);
+  t.throws(() => parseEtcdSettings({ etcd: ['h1'], etcdUser: 'u' }), /must be given together/);
   const counts = [
     { endpoints: ['http://127.0.0.1:1'] },
     { endpoints: ['https://h1'] },

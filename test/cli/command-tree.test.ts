@@ -3,12 +3,12 @@ import type { Command } from 'commander';
 import t from 'tap';
 import { buildProgram } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
-import { foldersOf } from '../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../src/pool/config/folders.js';
 import { textAfterHelp } from '../../src/packaging/man-pages.js';
 import { readSources } from '../support/sources.js';
 
 const silent = { write: () => true };
-const program = await buildProgram({ folders: foldersOf({}, 0), output: new Output(silent, silent) });
+const program = await buildProgram({ folders: resolveUserFolders({}, 0), output: new Output(silent, silent) });
 
 const withDescendants = (command: Command): Command[] => [command, ...command.commands.flatMap(withDescendants)];
 const nameOf = (command: Command): string =>

@@ -3,7 +3,7 @@ import t from 'tap';
 import { buildProgram, runCommand } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { remotePools } from '../../src/cli/shared/remote.js';
-import { foldersOf } from '../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../src/pool/config/folders.js';
 import { changeDefinition } from '../../src/pool/config/pool-definition.js';
 import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool } from '../support/pool.js';
@@ -24,7 +24,7 @@ async function ostraka(env: NodeJS.ProcessEnv, line: string[]): Promise<string> 
     { write: (more: string) => (errors += more) },
     { COLUMNS: '300' },
   );
-  await runCommand({ folders: foldersOf(env, 0), output }, line);
+  await runCommand({ folders: resolveUserFolders(env, 0), output }, line);
   return text;
 }
 const there = (line: string): Promise<string> => ostraka(pool.env, line.split(' '));
@@ -76,7 +76,7 @@ t.test('a path that may mean another one is refused', async (t) => {
   const quotaOf = (path: string): Promise<unknown> => json(there(`quota set ${name} ${path} --inodes 99 --json`));
   await t.rejects(quotaOf('/docs/..'), { code: 'EINVAL' });
   await t.rejects(quotaOf('docs'), { code: 'EINVAL', hint: /Write \/docs / }, 'the working directory has one too');
-  await changeDefinition(foldersOf(pool.env, 0), name, (known) => ({ ...known, lastMountpoint: '/docs' }));
+  await changeDefinition(resolveUserFolders(pool.env, 0), name, (known) => ({ ...known, lastMountpoint: '/docs' }));
   await t.rejects(quotaOf('/docs'), { code: 'EINVAL', message: /may mean \/ or \/docs/ });
   t.match(await quotaOf('/docs/docs'), { path: '/docs' });
 });
@@ -120,7 +120,9 @@ t.test('other commands and options refuse --endpoint, and nothing here has chang
 });
 
 t.test('the help has one line for each verb', async (t) => {
-  const help = (await buildProgram({ folders: foldersOf(place.env, 0), output: new Output() })).helpInformation();
+  const help = (
+    await buildProgram({ folders: resolveUserFolders(place.env, 0), output: new Output() })
+  ).helpInformation();
   t.match(help, /\nCommon commands:\n {2}setup /);
   t.notMatch(help, /\n {3}/);
 });

@@ -4,12 +4,12 @@ import { Command, type Option } from 'commander';
 import t from 'tap';
 import { refuse } from '../../src/base/errors.js';
 import { buildProgram } from '../../src/cli/program.js';
-import { command, parametersOf } from '../../src/cli/shared/command.js';
+import { command, listDeclaredParameters } from '../../src/cli/shared/command.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { forEach, type Takes } from '../../src/cli/shared/parameters.js';
-import { foldersOf } from '../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../src/pool/config/folders.js';
 
-const folders = foldersOf({}, 0);
+const folders = resolveUserFolders({}, 0);
 const silent = { write: () => true };
 const program = await buildProgram({ folders, output: new Output(silent, silent) });
 const leavesOf = (parent: Command): Command[] =>
@@ -41,7 +41,7 @@ async function probe(takes: Takes, words: readonly string[]) {
 /** Gives one option of a real command these values, without the conversion of each value. */
 function probeOption(of: Command, { flags, long, short }: Option, ...values: string[]) {
   const flag = long ?? short ?? '';
-  const declared = Object.entries(parametersOf(of).find(({ name }) => name === flag) ?? { about: '' });
+  const declared = Object.entries(listDeclaredParameters(of).find(({ name }) => name === flag) ?? { about: '' });
   const kept = declared.filter(([field]) => ['about', 'collect', 'repetition', 'inPool'].includes(field));
   const takes = { [flags]: Object.fromEntries(kept) } as unknown as Takes;
   return probe(

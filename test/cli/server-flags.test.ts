@@ -4,7 +4,7 @@ import { asOptions, CONSOLE_OPTIONS, S3_OPTIONS } from '../../src/cli/commands/s
 import { ignoredVariables } from '../../src/cli/commands/starting/ignored-variables.js';
 import {
   SERVER_FLAGS,
-  serverOptionsOf,
+  parseServerOptions,
   withVariables,
   type ServerFlags,
 } from '../../src/cli/commands/starting/server-flags.js';
@@ -25,7 +25,7 @@ const NO_FLAGS = {} as ServerFlags;
 const HTTPS = { OSTRAKA_CERT: '/c', OSTRAKA_KEY: '/k', OSTRAKA_CONSOLE_CERT: '/c', OSTRAKA_CONSOLE_KEY: '/k' };
 
 const started = (env: NodeJS.ProcessEnv, before = {}) =>
-  withServerOptions(before, serverOptionsOf(withVariables(NO_FLAGS, env).flags));
+  withServerOptions(before, parseServerOptions(withVariables(NO_FLAGS, env).flags));
 
 for (const [server, options, prefix] of [
   ['s3', S3_OPTIONS, ''],

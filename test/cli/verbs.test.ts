@@ -2,11 +2,11 @@
 import t from 'tap';
 import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { exitCodeOf, exitCodes } from '../../src/cli/shared/exit-codes.js';
+import { chooseExitCode, exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { formatBytes } from '../../src/base/values/size.js';
 import { ControlServer } from '../../src/admin/socket/control-server.js';
-import { foldersOf } from '../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../src/pool/config/folders.js';
 import { mainProgram, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { Place, disks } from './place.js';
@@ -123,8 +123,11 @@ t.test(
     delete process.env.HOME;
     process.seteuid?.(4242);
     try {
-      t.same(foldersOf({ OSTRAKA_CONFIG_DIR: '/c', OSTRAKA_STATE_DIR: '/s', OSTRAKA_RUN_DIR: '/r' }, 4242), folders);
-      t.throws(() => foldersOf({ OSTRAKA_CONFIG_DIR: '/c' }, 4242), {
+      t.same(
+        resolveUserFolders({ OSTRAKA_CONFIG_DIR: '/c', OSTRAKA_STATE_DIR: '/s', OSTRAKA_RUN_DIR: '/r' }, 4242),
+        folders,
+      );
+      t.throws(() => resolveUserFolders({ OSTRAKA_CONFIG_DIR: '/c' }, 4242), {
         code: 'ENOENT',
         message: 'user 4242 has no home directory',
         hint: /Set HOME/,
@@ -296,9 +299,9 @@ t.test('damaged definitions', async (t) => {
 });
 
 t.test('exit codes and figures', async (t) => {
-  t.equal(exitCodeOf(new OperatingError('EBUSY', '')), busy.code);
-  t.equal(exitCodeOf(new OperatingError('ECONNRESET', '')), exitCodes.failed.code);
-  t.equal(exitCodeOf(new TypeError('')), exitCodes.internal.code);
+  t.equal(chooseExitCode(new OperatingError('EBUSY', '')), busy.code);
+  t.equal(chooseExitCode(new OperatingError('ECONNRESET', '')), exitCodes.failed.code);
+  t.equal(chooseExitCode(new TypeError('')), exitCodes.internal.code);
   t.equal(formatBytes(0), '0 B');
   t.equal(formatBytes(1023), '1023 B');
   t.equal(formatBytes(1536), '1.5 KiB');

@@ -1,7 +1,7 @@
 /** Tests how a host of a cluster reaches and watches its own store. */
 import t from 'tap';
 import { mkdir, rename, stat, writeFile } from 'node:fs/promises';
-import { foldersOf, hostFiles } from '../../src/base/user-folders.js';
+import { resolveUserFolders, hostFiles } from '../../src/base/user-folders.js';
 import type { Host } from '../../src/cluster/hosts/machine/host.js';
 import { askPool } from '../../src/cluster/hosts/machine/pools.js';
 import { parseStoreAddress } from '../../src/data/disk/s3/address.js';
@@ -17,14 +17,14 @@ const s3 = await S3Pool.create(t, {
   name: storePool(cluster),
   mounted: false,
   prepare: async ({ env }) => {
-    const { folder, settings } = hostFiles(foldersOf(env, 0), cluster);
+    const { folder, settings } = hostFiles(resolveUserFolders(env, 0), cluster);
     await mkdir(folder, { recursive: true });
     await writeFile(settings, '{}');
   },
 });
 const { pool, credentials } = s3;
 Object.assign(process.env, pool.env);
-const folders = foldersOf(pool.env, 0);
+const folders = resolveUserFolders(pool.env, 0);
 const { storeSocket } = hostFiles(folders, cluster);
 const network = await FaultyProxy.start(t, s3.endpoint);
 const admin = clientOf(s3);

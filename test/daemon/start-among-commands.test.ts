@@ -3,7 +3,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { withPool } from '../../src/cli/shared/with-pool.js';
-import { foldersOf } from '../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../src/pool/config/folders.js';
 import { TestServer } from '../e2e/starting/rig.js';
 import { ForegroundCommand } from '../support/foreground.js';
 import { TestPool, until } from '../support/pool.js';
@@ -18,7 +18,7 @@ function duringCommand<T>(env: NodeJS.ProcessEnv, name: string, work: () => Prom
   for (const variable of ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR']) {
     process.env[variable] = must(env[variable], 'set by TestPool');
   }
-  return withPool({ folders: foldersOf(env, 0), output: new Output(silent, silent) }, name, 'heal', work);
+  return withPool({ folders: resolveUserFolders(env, 0), output: new Output(silent, silent) }, name, 'heal', work);
 }
 
 for (const verb of ['mount', 'serve']) {

@@ -10,7 +10,7 @@ import { must } from '../../src/base/assert.js';
 import { withPool } from '../../src/cli/shared/with-pool.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { ControlClient } from '../../src/admin/socket/control-client.js';
-import { foldersOf, poolPaths, type Folders } from '../../src/pool/config/folders.js';
+import { resolveUserFolders, poolPaths, type Folders } from '../../src/pool/config/folders.js';
 import { openNativeDirectory } from '../../src/data/disk/device/native-disk.js';
 import { exists, mainProgram, TestPool, until, type Teardown } from '../support/pool.js';
 import { longOnly } from '../support/tier.js';
@@ -23,7 +23,7 @@ async function prepare(t: Teardown): Promise<{ pool: TestPool; context: { folder
   for (const name of ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR']) {
     process.env[name] = must(pool.env[name], 'set by TestPool');
   }
-  return { pool, context: { folders: foldersOf(pool.env, 0), output: new Output(silent, silent) } };
+  return { pool, context: { folders: resolveUserFolders(pool.env, 0), output: new Output(silent, silent) } };
 }
 
 t.test('a command opens a pool that is not mounted, others are told, and nothing is left', async (t) => {

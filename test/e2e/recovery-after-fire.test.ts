@@ -8,7 +8,7 @@ import { cp, mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
-import { shellWord } from '../../src/base/printable.js';
+import { shellWordForMessage } from '../../src/base/printable.js';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import type { CopiesReport } from '../../src/copies/backup/common/backup-report.js';
 import { lacksSshd, TestSshd } from '../copies/backup/ssh/sshd.js';
@@ -61,7 +61,9 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
     const hasFiles = async () => t.same(await digests(pool.mountpoint), original, 'the files are back');
     /** Runs a command on a terminal, and answers its questions in their order. */
     const converse = async (line: string, answers: Record<string, string>) => {
-      const real = machine.real(line).replace('ostraka', [process.execPath, mainProgram].map(shellWord).join(' '));
+      const real = machine
+        .real(line)
+        .replace('ostraka', [process.execPath, mainProgram].map(shellWordForMessage).join(' '));
       const child = spawn('script', ['-qec', real, '/dev/null'], { env: pool.env });
       t.teardown(() => void child.kill());
       const ended = once(child, 'close');

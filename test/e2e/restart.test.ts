@@ -4,7 +4,7 @@
  * manager; `long/operations/systemd.test.ts` uses a real one.
  */
 import t, { type Test } from 'tap';
-import { foldersOf } from '../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../src/pool/config/folders.js';
 import { readDefinition } from '../../src/pool/config/pool-definition.js';
 import { sharedPath } from '../../src/pool/config/shared-files.js';
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -66,7 +66,7 @@ t.test('ostraka restart warns when the pool had to be mounted again', { skip: lo
   const pool = await TestPool.create(t);
   await pool.mount();
   const file = await open(pool.at('held'), 'w');
-  const folders = foldersOf(pool.env, 0);
+  const folders = resolveUserFolders(pool.env, 0);
   await rm(await sharedPath(folders, await readDefinition(folders, pool.name), 'mount'));
   const { stderr } = await pool.ostraka(['restart', pool.name]).finally(() => file.close().catch(() => undefined));
   t.match(stderr, /had to be mounted again, so programs must reopen their files/);
@@ -271,7 +271,7 @@ t.test('what the last daemon left says nothing to the next one', { skip: longOnl
   const manager = await service(t, pool);
   await writeFile(pool.at('f'), 'content');
   const file = await open(pool.at('f'));
-  const folders = foldersOf(pool.env, 0);
+  const folders = resolveUserFolders(pool.env, 0);
   const state = await sharedPath(folders, await readDefinition(folders, pool.name), 'mount');
   // As of a version to come.
   await writeFile(state, Buffer.from(Float64Array.of(2).buffer), { flag: 'r+' });

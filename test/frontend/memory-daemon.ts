@@ -7,13 +7,13 @@ import { createInterface } from 'node:readline';
 import { AssertionError } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { probePath } from '../../src/base/native/native-fuse.js';
-import { mountBy } from '../../src/frontend/bindings.js';
-import { FuseMount, type MountOptions } from '../../src/frontend/fuse/mount.js';
+import { mountWithBinding } from '../../src/frontend/bindings.js';
+import { FuseMount, type FuseMountOptions } from '../../src/frontend/fuse/mount.js';
 import type { Binding } from '../../src/frontend/api/mount.js';
 import { MemoryNamespace } from './memory-namespace.js';
 
 interface DaemonOptions extends Partial<
-  Pick<MountOptions, 'readOnly' | 'allowOther' | 'source' | 'byHelper' | 'protocolMinorMax'>
+  Pick<FuseMountOptions, 'readOnly' | 'allowOther' | 'source' | 'byHelper' | 'protocolMinorMax'>
 > {
   /** Become this user and group before mounting. */
   readonly user?: number;
@@ -36,7 +36,7 @@ if (user !== undefined) {
 const namespace = new MemoryNamespace();
 if (user !== undefined) await namespace.setattr(1, { uid: user, gid: user });
 try {
-  const mount = await mountBy(binding, {
+  const mount = await mountWithBinding(binding, {
     ...options,
     mountpoint,
     namespace,

@@ -4,18 +4,18 @@
  */
 import { systemClock, type Clock, type Time } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { ACCESS_ACL, decodeAcl, isPlain, modeWithAcl } from '../../src/engine/namespace/api/acl.js';
+import { ACCESS_ACL, decodePosixAcl, isPlain, modeWithAcl } from '../../src/engine/namespace/api/acl.js';
 import type {
   AllocateMode,
   AttributeChange,
   Attributes,
-  Caller,
+  FileCaller,
   DirectoryEntry,
   FileSystemStatus,
-  Handle,
+  OpenHandle,
   Ino,
   Namespace,
-  OpenPlace,
+  OpenFileOffset,
   RenameFlags,
 } from '../../src/engine/namespace/api/namespace.js';
 
@@ -54,7 +54,7 @@ function fail(code: ConstructorParameters<typeof OperatingError>[0]): never {
 
 export class MemoryNamespace implements Namespace {
   readonly #nodes = new Map<Ino, Node>();
-  readonly #open = new Map<Handle, Ino>();
+  readonly #open = new Map<OpenHandle, Ino>();
   readonly #clock: Clock;
   #nextIno = 2;
   #nextHandle = 1;
@@ -83,7 +83,7 @@ export class MemoryNamespace implements Namespace {
     return this.#open.size;
   }
 
-  #make(ino: Ino, mode: number, caller: Caller): Node {
+  #make(ino: Ino, mode: number, caller: FileCaller): Node {
     const now = this.#clock.now();
     const node: Node = {
       ino,
@@ -162,7 +162,7 @@ export class MemoryNamespace implements Namespace {
     this.#touch(parent, true);
   }
 
-  #create(parentIno: Ino, name: string, mode: number, caller: Caller): Node {
+  #create(parentIno: Ino, name: string, mode: number, caller: FileCaller): Node {
     const parent = this.#directory(parentIno);
     if (parent.links === 0) fail('ENOENT');
     if (parent.entries.has(name)) fail('EEXIST');
@@ -240,20 +240,20 @@ export class MemoryNamespace implements Namespace {
     return (node.mode & S_IFMT) === S_IFLNK ? node.data : fail('EINVAL');
   }
 
-  async symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Promise<Attributes> {
+  async symlink(parent: Ino, name: string, target: Uint8Array, caller: FileCaller): Promise<Attributes> {
     const node = this.#create(parent, name, S_IFLNK | 0o777, caller);
     node.data = Buffer.from(target);
     node.size = target.length;
     return this.#known(node);
   }
 
-  async mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Promise<Attributes> {
+  async mknod(parent: Ino, name: string, mode: number, rdev: number, caller: FileCaller): Promise<Attributes> {
     const node = this.#create(parent, name, mode & (S_IFMT | 0o7777), caller);
     node.rdev = rdev;
     return this.#known(node);
   }
 
-  async mkdir(parent: Ino, name: string, mode: number, caller: Caller): Promise<Attributes> {
+  async mkdir(parent: Ino, name: string, mode: number, caller: FileCaller): Promise<Attributes> {
     const node = this.#create(parent, name, S_IFDIR | (mode & 0o7777), caller);
     node.links = 2;
     this.#node(parent).links++;
@@ -334,14 +334,14 @@ export class MemoryNamespace implements Namespace {
     return this.#known(node);
   }
 
-  #handle(node: Node): Handle {
+  #handle(node: Node): OpenHandle {
     const handle = this.#nextHandle++;
     this.#open.set(handle, node.ino);
     node.handles++;
     return handle;
   }
 
-  #close(ino: Ino, handle: Handle): void {
+  #close(ino: Ino, handle: OpenHandle): void {
     if (this.#open.get(handle) !== ino) fail('EBADF');
     this.#open.delete(handle);
     const node = this.#node(ino);
@@ -349,7 +349,7 @@ export class MemoryNamespace implements Namespace {
     this.#collect(node);
   }
 
-  async open(ino: Ino, flags: number): Promise<Handle> {
+  async open(ino: Ino, flags: number): Promise<OpenHandle> {
     const node = this.#node(ino);
     if ((node.mode & S_IFMT) === S_IFDIR) fail('EISDIR');
     if ((flags & O_TRUNC) !== 0) this.#resize(node, 0);
@@ -361,8 +361,8 @@ export class MemoryNamespace implements Namespace {
     name: string,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Promise<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Promise<{ attributes: Attributes; handle: OpenHandle }> {
     const there = this.#directory(parent).entries.get(name);
     if (there !== undefined) {
       if ((flags & O_EXCL) !== 0) fail('EEXIST');
@@ -375,7 +375,7 @@ export class MemoryNamespace implements Namespace {
 
   async read(
     ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
   ): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
@@ -389,13 +389,13 @@ export class MemoryNamespace implements Namespace {
     return { pieces: hole === 0 ? [stored] : [stored, Buffer.alloc(hole)], release: () => undefined };
   }
 
-  contentAtHand(ino: Ino, _handle: Handle, bytesMax: number): Uint8Array[] | undefined {
+  contentAtHand(ino: Ino, _handle: OpenHandle, bytesMax: number): Uint8Array[] | undefined {
     const { handles, size, data } = this.#node(ino);
     const atHand = this.gate === undefined && handles === 1 && size > 0 && size <= Math.min(bytesMax, data.length);
     return atHand ? [data.subarray(0, size)] : undefined;
   }
 
-  async write(ino: Ino, handle: Handle, offset: number, data: Uint8Array): Promise<number> {
+  async write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array): Promise<number> {
     const node = this.#node(ino);
     if (this.#open.get(handle) !== ino) fail('EBADF');
     if (this.failWrites === ino) fail('EIO');
@@ -416,8 +416,8 @@ export class MemoryNamespace implements Namespace {
     parent: Ino,
     mode: number,
     _flags: number,
-    caller: Caller,
-  ): Promise<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Promise<{ attributes: Attributes; handle: OpenHandle }> {
     this.#directory(parent);
     const newIno = this.#nextIno++;
     const node = this.#make(newIno, S_IFREG | (mode & 0o7777 & ~(caller.umask ?? 0)), caller);
@@ -431,13 +431,13 @@ export class MemoryNamespace implements Namespace {
     return false;
   }
 
-  async seek(ino: Ino, _handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+  async seek(ino: Ino, _handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
     const { size } = this.#node(ino);
     if (offset >= size) fail('ENXIO');
     return whence === 'data' ? offset : size;
   }
 
-  async allocate(ino: Ino, _handle: Handle, offset: number, bytes: number, mode: AllocateMode): Promise<void> {
+  async allocate(ino: Ino, _handle: OpenHandle, offset: number, bytes: number, mode: AllocateMode): Promise<void> {
     const node = this.#node(ino);
     const end = offset + bytes;
     if ((mode.punch || mode.zero) && offset < node.data.length) {
@@ -447,7 +447,7 @@ export class MemoryNamespace implements Namespace {
     this.#touch(node, true);
   }
 
-  async copyRange(source: OpenPlace, target: OpenPlace, bytes: number): Promise<number> {
+  async copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number): Promise<number> {
     const { pieces } = await this.read(source.ino, source.handle, source.offset, bytes);
     return this.write(target.ino, target.handle, target.offset, Buffer.concat(pieces));
   }
@@ -458,7 +458,7 @@ export class MemoryNamespace implements Namespace {
     this.#node(ino);
   }
 
-  async release(ino: Ino, handle: Handle): Promise<void> {
+  async release(ino: Ino, handle: OpenHandle): Promise<void> {
     this.#close(ino, handle);
   }
 
@@ -485,8 +485,8 @@ export class MemoryNamespace implements Namespace {
     const node = this.#node(ino);
     if (flags === 1 && node.xattrs.has(name)) fail('EEXIST');
     if (flags === 2 && !node.xattrs.has(name)) fail('ENODATA');
-    if (name === ACCESS_ACL) node.mode = modeWithAcl(node.mode, decodeAcl(value));
-    if (name === ACCESS_ACL && isPlain(decodeAcl(value))) node.xattrs.delete(name);
+    if (name === ACCESS_ACL) node.mode = modeWithAcl(node.mode, decodePosixAcl(value));
+    if (name === ACCESS_ACL && isPlain(decodePosixAcl(value))) node.xattrs.delete(name);
     else node.xattrs.set(name, Buffer.from(value));
     this.#touch(node, false);
   }

@@ -8,7 +8,7 @@ import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { ROUTES } from '../../src/frontend/s3/operations/routes.js';
 import { TABLES } from '../../src/metadata/index/schema/tables.js';
-import { usageOf } from '../../src/engine/namespace/transactions/quotas.js';
+import { countedUsage } from '../../src/engine/namespace/transactions/quotas.js';
 import { checkRows } from '../engine/namespace/check.js';
 import { collect, openPool, ROOT, rowsByTable, type Pool } from '../engine/namespace/fixture.js';
 import { longOnly } from '../support/tier.js';
@@ -24,8 +24,8 @@ interface Limit {
   readonly impose: (pool: Pool) => Promise<unknown> | number;
 }
 
-const used = ({ namespace }: Pool): ReturnType<typeof usageOf> =>
-  usageOf(must(namespace.metadataStore.quotas.get(ROOT), 'it is set'));
+const used = ({ namespace }: Pool): ReturnType<typeof countedUsage> =>
+  countedUsage(must(namespace.metadataStore.quotas.get(ROOT), 'it is set'));
 
 const LIMITS = {
   'a quota full of bytes': {

@@ -2,8 +2,8 @@
 import { must } from '../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../src/base/async/clock.js';
 import { refuse } from '../../src/base/errors.js';
-import type { Call } from '../../src/frontend/console/api/route.js';
-import type { UploadReport } from '../../src/frontend/console/files/messages.js';
+import type { ConsoleCall } from '../../src/frontend/console/api/route.js';
+import type { StartedUploadReport } from '../../src/frontend/console/files/messages.js';
 import { FileRoutes } from '../../src/frontend/console/files/routes.js';
 import { versionIdText } from '../../src/engine/namespace/api/version-ids.js';
 import type { Snapshot } from '../../src/engine/namespace/api/snapshots.js';
@@ -27,7 +27,7 @@ function consoleOf({ namespace, bucket }: Place): Send {
     const query = Object.entries({ ...given, path: `${bucket.name}/${given.path ?? ''}` }).map(
       ([name, value]) => [name, String(value)] as const,
     );
-    const call: Call = {
+    const call: ConsoleCall = {
       session: { id: 1, role: 'operator', keyId: undefined },
       partition: 0,
       actor: { address: '127.0.0.1' },
@@ -72,7 +72,7 @@ function uploading(
     const send = consoleOf(place);
     const query = { path, size: CONTENT.length, overwrite: 'true', offset: 0, id: '' };
     const take = async (lines: readonly string[]): Promise<void> => {
-      for (const line of lines) query.id = ((await send(line, query)) as Partial<UploadReport>).id ?? query.id;
+      for (const line of lines) query.id = ((await send(line, query)) as Partial<StartedUploadReport>).id ?? query.id;
     };
     await take(steps.slice(0, before));
     return () => take(steps.slice(before));

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { open, readFile } from 'node:fs/promises';
 import { AdminClient } from '../../src/admin/http/client.js';
-import { exitCodeOf } from '../../src/cli/shared/exit-codes.js';
+import { chooseExitCode } from '../../src/cli/shared/exit-codes.js';
 import { expect } from '../simulation/violation.js';
 import type { TestPool } from '../support/pool.js';
 import type { Plan, Printed, Route } from './action.js';
@@ -60,7 +60,7 @@ async function send(world: World, plan: Plan, route: Route, relay: Relay, killed
     const api = new AdminClient({ endpoint: await relay.serveEndpoint(), token: world.token });
     return command(api).then(
       (answer) => ({ code: 0, printed: answer as Printed, messages: '' }),
-      (error: unknown) => ({ code: exitCodeOf(error), messages: String(error) }),
+      (error: unknown) => ({ code: chooseExitCode(error), messages: String(error) }),
     );
   }
   if (route === 'socket') await relay.interceptSocket();

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package-root.js';
-import { releaseOf } from '../../src/packaging/debian-package.js';
+import { describeRelease } from '../../src/packaging/debian-package.js';
 import { shell } from '../support/place.js';
 import { run } from '../support/run.js';
 
@@ -42,5 +42,5 @@ t.test('--version prints one word, with the commit if that is known', async (t) 
 });
 
 t.test('Debian sorts a development version before its release, and never by its commit', async (t) => {
-  t.match((await releaseOf('1', {})).version, /^\d+\.\d+\.\d+(~dev)?-1$/);
+  t.match((await describeRelease('1', {})).version, /^\d+\.\d+\.\d+(~dev)?-1$/);
 });

@@ -4,7 +4,7 @@ import { rename } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.js';
 import { readDefinition } from '../../src/pool/config/pool-definition.js';
-import { Recovery } from '../../src/pool/offline/recover-pool.js';
+import { PoolRecovery } from '../../src/pool/offline/recover-pool.js';
 import { run } from '../support/run.js';
 import { PoolRig } from './pool-rig.js';
 
@@ -13,7 +13,7 @@ const writer = fileURLToPath(new URL('../daemon/killed-writer.js', import.meta.u
 async function givenUp({ folders }: PoolRig): Promise<readonly string[]> {
   const definition = await readDefinition(folders, 'p');
   const quiet = (): void => undefined;
-  const recovery = new Recovery({ folders, definition, source: { kind: 'survivor' }, log: quiet, progress: quiet });
+  const recovery = new PoolRecovery({ folders, definition, source: { kind: 'survivor' }, log: quiet, progress: quiet });
   const { givenUpPaths } = await recovery.plan();
   await recovery.forget();
   return givenUpPaths;

@@ -9,7 +9,7 @@ import type { Folders } from '../../src/pool/config/folders.js';
 import { importPool } from '../../src/admin/offline/import-pool.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { readDefinition } from '../../src/pool/config/pool-definition.js';
-import { Recovery } from '../../src/pool/offline/recover-pool.js';
+import { PoolRecovery } from '../../src/pool/offline/recover-pool.js';
 import { openPool } from '../../src/pool/open-pool.js';
 import { openQuorumLog } from '../../src/metadata/quorum/open.js';
 import type { OpenQuorumLog } from '../../src/metadata/quorum/api/quorum-log.js';
@@ -99,7 +99,7 @@ export class CopiedPool {
 
   async recover(): Promise<void> {
     const definition = await readDefinition(this.folders, this.name);
-    const recovery = new Recovery({
+    const recovery = new PoolRecovery({
       folders: this.folders,
       definition,
       source: { kind: 'survivor' },

@@ -5,7 +5,7 @@
  */
 import t, { type Test } from 'tap';
 import { rename } from 'node:fs/promises';
-import { keyOf } from '../../src/metadata/index/kv/keys.js';
+import { startKey } from '../../src/metadata/index/kv/keys.js';
 import {
   countersKey,
   endangeredKey,
@@ -19,14 +19,14 @@ import {
   TABLES,
   writeBackKey,
 } from '../../src/metadata/index/schema/tables.js';
-import { cleanStopKey, diskOutKey, keepUnknownKey, settingKey } from '../../src/metadata/index/schema/pool-rows.js';
+import { cleanStopKey, diskOutKey, keepUnknownKey, settingRowKey } from '../../src/metadata/index/schema/pool-rows.js';
 import { decodeCounters, encodeNumber } from '../../src/metadata/index/schema/work-rows.js';
 import { must } from '../../src/base/assert.js';
 import { keepsUnknown } from '../../src/engine/durability/space/orphans.js';
-import type { CheckResult } from '../../src/pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
-import { isActive } from '../../src/engine/durability/jobs/progress.js';
+import { isJobActive } from '../../src/engine/durability/jobs/progress.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import { byTier } from '../support/tier.js';
 import { PoolRig, readFile, writeFile } from './pool-rig.js';
@@ -58,12 +58,12 @@ const cases: readonly Case[] = [
   {
     name: 'rows that nothing has to wait for',
     keys: [
-      settingKey('commit-interval'),
+      settingRowKey('commit-interval'),
       cleanStopKey(),
       keepUnknownKey(),
       diskOutKey(3),
       raw(TABLES.diskOut),
-      keyOf(TABLES.job).restText('scrub').end(),
+      startKey(TABLES.job).restText('scrub').end(),
       writeBackKey(77),
       stagedBlobKey(77, 5),
       orphanKey(99),
@@ -80,14 +80,14 @@ const cases: readonly Case[] = [
 ];
 
 /** Runs a check with repairs on a pool that is not in use. */
-async function repaired(rig: PoolRig): Promise<CheckResult> {
+async function repaired(rig: PoolRig): Promise<PoolCheckResult> {
   const pool = await rig.open(true);
   await pool.jobs.request('check', 'start', { depth: 'headers', repair: true });
-  while (isActive(pool.jobs.status('check'))) await systemClock.sleep(20);
+  while (isJobActive(pool.jobs.status('check'))) await systemClock.sleep(20);
   const { state, result, message } = pool.jobs.status('check');
   t.equal(state, 'done', message ?? '');
   await rig.close(pool);
-  return result as CheckResult;
+  return result as PoolCheckResult;
 }
 
 for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), cases)) {
@@ -186,7 +186,7 @@ void t.test('a file is read again whose row said where it is, also without one o
   await rename(`${away}-away`, away);
   pool = await rig.open();
   await pool.jobs.start('heal');
-  while (isActive(pool.jobs.status('heal'))) await systemClock.sleep(20);
+  while (isJobActive(pool.jobs.status('heal'))) await systemClock.sleep(20);
   t.match(pool.jobs.status('heal'), { state: 'done', result: { whole: true, damagedRows: 0 } });
   t.ok((await readFile(pool, 'file')).equals(content));
   await rig.close(pool);

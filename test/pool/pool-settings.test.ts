@@ -6,9 +6,9 @@ import { importPool } from '../../src/admin/offline/import-pool.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { changeDefinition, readDefinition, writeDefinition } from '../../src/pool/config/pool-definition.js';
 import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
-import { Recovery, type RecoverySource } from '../../src/pool/offline/recover-pool.js';
+import { PoolRecovery, type RecoverySource } from '../../src/pool/offline/recover-pool.js';
 import type { StoredSettings } from '../../src/pool/config/settings.js';
-import { encodeSetting, settingKey } from '../../src/metadata/index/schema/pool-rows.js';
+import { encodeSetting, settingRowKey } from '../../src/metadata/index/schema/pool-rows.js';
 import { until } from '../support/pool.js';
 import { PoolRig } from './pool-rig.js';
 import { longOnly } from '../support/tier.js';
@@ -69,8 +69,8 @@ t.test('the index stores a renamed setting under the name that earlier releases 
   const rig = await PoolRig.create(t, 1);
   await opened(rig, async (pool) => {
     await pool.changeSettings({ snapshotKeep: 3 });
-    t.same(await pool.index.get(settingKey('snapshot-keep')), encodeSetting('3'));
-    await pool.index.transact((tx) => tx.put(settingKey('snapshot-interval'), encodeSetting('2h')));
+    t.same(await pool.index.get(settingRowKey('snapshot-keep')), encodeSetting('3'));
+    await pool.index.transact((tx) => tx.put(settingRowKey('snapshot-interval'), encodeSetting('2h')));
   });
   t.match(await inForce(rig), { snapshotKeep: 3, snapshotIntervalMs: 7_200_000 });
 });
@@ -79,7 +79,7 @@ t.test('an older version changed the definition of the unmounted pool', { skip: 
   const rig = await PoolRig.create(t, 1);
   await opened(rig, async (pool) =>
     pool.index.transact(async (tx) => {
-      tx.put(settingKey('durability'), encodeSetting('interval'));
+      tx.put(settingRowKey('durability'), encodeSetting('interval'));
     }),
   );
   await edit(rig, { durability: 'close' });
@@ -111,7 +111,7 @@ t.test('restoring the index keeps the newest settings', async (t) => {
   };
   const restore = async (source: RecoverySource): Promise<void> => {
     const definition = await readDefinition(rig.folders, 'p');
-    const recovery = new Recovery({
+    const recovery = new PoolRecovery({
       folders: rig.folders,
       definition,
       source,

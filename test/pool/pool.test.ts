@@ -7,7 +7,7 @@ import { readdir, rename, rm, writeFile as putFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sharedPath } from '../../src/pool/config/shared-files.js';
 import { importPool } from '../../src/admin/offline/import-pool.js';
-import { pathsOf } from '../../src/pool/jobs/inode-paths.js';
+import { findInodePaths } from '../../src/pool/jobs/inode-paths.js';
 import { readDefinition, writeDefinition } from '../../src/pool/config/pool-definition.js';
 import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
 import type { DiskReport } from '../../src/admin/monitoring/api/status-report.js';
@@ -17,7 +17,7 @@ import { EPOCH_MAX, makeBlobId } from '../../src/base/data/ids.js';
 import { encodeEndangered } from '../../src/metadata/index/schema/blob-rows.js';
 import { endangeredKey } from '../../src/metadata/index/schema/tables.js';
 import { encodePromise, promiseName, QUORUM_DIRECTORY } from '../../src/metadata/quorum/format/voter-format.js';
-import { recordBytesOf } from '../../src/data/storage/format/record.js';
+import { bytesPerRecord } from '../../src/data/storage/format/record.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import { must } from '../../src/base/assert.js';
 import { SURVEY_ROWS } from '../../src/engine/durability/limits.js';
@@ -83,7 +83,7 @@ t.test(
       for (const { location } of blobs) {
         for (const { disk } of location.shards) {
           const { shards = 0, bytes = 0 } = located.get(disk) ?? {};
-          located.set(disk, { shards: shards + 1, bytes: bytes + recordBytesOf(location.bytes, location.k) });
+          located.set(disk, { shards: shards + 1, bytes: bytes + bytesPerRecord(location.bytes, location.k) });
         }
       }
     }
@@ -298,7 +298,7 @@ t.test('names of inodes', async (t) => {
   const deep = await pool.namespace.mkdir(folder.ino, 'd\xc3\xa4ep', 0o755, caller);
   const { attributes } = await pool.namespace.create(deep.ino, 'file', 0o644, O_RDWR, caller);
   const top = await writeFile(pool, 'top', Buffer.from('x'));
-  t.same((await pathsOf(pool.index, systemClock, [attributes.ino, top, 999])).sort(), [
+  t.same((await findInodePaths(pool.index, systemClock, [attributes.ino, top, 999])).sort(), [
     'folder/d\xc3\xa4ep/file',
     'top',
   ]);

@@ -12,10 +12,10 @@ import { UNSEALED } from '../../src/base/crypto/stored-secrets.js';
 import { newUuid } from '../../src/base/data/ids.js';
 import { Keyring } from '../../src/frontend/s3/auth/keyring.js';
 import { accessKeyKey, encodeAccessKey } from '../../src/metadata/index/schema/account-rows.js';
-import { featuresOf, secretKeyKey } from '../../src/metadata/index/schema/pool-rows.js';
+import { readIndexFeatures, secretKeyKey } from '../../src/metadata/index/schema/pool-rows.js';
 import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
 import { Definitions, type Backup } from '../../src/copies/backup/common/definitions.js';
-import type { CheckResult } from '../../src/pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { shareRisks } from '../../src/pool/secrets/share-risks.js';
 import { exportAccounts } from '../../src/copies/backup/transfer/accounts.js';
@@ -186,7 +186,7 @@ t.test('secrets in the clear are sealed at the start, and leave nothing behind',
   t.same(await onDisks(), []);
   pool = await rig.open(true);
   t.same(
-    [await secretsOf(pool), await featuresOf(pool.index)],
+    [await secretsOf(pool), await readIndexFeatures(pool.index)],
     [
       [SECRET, target],
       ['s3', 'sealed-secrets'],
@@ -205,7 +205,7 @@ t.test('the check finds a bad share, a scrub repairs it, and a new disk gets one
     share.replace(/ ./, (found) => (found === ' 0' ? ' 1' : ' 0')),
   );
   await rm(shareOf(second));
-  t.match(await runJob<CheckResult>(pool, 'check', {}), {
+  t.match(await runJob<PoolCheckResult>(pool, 'check', {}), {
     metadata: { damaged: 2, problems: [{ message: /share of the key/ }] },
   });
   t.match(await runJob(pool, 'scrub', {}), { metadata: { damaged: 0, repaired: 2 } });
@@ -225,7 +225,10 @@ t.test('no secret is stored while too few places take a share', { skip: longOnly
   for (const path of obstacles) await mkdir(path);
   const pool = await rig.open();
   await t.rejects(store(pool), { message: /share of the key for secrets could not be written/ });
-  t.same([accountsOf(pool).accessKeys(), await featuresOf(pool.index), await problemsOf(pool)], [[], [], ['service']]);
+  t.same(
+    [accountsOf(pool).accessKeys(), await readIndexFeatures(pool.index), await problemsOf(pool)],
+    [[], [], ['service']],
+  );
   for (const path of obstacles) await rm(path, { recursive: true });
   await store(pool);
   t.same(await problemsOf(pool), []);
@@ -235,7 +238,7 @@ t.test('an encrypted pool has no shares', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 2, { encrypt: true });
   const pool = await rig.open();
   await store(pool);
-  t.same([await secretsOf(pool), await featuresOf(pool.index)], [[SECRET, target], ['s3']]);
+  t.same([await secretsOf(pool), await readIndexFeatures(pool.index)], [[SECRET, target], ['s3']]);
   await t.rejects(readFile(shareOf(rig.disks(1).join())), { code: 'ENOENT' });
 });
 
@@ -272,7 +275,7 @@ t.test('old secrets stay as they are until every disk can take a share', { skip:
 
   await rename(`${first}.away`, first);
   await rig.close(await rig.open());
-  t.ok((await featuresOf((await rig.open(true)).index)).includes('sealed-secrets'));
+  t.ok((await readIndexFeatures((await rig.open(true)).index)).includes('sealed-secrets'));
 });
 
 t.test('a pool whose index does not name the key still finds it', { skip: longOnly }, async (t) => {

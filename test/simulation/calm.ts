@@ -12,12 +12,12 @@
  * 6. Heal counts the blobs, and check must find nothing.
  */
 import { must } from '../../src/base/assert.js';
-import type { Member } from '../../src/data/disk/identity/membership.js';
-import type { CheckResult } from '../../src/pool/jobs/check-job.js';
+import type { PoolMember } from '../../src/data/disk/identity/membership.js';
+import type { PoolCheckResult } from '../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { nextVoterStep } from '../../src/pool/members/voter-placement.js';
 import type { JobOptions } from '../../src/engine/durability/jobs/job.js';
-import type { Job } from '../../src/engine/durability/jobs/progress.js';
+import type { JobStatus } from '../../src/engine/durability/jobs/progress.js';
 import { unconvertedExtent } from './clients/class-requests.js';
 import { distinctBytes } from './dedup-requests.js';
 import type { Faults } from './world/faults.js';
@@ -79,7 +79,7 @@ export class Calm {
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
     await this.#job('heal', 0);
     const { result } = await this.#job('check', 0, { depth: 'frames' });
-    const { counts, total } = result as CheckResult;
+    const { counts, total } = result as PoolCheckResult;
     const { findings } = this.#pool.check.findings('found', 0);
     expect(
       total === 0,
@@ -143,8 +143,8 @@ export class Calm {
   /** Nobody types a command, and a dead disk must lose its shards and its vote (I19). */
   async #awaitRebuilds(): Promise<void> {
     const world = this.#world;
-    const isDead = ({ number, state }: Member): boolean => state === 'active' && this.#faults.dead.has(number);
-    const dead = (): Member[] => world.membership.members.filter(isDead);
+    const isDead = ({ number, state }: PoolMember): boolean => state === 'active' && this.#faults.dead.has(number);
+    const dead = (): PoolMember[] => world.membership.members.filter(isDead);
     const { metadataStore } = this.#pool.namespace;
     // A blob with an earlier code may need more disks than any class has now.
     if (dead().length === 0 || metadataStore.features.has('classes')) return;
@@ -202,7 +202,7 @@ export class Calm {
     if (left.length === 0) this.#world.count('a scrub repaired rotten replicas');
   }
 
-  async #runOnce(kind: string, options: JobOptions): Promise<Job> {
+  async #runOnce(kind: string, options: JobOptions): Promise<JobStatus> {
     const { jobs } = this.#pool;
     const ended = (): string | undefined => (jobs.isActive(kind) ? `${kind} is ${jobs.status(kind).state}` : undefined);
     // One that is under way may have passed by what went wrong since.
@@ -213,7 +213,7 @@ export class Calm {
   }
 
   /** Runs a job to its end, and repeats it while it reports remaining work. */
-  async #job(kind: string, tries: number, options = {}): Promise<Job> {
+  async #job(kind: string, tries: number, options = {}): Promise<JobStatus> {
     for (let left = Math.min(tries, TRIES_MAX); ; left--) {
       const job = await this.#runOnce(kind, options);
       if (job.state === 'done') return job;

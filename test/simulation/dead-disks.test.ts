@@ -2,7 +2,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { DAY_SECONDS, KiB, MiB } from '../../src/base/limits.js';
-import { recordBytesOf } from '../../src/data/storage/format/record.js';
+import { bytesPerRecord } from '../../src/data/storage/format/record.js';
 import { REPACK_RESERVE_LEFT, reserveBytes } from '../../src/data/storage/limits.js';
 import { backupCopies } from '../../src/engine/durability/recover/index-backup-order.js';
 import { PoolSurvival } from '../../src/admin/monitoring/status/pool-survival.js';
@@ -393,7 +393,7 @@ await t.test('concurrent rebuilds do not overshoot the headroom', async (t) => {
   const { storage } = scene.pool;
   await scene.freeBytes();
   const movable = locationsIn(scene.rows, 'b').filter(({ shards }) => shards.every(({ disk }) => disk !== 4));
-  const recordBytes = recordBytesOf(must(movable[0], 'some blobs avoid the disk').bytes, 2);
+  const recordBytes = bytesPerRecord(must(movable[0], 'some blobs avoid the disk').bytes, 2);
   const roomBytes = must(storage.roomBytes().get(4), 'the disk has room');
   const headroomShare = (roomBytes - 2.5 * recordBytes) / (16 * MiB);
   const rebuilds = movable.map((location) => storage.rebuild(location, [0], { targets: [4], headroomShare }));
@@ -407,7 +407,7 @@ await t.test('concurrent rebuilds leave half of the reserve to the repacker and 
   const { storage } = scene.pool;
   await scene.freeBytes();
   const movable = locationsIn(scene.rows, 'b').filter(({ shards }) => shards.every(({ disk }) => disk !== 4));
-  const recordBytes = recordBytesOf(must(movable[0], 'some blobs avoid the disk').bytes, 2);
+  const recordBytes = bytesPerRecord(must(movable[0], 'some blobs avoid the disk').bytes, 2);
   const roomBytes = must(storage.roomBytes().get(4), 'the disk has room') + reserveBytes(16 * MiB) / 2;
   // The room for a large index backup leaves the disk enough for two records.
   const backupBytes = roomBytes - 2.5 * recordBytes + (reserveBytes(16 * MiB) * REPACK_RESERVE_LEFT) / 2;

@@ -9,7 +9,7 @@ import { asOperatingError, ignoreFailure } from '../../src/base/errors.js';
 import { KiB } from '../../src/base/limits.js';
 import type { ControlRequest } from '../../src/admin/operations.js';
 import { backupCopies } from '../../src/engine/durability/recover/index-backup-order.js';
-import { cipherFor } from '../../src/base/crypto/message-cipher.js';
+import { createCipher } from '../../src/base/crypto/message-cipher.js';
 import { countDamagedBlobs } from '../../src/admin/monitoring/health/known-damage.js';
 import { reportClasses } from '../../src/admin/monitoring/status/class-status.js';
 import { openPool } from '../../src/pool/open-pool.js';
@@ -240,7 +240,7 @@ export class Destruction {
     const { disks_may_fail: disks, index } = await this.#claim();
     const online = pool.diskSet.members().flatMap(({ disk }) => disk ?? []);
     const copies = await this.#within(
-      backupCopies(online, world.clockOf(pool).now().seconds, cipherFor('export', world)),
+      backupCopies(online, world.clockOf(pool).now().seconds, createCipher('export', world)),
     );
     const spare = Math.min(
       index?.survives_now ?? 0,

@@ -6,7 +6,7 @@ import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
-import type { CheckResult } from '../../src/pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../src/pool/jobs/check-job.js';
 import { Calm } from './calm.js';
 import { AccountClient } from './clients/account-client.js';
 import { Client } from './clients/client.js';
@@ -387,7 +387,7 @@ class Driver {
       await world.within(pool.jobs.start('check', { depth: 'frames', repair: true }), READ_ALL_MS, 'starting a repair');
       await world.time.run(() => !pool.jobs.isActive('check'), READ_ALL_MS);
       const { state, message, result } = pool.jobs.status('check');
-      const done = state === 'done' ? (result as CheckResult) : undefined;
+      const done = state === 'done' ? (result as PoolCheckResult) : undefined;
       expect(
         done !== undefined || world.counts.faults > 0,
         'jobs',

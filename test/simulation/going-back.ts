@@ -5,7 +5,7 @@
  */
 import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
-import { cipherFor } from '../../src/base/crypto/message-cipher.js';
+import { createCipher } from '../../src/base/crypto/message-cipher.js';
 import type { BlobId } from '../../src/base/data/ids.js';
 import { ignoreFailure, OperatingError } from '../../src/base/errors.js';
 import { aboutView } from '../../src/pool/jobs/index-backup-job.js';
@@ -16,7 +16,7 @@ import { backupCopies } from '../../src/engine/durability/recover/index-backup-o
 import { BACKUP_DIRECTORY, readBackup } from '../../src/engine/durability/recover/index-backups.js';
 import { relocate } from '../../src/engine/durability/recover/relocate.js';
 import { finishRestore, restoreRows } from '../../src/engine/durability/recover/restore.js';
-import { extents, inodes, locationIn } from '../../src/engine/durability/survey/rows.js';
+import { extents, inodes, tryDecodeLocation } from '../../src/engine/durability/survey/rows.js';
 import { ExportReader, exportRows } from '../../src/metadata/index/export.js';
 import { KeyReader } from '../../src/metadata/index/kv/keys.js';
 import type { InodeRow } from '../../src/metadata/index/schema/inode-row.js';
@@ -45,7 +45,7 @@ export async function goBack(world: World): Promise<void> {
 
 async function travel(world: World, environment: PoolEnvironment): Promise<void> {
   const { clock } = environment;
-  const cipher = cipherFor('export', world);
+  const cipher = createCipher('export', world);
   const open = (readOnly: boolean): Promise<Pool> =>
     openPool({ environment, definition: world.definition, readOnly, log: quiet, progress: quiet, onInvalidate: quiet });
   const restore = async (pool: Pool, pieces: AsyncIterable<Buffer>): Promise<readonly BlobId[]> => {
@@ -132,7 +132,10 @@ async function readUnchanged(
     ) {
       continue;
     }
-    const location = must(locationIn(must(await pool.index.get(blobKey(extent.blob)), 'a blob')), 'an intact row');
+    const location = must(
+      tryDecodeLocation(must(await pool.index.get(blobKey(extent.blob)), 'a blob')),
+      'an intact row',
+    );
     const failure = await pool.storage
       .read(location, extent.blobOffset, Buffer.alloc(extent.bytes))
       .catch((error: unknown) => {

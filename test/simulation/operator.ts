@@ -9,8 +9,8 @@ import type { DiskNumber } from '../../src/base/data/ids.js';
 import type { DiskAnswer } from '../../src/admin/disks/operations.js';
 import type { JobAction } from '../../src/pool/jobs/jobs.js';
 import type { Pool } from '../../src/pool/pool.js';
-import type { Member } from '../../src/data/disk/identity/membership.js';
-import type { Job } from '../../src/engine/durability/jobs/progress.js';
+import type { PoolMember } from '../../src/data/disk/identity/membership.js';
+import type { JobStatus } from '../../src/engine/durability/jobs/progress.js';
 import type { JobOptions } from '../../src/engine/durability/jobs/job.js';
 import { chooseClassRequest } from './clients/class-requests.js';
 import { requestDedup, type DedupRequest } from './dedup-requests.js';
@@ -116,7 +116,7 @@ export class Operator {
   }
 
   /** Has a disk that will not come back replaced; a witness goes. */
-  giveUp({ number, role, state }: Member): void {
+  giveUp({ number, role, state }: PoolMember): void {
     const pool = this.#world.process?.pool;
     if (pool === undefined || this.#changing) return;
     const disk = String(number);
@@ -139,7 +139,8 @@ export class Operator {
   #diskRequest(pool: Pool, change: DiskChangeName, random: Random): DiskRequest | undefined {
     const { members } = pool.diskSet.membership;
     const data = members.filter(({ role }) => role === 'data');
-    const pick = (some: readonly Member[]): string | undefined => some[random.below(some.length)]?.number.toString();
+    const pick = (some: readonly PoolMember[]): string | undefined =>
+      some[random.below(some.length)]?.number.toString();
     const active = data.filter(({ state }) => state === 'active');
     const draining = data.filter(({ state }) => state === 'draining');
     const out = active.filter(({ number }) => pool.diskSet.disk(number) === undefined);
@@ -265,7 +266,7 @@ export class Operator {
   }
 
   /** A job under way; undefined: none is. */
-  underWay(): Job | undefined {
+  underWay(): JobStatus | undefined {
     return this.#world.process?.pool?.jobs
       .all()
       .find(({ kind }) => this.#world.process?.pool?.jobs.isActive(kind) === true);

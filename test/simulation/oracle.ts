@@ -4,7 +4,7 @@
  */
 import { strict as assert } from 'node:assert';
 import { must } from '../../src/base/assert.js';
-import { cipherFor } from '../../src/base/crypto/message-cipher.js';
+import { createCipher } from '../../src/base/crypto/message-cipher.js';
 import { segmentEpoch, type BlobId, type DiskNumber } from '../../src/base/data/ids.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../src/base/limits.js';
 import { OperatingError } from '../../src/base/errors.js';
@@ -13,11 +13,11 @@ import { nativeIo } from '../../src/base/native/native-io.js';
 import { parseBackupName, BACKUP_DIRECTORY } from '../../src/engine/durability/recover/index-backups.js';
 import { ExportReader } from '../../src/metadata/index/export.js';
 import { decodeLocationRow } from '../../src/metadata/index/schema/blob-rows.js';
-import { usageOf } from '../../src/engine/namespace/transactions/quotas.js';
+import { countedUsage } from '../../src/engine/namespace/transactions/quotas.js';
 import {
-  decodeHeader,
+  decodeRecordHeader,
   encodePrefix,
-  geometryOf,
+  stripeGeometry,
   looksLikeRecord,
   recordSeed,
 } from '../../src/data/storage/format/record.js';
@@ -50,7 +50,7 @@ function shardFault(world: World, location: Location, shard: number): string | u
   const medium = world.machine.mounted(world.directory(place.disk));
   const path = segmentPath(place.segment);
   if (medium === undefined || medium.gone || !medium.has(path)) return `its segment ${path} is not there`;
-  const { shardBytes } = geometryOf(location);
+  const { shardBytes } = stripeGeometry(location);
   const record = medium.file(path).read(place.offset, RECORD_HEADER_BYTES + shardBytes);
   if (record.length < RECORD_HEADER_BYTES + shardBytes) return 'the segment ends before it';
   const header = record.subarray(0, RECORD_HEADER_BYTES);
@@ -118,7 +118,7 @@ export function recordsOn(world: World, disk: DiskNumber): string[] {
       if (!looksLikeRecord(block)) continue;
       let header;
       try {
-        header = decodeHeader(block);
+        header = decodeRecordHeader(block);
       } catch {
         // The record is torn or corrupt, so its blob is unknown.
         continue;
@@ -168,7 +168,7 @@ export async function checkBackups(world: World, wasDamaged: (disk: DiskNumber) 
         const reader = await ExportReader.open(
           piecesOf(medium.file(path).read(0, medium.file(path).size)),
           path,
-          cipherFor('export', world),
+          createCipher('export', world),
         );
         for await (const chunk of reader.rows()) {
           for (const { key, value } of chunk) rows.set(Buffer.from(key).toString('hex'), Buffer.from(value));
@@ -204,7 +204,9 @@ export function heldAtRest(world: World): string | undefined {
   }
   const { quotas } = namespace.metadataStore;
   for (const [quota] of quotas.all()) {
-    const left = Math.min(...quotas.chain(quota).map(([, row]) => (row.bytesMax ?? Infinity) - usageOf(row).bytes));
+    const left = Math.min(
+      ...quotas.chain(quota).map(([, row]) => (row.bytesMax ?? Infinity) - countedUsage(row).bytes),
+    );
     const { bytes } = quotas.room(quota);
     if (bytes !== Math.max(0, left)) return `quota ${quota} has room for ${bytes} bytes, of ${left}`;
   }

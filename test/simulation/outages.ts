@@ -13,7 +13,7 @@ import { DAY_SECONDS, KiB, MiB } from '../../src/base/limits.js';
 import { listLost } from '../../src/admin/lost/lost-files.js';
 import type { ListedLoss } from '../../src/admin/lost/reports.js';
 import { segmentPath } from '../../src/data/storage/format/segment-format.js';
-import { geometryOf } from '../../src/data/storage/format/record.js';
+import { stripeGeometry } from '../../src/data/storage/format/record.js';
 import { RECORD_HEADER_BYTES } from '../../src/data/storage/limits.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { contentOf, O_WRONLY, root, ROOT, writeFile } from '../engine/namespace/fixture.js';
@@ -201,7 +201,7 @@ export class OutageScene {
 
   /** Damages the same frame in more shards of a blob than its code tolerates. */
   destroyFrame(location: Location): void {
-    const at = RECORD_HEADER_BYTES + this.random.below(geometryOf(location).shardBytes);
+    const at = RECORD_HEADER_BYTES + this.random.below(stripeGeometry(location).shardBytes);
     const present = location.shards.filter(({ disk }) => disk !== 0 && !this.world.medium(disk).gone);
     for (const { disk, segment, offset } of present.slice(0, present.length - location.k + 1)) {
       this.world.medium(disk).flip(segmentPath(segment), offset + at);

@@ -2,7 +2,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
 import { Authoriser } from '../../frontend/s3/access/authoriser.js';
-import type { Decision, Sender, Wanted } from '../../frontend/s3/access/request.js';
+import type { Decision, RequestSender, Wanted } from '../../frontend/s3/access/request.js';
 import type { S3Report } from '../monitoring/api/server-report.js';
 import type { ObjectStore } from '../../engine/namespace/api/object-store.js';
 
@@ -16,7 +16,7 @@ export interface AccessContext {
   readonly clock: Pick<Clock, 'now' | 'yield'>;
 }
 
-export function authoriserOf({ store, server, clock }: AccessContext): Authoriser {
+export function createAuthoriser({ store, server, clock }: AccessContext): Authoriser {
   return new Authoriser(store.accounts, {
     region: server?.region ?? DEFAULT_REGION,
     blockPublicAccess: server?.block_public_access,
@@ -26,12 +26,12 @@ export function authoriserOf({ store, server, clock }: AccessContext): Authorise
 }
 
 /** Decides a request that has no headers, and reads the object's tags and ACL if the decision depends on them. */
-export async function decide(
+export async function decideAccess(
   context: AccessContext,
-  sender: Omit<Sender, 'headers' | 'query'>,
+  sender: Omit<RequestSender, 'headers' | 'query'>,
   wanted: Wanted,
 ): Promise<Decision> {
-  const authoriser = authoriserOf(context);
+  const authoriser = createAuthoriser(context);
   const headers = new Map<string, string>();
   const ask = (object: Wanted['object']): Decision =>
     authoriser.authorise({ ...sender, headers, query: new Map() }, { ...wanted, content: { headers }, object });

@@ -5,12 +5,12 @@
 import { isIP } from 'node:net';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { explain, type Decision, type Wanted } from '../../frontend/s3/access/request.js';
-import type { Identity } from '../../frontend/s3/api/caller.js';
-import { policyText } from '../../frontend/s3/auth/keyring.js';
+import type { SignerIdentity } from '../../frontend/s3/api/caller.js';
+import { findPolicyDocument } from '../../frontend/s3/auth/keyring.js';
 import { bareBucket } from '../../frontend/s3/operations/buckets.js';
 import { plainAddress } from '../../frontend/s3/overload/addresses.js';
-import { actionNamed, targetOf, type Action } from '../../frontend/s3/policy/actions.js';
-import { NAME, resourceArn, roleArn, roleNamedBy } from '../../frontend/s3/policy/arns.js';
+import { actionNamed, actionResourceKind, type PolicyAction } from '../../frontend/s3/policy/actions.js';
+import { NAME, resourceArn, roleArn, parseRoleArn } from '../../frontend/s3/policy/arns.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { parseConditionKey } from '../../frontend/s3/policy/keys.js';
 import { roleNamed, userNamed } from '../../engine/objects/accounts/references.js';
@@ -19,7 +19,7 @@ import type { User } from '../../engine/namespace/api/accounts.js';
 import { parseVersionId } from '../../engine/namespace/api/version-ids.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Parsed } from '../api/operation.js';
-import { decide, type AccessContext } from './authoriser.js';
+import { decideAccess, type AccessContext } from './authoriser.js';
 import type { DecisionReport, policyTestFields } from './reports.js';
 
 type Request = Parsed<typeof policyTestFields>;
@@ -31,7 +31,7 @@ const ANY_USER: User = { name: '', uid: 0, gid: 0, policies: [], groups: [], dis
 function identityOf(
   { store, clock }: AccessContext,
   { user, role, sessionName = 'test', sessionPolicy }: Request,
-): Identity | undefined {
+): SignerIdentity | undefined {
   if (user === undefined && role === undefined) return undefined;
   if (sessionPolicy !== undefined) parsePolicy(sessionPolicy, { kind: 'session' });
   if (!new RegExp(`^${NAME}$`).test(sessionName)) {
@@ -40,7 +40,7 @@ function identityOf(
 
   let assumed;
   if (role !== undefined) {
-    const { name } = roleNamed(store.accounts, roleNamedBy(role) ?? role);
+    const { name } = roleNamed(store.accounts, parseRoleArn(role) ?? role);
     assumed = { name, session: sessionName };
   }
 
@@ -50,7 +50,7 @@ function identityOf(
   return { user: user === undefined ? ANY_USER : userNamed(store.accounts, user), keyId: '', session };
 }
 
-function actionOf({ action: text, versionId }: Request): Action {
+function actionOf({ action: text, versionId }: Request): PolicyAction {
   const action = actionNamed(text) ?? actionNamed(`s3:${text}`) ?? actionNamed(`sts:${text}`);
   if (action === undefined) {
     throw new OperatingError('EINVAL', `"${text}" is not an action that this server evaluates`, {
@@ -62,10 +62,10 @@ function actionOf({ action: text, versionId }: Request): Action {
   return actionNamed(action.replace('Object', 'ObjectVersion')) ?? action;
 }
 
-function wantedOf({ store }: AccessContext, request: Request, identity: Identity | undefined): Wanted {
+function wantedOf({ store }: AccessContext, request: Request, identity: SignerIdentity | undefined): Wanted {
   const { resource = '', versionId } = request;
   const action = actionOf(request);
-  const target = targetOf(action);
+  const target = actionResourceKind(action);
   if (versionId !== undefined && target !== 'object') refuse('EINVAL', `${action} does not apply to a version`);
   if (target === 'service') {
     return /^(arn:aws:s3:::)?\*?$/.test(resource) ? { action } : refuse('EINVAL', `${action} takes no resource`);
@@ -74,7 +74,7 @@ function wantedOf({ store }: AccessContext, request: Request, identity: Identity
     const resources = { role: 'a role', bucket: 'a bucket', object: 'BUCKET/KEY' };
     refuse('EINVAL', `${action} needs ${resources[target]}`);
   }
-  if (target === 'role') return { action, role: roleNamed(store.accounts, roleNamedBy(resource) ?? resource) };
+  if (target === 'role') return { action, role: roleNamed(store.accounts, parseRoleArn(resource) ?? resource) };
 
   const [, name = '', key = ''] = /^(?:s3:\/\/|arn:aws:s3:::)?([^/]*)\/?(.*)$/s.exec(resource) ?? [];
   if (target === 'object' && key === '') refuse('EINVAL', `${action} applies to an object, so give BUCKET/KEY`);
@@ -119,14 +119,14 @@ function statementOf(
   let document: string | undefined;
   if (by === 'bucket policy') document = wanted.bucket?.settings.get(ACCESS_SETTINGS.policy);
   else if (by === 'session policy') document = request.sessionPolicy;
-  else document = policyText(store.accounts, name);
+  else document = findPolicyDocument(store.accounts, name);
   const { Statement } = JSON.parse(document ?? '{}') as { Statement?: unknown };
   const text = JSON.stringify([Statement].flat()[statement.number - 1] ?? {}, undefined, 2);
   return { number: statement.number, sid: statement.sid ?? null, text };
 }
 
 /** Returns the reason for which the server refuses a request before it looks at any policy. */
-function refusalOf(identity: Identity | undefined, { action }: Wanted): string | undefined {
+function refusalOf(identity: SignerIdentity | undefined, { action }: Wanted): string | undefined {
   if (identity?.user.disabled === true) return `the user "${identity.user.name}" is disabled`;
   return identity?.session !== undefined && action.startsWith('sts:')
     ? 'temporary credentials cannot obtain further ones'
@@ -156,12 +156,12 @@ export async function testPolicy(context: AccessContext, request: Request): Prom
   const signature =
     identity && ({ version: 'AWS4-HMAC-SHA256', type: 'REST-HEADER', seconds: context.clock.now().seconds } as const);
   const client = { address: plainAddress(sourceIp.toLowerCase()), secure: tls, tlsVersion: tls ? '1.3' : undefined };
-  const decision = await decide(context, { identity, signature, client }, { ...wanted, given });
+  const decision = await decideAccess(context, { identity, signature, client }, { ...wanted, given });
   if (action === 's3:ListAllMyBuckets' && decision.allowed && decision.by === 'default') {
     notes.add("It lists only the user's own buckets.");
   }
 
-  const ofBucket = bucket && resourceArn(bucket.name, targetOf(action) === 'object' ? key : '');
+  const ofBucket = bucket && resourceArn(bucket.name, actionResourceKind(action) === 'object' ? key : '');
   const subject = { action, resource: ofBucket ?? (role === undefined ? '*' : roleArn(role.name)) };
   const refusal = refusalOf(identity, wanted);
   const reason = explain(decision, action);

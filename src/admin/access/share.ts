@@ -8,11 +8,11 @@ import type { Signing } from '../../base/net/signing.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { percentEncode, percentEncodePath } from '../../base/values/percent-encoding.js';
 import { explain } from '../../frontend/s3/access/request.js';
-import type { Identity } from '../../frontend/s3/api/caller.js';
+import type { SignerIdentity } from '../../frontend/s3/api/caller.js';
 import { activeUser, Keyring } from '../../frontend/s3/auth/keyring.js';
 import { presignGet } from '../../frontend/s3/auth/presign.js';
 import type { ConditionKey } from '../../frontend/s3/policy/keys.js';
-import { storedKey } from '../../frontend/s3/protocol/leading-slashes.js';
+import { storedObjectKey } from '../../frontend/s3/protocol/leading-slashes.js';
 import { parseRequestUri } from '../../frontend/s3/protocol/request-uri.js';
 import { openWebToken } from '../../frontend/s3/sso/web-token.js';
 import { keysOfUser, keyWithId, userNamed } from '../../engine/objects/accounts/references.js';
@@ -20,7 +20,7 @@ import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
 import type { AccessKey, AccountView } from '../../engine/namespace/api/accounts.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import type { Parsed } from '../api/operation.js';
-import { decide, type AccessContext, authoriserOf } from './authoriser.js';
+import { decideAccess, type AccessContext, createAuthoriser } from './authoriser.js';
 import type { ShareReport, shareFields } from './reports.js';
 
 type Request = Parsed<typeof shareFields>;
@@ -35,7 +35,7 @@ type Signer = Signing['key'] & Pick<AccessKey, 'user' | 'expiresSeconds'>;
 
 interface ChosenKey {
   readonly signer: Signer;
-  readonly identity: Identity;
+  readonly identity: SignerIdentity;
 }
 
 const endOf = (key: Signer): number => key.expiresSeconds ?? Number.MAX_SAFE_INTEGER;
@@ -122,7 +122,7 @@ function pathOf(url: URL, { domain }: Server, { bucket, key }: Request): string 
  * refusal.
  */
 function forAnyClient(context: AccessContext, bucket: Bucket): Bucket {
-  const { policy } = authoriserOf(context).rulesOf(bucket);
+  const { policy } = createAuthoriser(context).rulesOf(bucket);
   if (typeof policy !== 'object') return bucket;
   const document = JSON.parse(bucket.settings.get(ACCESS_SETTINGS.policy) ?? '{}') as { Statement?: unknown };
   const Statement = [document.Statement].flat().filter((_, i) => {
@@ -137,7 +137,7 @@ function forAnyClient(context: AccessContext, bucket: Bucket): Bucket {
 /** Returns a warning if only some clients may use the URL. @throws OperatingError EACCES if none may */
 async function checkAccess(
   context: AccessContext,
-  identity: Identity,
+  identity: SignerIdentity,
   bucket: Bucket,
   key: string,
   url: URL,
@@ -154,7 +154,7 @@ async function checkAccess(
   ): Promise<{ allowed: boolean; dependsOnClient: boolean; hasStatement: boolean; reason: string }> => {
     const asked: ConditionKey[] = [];
     const client = { address: SOME_ADDRESS, secure, tlsVersion: secure ? '1.3' : undefined };
-    const decision = await decide(
+    const decision = await decideAccess(
       context,
       { identity, signature, client },
       { action, bucket: about, key, given: (name) => void asked.push(name) },
@@ -194,7 +194,7 @@ export async function share(context: AccessContext, bucket: Bucket, request: Req
   if (key === '' || (await store.head(bucket, key)) === undefined) {
     throw new OperatingError('ENOENT', `the bucket "${bucket.name}" has no object "${key}"`);
   }
-  if (storedKey(key, server.compat) !== key) {
+  if (storedObjectKey(key, server.compat) !== key) {
     throw new OperatingError('EINVAL', 'with --compat minio, a URL cannot name a key that begins with a slash');
   }
 

@@ -4,8 +4,8 @@ import { text, texts } from '../../base/data/schemas.js';
 import { userNamed, groupNamed } from '../../engine/objects/accounts/references.js';
 import type { AccountEdit, Group } from '../../engine/namespace/api/accounts.js';
 import { operation } from '../api/operation.js';
-import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
-import { rowsToChange, without, changing, names, alreadyExists, policyNames, reading, tally } from './names.js';
+import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
+import { rowsToChange, removeNames, changing, names, alreadyExists, policyNames, reading, tally } from './names.js';
 import { type GroupDetails, groupDetails, groupDetailsSchema, groupReportSchema, groupReport } from './reports.js';
 
 function addMembers(edit: AccountEdit, group: Group, users: readonly string[] | undefined): GroupDetails {
@@ -23,7 +23,7 @@ function removeMembers(edit: AccountEdit, group: string, users: readonly string[
     const absent = (): string => `the user "${name}" is not in the group "${group}"`;
     edit.putUser({
       ...user,
-      groups: without(user.groups, [group], absent, '"ostraka user show" lists the groups of a user.'),
+      groups: removeNames(user.groups, [group], absent, '"ostraka user show" lists the groups of a user.'),
     });
   }
   return users;
@@ -53,7 +53,7 @@ export const groupOperations = [
     answer: pageSchema(groupReportSchema),
     run({ store: { accounts } }, { after }) {
       const members = tally(accounts.users().map(({ groups }) => groups));
-      return pageOf(accounts.groups(), nameOf, after, (group) =>
+      return buildPage(accounts.groups(), getName, after, (group) =>
         groupReport(accounts, group, members.get(group.name) ?? 0),
       );
     },

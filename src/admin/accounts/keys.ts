@@ -8,7 +8,7 @@ import { refuse } from '../../base/errors.js';
 import { keyWithId, userNamed } from '../../engine/objects/accounts/references.js';
 import type { AccessKey, AccountEdit } from '../../engine/namespace/api/accounts.js';
 import { operation, type Parsed } from '../api/operation.js';
-import { pageFields, pageSchema, pageOf } from '../api/page.js';
+import { pageFields, pageSchema, buildPage } from '../api/page.js';
 import { SECONDS_MAX } from '../limits.js';
 import { changing, checkSecret, reading } from './names.js';
 import {
@@ -108,7 +108,7 @@ export const keyOperations = [
     run({ store: { accounts }, clock }, { after }) {
       const describe = (key: AccessKey): KeyReport =>
         keyReport({ view: accounts, nowSeconds: clock.now().seconds }, key);
-      return pageOf(accounts.accessKeys(), ({ id }) => id, after, describe);
+      return buildPage(accounts.accessKeys(), ({ id }) => id, after, describe);
     },
   }),
   operation({

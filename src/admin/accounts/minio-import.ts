@@ -9,7 +9,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { sha256Of } from '../../base/crypto/sha256.js';
 import { asOperatingError, refuse } from '../../base/errors.js';
-import { quoted } from '../../frontend/s3/policy/errors.js';
+import { quotePolicyText } from '../../frontend/s3/policy/errors.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { asMinioPolicy } from '../../frontend/s3/policy/minio.js';
 import {
@@ -19,7 +19,7 @@ import {
   type AccountEdit,
   type Accounts,
 } from '../../engine/namespace/api/accounts.js';
-import type { Owner } from '../../engine/namespace/api/object-store.js';
+import type { FileOwner } from '../../engine/namespace/api/object-store.js';
 import { IMPORT_NOTES_BYTES_MAX } from '../limits.js';
 import type { MinioArchive, ServiceAccount } from './minio-archive.js';
 import { checkSecret, policyName } from './names.js';
@@ -41,8 +41,8 @@ const EVERYTHING = {
   Statement: [{ Effect: 'Allow', Action: ['s3:*'], Resource: ['arn:aws:s3:::*'] }],
 };
 
-export interface ImportOptions {
-  readonly owner: Owner;
+export interface MinioImportOptions {
+  readonly owner: FileOwner;
   readonly rootUser: string | undefined;
   readonly replace: boolean;
   readonly dryRun: boolean;
@@ -123,7 +123,7 @@ class Importer {
     private readonly accounts: Pick<Accounts, 'edit'>,
     private readonly clock: Clock,
     private readonly archive: MinioArchive,
-    private readonly options: ImportOptions,
+    private readonly options: MinioImportOptions,
   ) {
     for (const [group, { members }] of archive['groups.json']) {
       for (const member of members) {
@@ -137,7 +137,7 @@ class Importer {
     const { rootUser } = this.options;
     const users = archive['users.json'];
     if (rootUser !== undefined && users.has(rootUser)) {
-      refuse('EINVAL', `${quoted(rootUser)} is an ordinary user in the archive, not the root user`);
+      refuse('EINVAL', `${quotePolicyText(rootUser)} is an ordinary user in the archive, not the root user`);
     }
 
     const policies = new Map(archive['policies.json']);
@@ -169,13 +169,13 @@ class Importer {
     ];
     for (const [name, attached] of external.filter(([, each]) => each.length > 0)) {
       this.skipped.push(
-        `The mapping of ${quoted(name)} to ${quoted(attached.join())}: it belongs to an identity provider.`,
+        `The mapping of ${quotePolicyText(name)} to ${quotePolicyText(attached.join())}: it belongs to an identity provider.`,
       );
     }
 
     const missingKeys = await this.accounts.edit((edit) => this.#missingKeys(edit));
     for (const { id, user } of missingKeys) {
-      const subject = `The key ${quoted(id)} of the user ${quoted(user)}`;
+      const subject = `The key ${quotePolicyText(id)} of the user ${quotePolicyText(user)}`;
       if (this.options.disableMissing === true) {
         await this.accounts.edit((edit) => {
           if (edit.accessKey(id) !== undefined) edit.changeKey(id, { disabled: true });
@@ -231,7 +231,7 @@ class Importer {
         if (counts.kind === kind) counts[outcome]++;
       }
     };
-    const about = (name: string, text: string): string => `The ${kind} ${quoted(name)}: ${text}.`;
+    const about = (name: string, text: string): string => `The ${kind} ${quotePolicyText(name)}: ${text}.`;
     await this.clock.yield();
     try {
       const done = await this.accounts.edit((edit) =>
@@ -270,7 +270,7 @@ class Importer {
   }
 
   #need(kind: Kind, name: string): void {
-    if (!this.#carried[kind].has(name)) refuse('ENOENT', `its ${kind} ${quoted(name)} was not imported`);
+    if (!this.#carried[kind].has(name)) refuse('ENOENT', `its ${kind} ${quotePolicyText(name)} was not imported`);
   }
 
   /** Returns the names in the pool. MinIO ignores an attached policy that no longer exists. */
@@ -332,7 +332,7 @@ class Importer {
       for (const group of memberships) this.#need('group', group);
       const stopping = memberships.find((group) => this.archive['groups.json'].get(group)?.status !== 'enabled');
       if (stopping !== undefined) {
-        warn(`it is disabled, because MinIO refuses the members of the disabled group ${quoted(stopping)}`);
+        warn(`it is disabled, because MinIO refuses the members of the disabled group ${quotePolicyText(stopping)}`);
       }
 
       const wanted = {
@@ -373,19 +373,19 @@ class Importer {
     const { parent: user, secretKey: secret, claims, groups } = account;
     const apply: Step['apply'] = (edit, warn) => {
       if (['sub', 'roleArn', 'ldapUser'].some((claim) => claim in claims)) {
-        refuse('ENOENT', `its user ${quoted(user)} belongs to an identity provider`);
+        refuse('ENOENT', `its user ${quotePolicyText(user)} belongs to an identity provider`);
       }
       if (!this.archive['users.json'].has(user) && user !== this.options.rootUser) {
         refuse(
           'ENOENT',
-          `its user ${quoted(user)} is not in the archive; if that is MinIO's root user, name it with --root-user`,
+          `its user ${quotePolicyText(user)} is not in the archive; if that is MinIO's root user, name it with --root-user`,
         );
       }
 
       this.#need('user', user);
       const other = groups.find((group) => this.#groupsOf.get(user)?.has(group) !== true);
       if (other !== undefined) {
-        refuse('EINVAL', `it has the policies of the group ${quoted(other)}, which its user is not in`);
+        refuse('EINVAL', `it has the policies of the group ${quotePolicyText(other)}, which its user is not in`);
       }
 
       const disabled = !['on', 'enabled', ''].includes(account.status);
@@ -423,7 +423,7 @@ export async function importFromMinio(
   accounts: Accounts,
   clock: Clock,
   archive: MinioArchive,
-  options: ImportOptions,
+  options: MinioImportOptions,
 ): Promise<ImportReport> {
   const importer = new Importer(options.dryRun ? accounts.scratch() : accounts, clock, archive, options);
   await importer.run();

@@ -38,7 +38,7 @@ export function rowsToChange(names: readonly string[] = []): string[] {
  * Removes names from a list. An absent name is an error, so that a mistyped revocation does not appear to succeed.
  * @param absent describes that error
  */
-export function without(
+export function removeNames(
   list: readonly string[],
   names: readonly string[],
   absent: (name: string) => string,

@@ -6,14 +6,14 @@ import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
 import { groupNamed, noSuch, referrers, roleNamed, userNamed } from '../../engine/objects/accounts/references.js';
 import type { AccountEdit, Accounts, AccountView } from '../../engine/namespace/api/accounts.js';
 import { type Parsed, operation } from '../api/operation.js';
-import { type Page, pageOf, pageFields, pageSchema, nameOf } from '../api/page.js';
+import { type ListPage, buildPage, pageFields, pageSchema, getName } from '../api/page.js';
 import {
   alreadyExists,
   policyName,
   policyNames,
   rowsToChange,
   tally,
-  without,
+  removeNames,
   names,
   changing,
   reading,
@@ -60,14 +60,14 @@ async function createPolicy(
   });
 }
 
-function listPolicies(view: AccountView, after: string): Page<PolicyReport> {
+function listPolicies(view: AccountView, after: string): ListPage<PolicyReport> {
   const counts = tally([...view.users(), ...view.groups(), ...view.roles()].map(({ policies }) => policies));
   const report = (policy: string): PolicyReport => ({
     policy,
     built_in: BUILT_IN_POLICIES.has(policy),
     attachment_count: counts.get(policy) ?? 0,
   });
-  return pageOf([...BUILT_IN_POLICIES.keys(), ...view.policies().map(nameOf)], String, after, report);
+  return buildPage([...BUILT_IN_POLICIES.keys(), ...view.policies().map(getName)], String, after, report);
 }
 
 function policyDetails(view: AccountView, policy: string): PolicyDetails {
@@ -93,7 +93,7 @@ function changeAttachments(
     const absent = (policy: string): string => `the policy "${policy}" is not attached to the ${kind} "${holder.name}"`;
     return {
       ...holder,
-      policies: without(holder.policies, policies, absent, `"ostraka ${kind} show" lists what is attached.`),
+      policies: removeNames(holder.policies, policies, absent, `"ostraka ${kind} show" lists what is attached.`),
     };
   };
   const users = rowsToChange(request.users);

@@ -7,8 +7,8 @@ import { roleNamed } from '../../engine/objects/accounts/references.js';
 import type { AccountEdit, AccountView, Role } from '../../engine/namespace/api/accounts.js';
 import { ROLE_SESSION_SECONDS } from '../../engine/namespace/limits.js';
 import { type Parsed, operation } from '../api/operation.js';
-import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
-import { alreadyExists, policyNames, without, names, changing, reading } from './names.js';
+import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
+import { alreadyExists, policyNames, removeNames, names, changing, reading } from './names.js';
 import { roleReport, roleReportSchema } from './reports.js';
 
 const roleFields = {
@@ -41,7 +41,7 @@ function changeRole(
   ): string[] => {
     const absent = (other: string): string =>
       `the ${kind} "${other}" is not among those that the role "${name}" trusts`;
-    return without([...list, ...added], removed, absent, '"ostraka role show" lists them.');
+    return removeNames([...list, ...added], removed, absent, '"ostraka role show" lists them.');
   };
   const role = edit.putRole({
     name,
@@ -91,7 +91,7 @@ export const roleOperations = [
     answer: pageSchema(roleReportSchema),
     // The trust policies could make a page too large.
     run: ({ store: { accounts } }, { after }) =>
-      pageOf(accounts.roles(), nameOf, after, (role) => roleReport(accounts, role, false)),
+      buildPage(accounts.roles(), getName, after, (role) => roleReport(accounts, role, false)),
   }),
   operation({
     name: 'role-show',

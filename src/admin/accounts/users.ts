@@ -7,10 +7,10 @@ import { ownUid } from '../../pool/config/folders.js';
 import { UNPRIVILEGED_ID } from '../../engine/objects/accounts/account-store.js';
 import { userNamed } from '../../engine/objects/accounts/references.js';
 import type { AccountEdit, User } from '../../engine/namespace/api/accounts.js';
-import type { ObjectStore, Owner } from '../../engine/namespace/api/object-store.js';
-import type { Host } from '../api/host.js';
+import type { ObjectStore, FileOwner } from '../../engine/namespace/api/object-store.js';
+import type { OperationContext } from '../api/host.js';
 import { type Parsed, operation } from '../api/operation.js';
-import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
+import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
 import { alreadyExists, policyNames, names, changing, reading, ROOT_USER } from './names.js';
 import {
@@ -38,7 +38,7 @@ export const reuseName = about(
 export type UserChange = Parsed<typeof userFields> & { readonly disabled?: boolean | undefined };
 
 /** A remote client must not create files that belong to root unless the operator asks for that. */
-export function defaultOwner(): Owner {
+export function defaultOwner(): FileOwner {
   return ownUid() === 0
     ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID }
     : { uid: ownUid(), gid: process.getegid?.() ?? UNPRIVILEGED_ID };
@@ -76,7 +76,7 @@ function details(edit: AccountEdit, { buckets }: ObjectStore, user: User): UserD
   return userDetails({ view: edit, nowSeconds: edit.nowSeconds }, buckets, user);
 }
 
-async function refuseOwnerElsewhere({ cluster }: Host, user: string): Promise<void> {
+async function refuseOwnerElsewhere({ cluster }: OperationContext, user: string): Promise<void> {
   if (user === '') return;
   const [first, ...rest] = (await cluster?.bucketsOf(user)) ?? [];
   if (first === undefined) return;
@@ -146,7 +146,7 @@ export const userOperations = [
       }),
     ),
     run: ({ store: { accounts }, isServer }, { after }) =>
-      pageOf(accounts.users(), nameOf, after, (user) => ({
+      buildPage(accounts.users(), getName, after, (user) => ({
         ...userReport(accounts, user),
         ...(isServer && user.name === ROOT_USER && { server_root: true }),
       })),

@@ -7,13 +7,13 @@ import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError } from '../../base/errors.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { isValidStoreAddress } from '../../data/disk/s3/address.js';
-import type { Action, AdminLog } from '../monitoring/audit/admin-log.js';
+import type { AdminAction, AdminLog } from '../monitoring/audit/admin-log.js';
 import { ownCaller, TOKEN_USER } from '../monitoring/audit/caller.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
-import { type Call, isChange } from './operation.js';
+import { asFields } from '../monitoring/audit/filter.js';
+import { type OperationCall, isChange } from './operation.js';
 
 interface Running {
-  readonly action: Action;
+  readonly action: AdminAction;
   /** The fields of the answers that are recorded. */
   readonly answer: readonly string[];
   /** An error's message may quote the request, so it is recorded only if every text of the request is. */
@@ -29,7 +29,7 @@ export class ControlAudit {
   constructor(private readonly log: AdminLog) {}
 
   /** Runs `handle`, records the outcome, and passes it on. */
-  async run(call: Call, handle: () => unknown): Promise<unknown> {
+  async run(call: OperationCall, handle: () => unknown): Promise<unknown> {
     const { operation, request, connection } = call;
     const continued = isSame(this.#unfinished.get(connection)?.next, request) ? this.#take(connection) : undefined;
     const running = continued ?? this.#begin(call);
@@ -46,7 +46,7 @@ export class ControlAudit {
     }
 
     for (const name of running.answer) {
-      const value = fieldsOf(answer)[name];
+      const value = asFields(answer)[name];
       const before = action.details[detailName(action.operation, name)];
       // The counts of the steps add up.
       const total = continued && typeof value === 'number' && typeof before === 'number' ? value + before : value;
@@ -60,7 +60,7 @@ export class ControlAudit {
     return answer;
   }
 
-  #begin(call: Call): Running | undefined {
+  #begin(call: OperationCall): Running | undefined {
     const { verb, on_host: host, ...fields } = call.request;
     const { fields: named = [], answer = [], as, when } = call.operation.audit ?? {};
     const isRecorded = when?.(fields) ?? isChange(call);
@@ -107,7 +107,7 @@ export class ControlAudit {
  * costly to encode.
  */
 function isSame(expected: unknown, request: object): boolean {
-  if (fieldsOf(expected).verb !== fieldsOf(request).verb) return false;
+  if (asFields(expected).verb !== asFields(request).verb) return false;
   return isDeepStrictEqual(JSON.parse(JSON.stringify(expected)), JSON.parse(JSON.stringify(request)));
 }
 

@@ -11,7 +11,7 @@ import { SUBCODES } from '../../base/subcodes.js';
 const PARTITIONS_AT_ONCE = 16;
 
 /** The maps are in the order in which the partitions were given. */
-export interface Coverage<T> {
+export interface PartitionCoverage<T> {
   readonly covered: Map<number, T>;
   /** The partitions that do not have what the request names, which is no failure. */
   readonly absent: Map<number, OperatingError>;
@@ -31,7 +31,11 @@ export interface FanOutOptions {
 
 export const numbersBelow = (count: number): number[] => Array.from({ length: count }, (_, number) => number);
 
-export const emptyCoverage = <T>(): Coverage<T> => ({ covered: new Map(), absent: new Map(), missing: new Map() });
+export const emptyPartitionCoverage = <T>(): PartitionCoverage<T> => ({
+  covered: new Map(),
+  absent: new Map(),
+  missing: new Map(),
+});
 
 export const isNotHere = ({ subcode }: { readonly subcode?: string | undefined }): boolean =>
   subcode === SUBCODES.notHere;
@@ -51,7 +55,11 @@ export function meaningFailure(thrown: unknown): never {
 }
 
 /** Records the outcome of a partition, in place of an earlier one. */
-export async function recordOutcome<T>(coverage: Coverage<T>, partition: number, outcome: Promise<T>): Promise<void> {
+export async function recordOutcome<T>(
+  coverage: PartitionCoverage<T>,
+  partition: number,
+  outcome: Promise<T>,
+): Promise<void> {
   const { covered, absent, missing } = coverage;
   for (const map of [covered, absent, missing]) map.delete(partition);
   try {
@@ -66,8 +74,8 @@ export async function recordOutcome<T>(coverage: Coverage<T>, partition: number,
 export async function fanOut<T>(
   { partitions, order, stopsAt }: FanOutOptions,
   work: (partition: number) => Promise<T>,
-): Promise<Coverage<T>> {
-  const coverage = emptyCoverage<T>();
+): Promise<PartitionCoverage<T>> {
+  const coverage = emptyPartitionCoverage<T>();
   const slots = new Semaphore(PARTITIONS_AT_ONCE);
   const begun = new Map<number, Promise<T>>();
   const begin = (partition: number): Promise<T> => {
@@ -87,7 +95,7 @@ export async function fanOut<T>(
 }
 
 /** Returns the error that stands for all partitions, if a list of them would only repeat it. */
-export function commonError({ covered, absent, missing }: Coverage<unknown>): OperatingError | undefined {
+export function commonError({ covered, absent, missing }: PartitionCoverage<unknown>): OperatingError | undefined {
   const failures = [...missing.values()];
   const [firstAbsence] = absent.values();
   const first = failures[0] ?? firstAbsence;
@@ -100,7 +108,7 @@ export function commonError({ covered, absent, missing }: Coverage<unknown>): Op
  * @param advice follows the hint if some partitions have succeeded
  * @throws OperatingError unless at least one partition has answered, and none is missing
  */
-export function completeAnswers<T>(coverage: Coverage<T>, advice = ''): T[] {
+export function completeAnswers<T>(coverage: PartitionCoverage<T>, advice = ''): T[] {
   const { covered, missing } = coverage;
   const common = commonError(coverage);
   if (common !== undefined) throw common;

@@ -1,6 +1,6 @@
 /**
  * What the handlers of operations work on. The daemon provides both interfaces, and a node of a cluster provides the
- * `Service`.
+ * `ControlService`.
  */
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
@@ -13,7 +13,7 @@ import type { S3Settings, WebsiteSettings } from '../../pool/config/s3-settings.
 import type { ServerOptions } from '../../pool/config/server-settings.js';
 import type { Mount } from '../../frontend/api/mount.js';
 import type { EventService } from '../monitoring/alerts/event-service.js';
-import type { Receiver, ReceiverEdit } from '../monitoring/alerts/receivers.js';
+import type { AlertReceiver, ReceiverEdit } from '../monitoring/alerts/receivers.js';
 import type { AlertTest, DeliveryReport, ReceiverReport } from '../monitoring/api/event-report.js';
 import type { S3Report, ConsoleReport, WebsiteServerReport } from '../monitoring/api/server-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
@@ -21,7 +21,7 @@ import type { TrafficHistory } from '../monitoring/api/traffic-report.js';
 import type { ClusterAlerts } from '../monitoring/alerts/event-service.js';
 import type * as Whole from '../monitoring/api/whole-cluster.js';
 import type { AuditLog } from '../monitoring/audit/audit-log.js';
-import type { Caller } from '../monitoring/audit/caller.js';
+import type { AuditCaller } from '../monitoring/audit/caller.js';
 import type { Bucket, ObjectStore, UploadTotals } from '../../engine/namespace/api/object-store.js';
 import type { MovedBuckets } from '../../engine/namespace/api/snapshots.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
@@ -34,8 +34,8 @@ import type { Folders } from '../../pool/config/folders.js';
 import type { Pool } from '../../pool/pool.js';
 import type { TargetService } from '../../copies/targets/target-service.js';
 import type { Tasks } from './paged-task.js';
-import type { Scope } from '../../pool/config/cluster-settings.js';
-import type { Layout } from '../../base/data/bucket-layout.js';
+import type { ClusterNameScope } from '../../pool/config/cluster-settings.js';
+import type { BucketLayout } from '../../base/data/bucket-layout.js';
 import type { PartitionsPage } from './partitions-page.js';
 
 export const stopProgressSchema = v.object({
@@ -68,11 +68,11 @@ export interface Origin {
   /** Aborts when no further request will follow. */
   readonly connection: AbortSignal;
   /** Who has sent the request. Undefined for a command that has not introduced itself. */
-  readonly caller: Caller | undefined;
+  readonly caller: AuditCaller | undefined;
 }
 
 /** The process that answers on a control socket. */
-export interface Service {
+export interface ControlService {
   status(origin: Origin): Promise<StatusReport>;
   writers(): Promise<{ readonly mountpoint: string | null; readonly paths: readonly string[] }>;
   /** Returns whether the process stays up for other connections. */
@@ -95,7 +95,7 @@ export interface Service {
 
 export interface ReceiverStore {
   receivers(): Promise<{ items: (ReceiverReport & DeliveryReport)[] }>;
-  changeReceivers(edit: ReceiverEdit): Promise<Receiver>;
+  changeReceivers(edit: ReceiverEdit): Promise<AlertReceiver>;
 }
 
 export interface ServerControl {
@@ -114,7 +114,9 @@ export interface ServerControl {
 /** All partitions and nodes of a cluster, as any node reaches them. */
 export interface WholeCluster extends ReceiverStore {
   /** Changes what the cluster's name stands for, if `wanted` is given. */
-  scope(wanted: Scope | undefined): Promise<{ cluster: string; partitions: number; scope: Scope; fans_out: true }>;
+  scope(
+    wanted: ClusterNameScope | undefined,
+  ): Promise<{ cluster: string; partitions: number; scope: ClusterNameScope; fans_out: true }>;
   readonly tasks: { more(connection: AbortSignal): Promise<PartitionsPage> };
   status(): Promise<Whole.ClusterStatus>;
   audit(request: Whole.ClusterAuditRequest): Promise<Whole.ClusterAudit>;
@@ -147,7 +149,7 @@ export interface RestOfCluster {
 }
 
 /** An open pool with its services. */
-export interface Host {
+export interface OperationContext {
   readonly pool: Pool;
   readonly store: ObjectStore;
   readonly clock: Clock;
@@ -196,7 +198,7 @@ export interface Host {
 
 /** Shows and changes how the keys of a bucket are divided among a cluster's partitions. */
 export interface RangeControl {
-  status(bucket: string): Promise<{ layout: Layout; failure: OperatingError | undefined }>;
+  status(bucket: string): Promise<{ layout: BucketLayout; failure: OperatingError | undefined }>;
   membersOf(bucket: string): number[];
   uploadTotals(bucket: Bucket): Promise<(UploadTotals | undefined)[]>;
   move(bucket: string, to: number, key?: string, force?: boolean): Promise<void>;

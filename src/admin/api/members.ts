@@ -1,20 +1,20 @@
 /** What the operations on disks, storage classes and jobs share. */
 import { OperatingError } from '../../base/errors.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { type MembershipChanger, findMember } from '../../pool/members/membership-changer.js';
 import type { Pool } from '../../pool/pool.js';
-import type { Host } from './host.js';
+import type { OperationContext } from './host.js';
 
 /** How long a request waits for the probe of the disks. It proceeds without a disk that hangs. */
 const PROBE_LIMIT_MS = 5000;
 
 /** Probes the disks, because a request often comes right after the operator has unplugged or reconnected one. */
-export async function probeDisksNow({ pool, clock }: Pick<Host, 'pool' | 'clock'>): Promise<void> {
+export async function probeDisksNow({ pool, clock }: Pick<OperationContext, 'pool' | 'clock'>): Promise<void> {
   await Promise.race([pool.diskSet.probeNow(), clock.sleep(PROBE_LIMIT_MS)]);
 }
 
 /** @param refusal says what cannot be done @throws OperatingError EROFS */
-export function membersOf(
+export function requireMembershipChanger(
   { members, readOnlyReason }: Pool,
   refusal: string,
   hint = 'It was mounted read-only.',
@@ -24,6 +24,6 @@ export function membersOf(
 }
 
 /** @param name a disk's path, its number or a prefix of its id @throws OperatingError */
-export function memberNamed({ diskSet }: Pool, name: string): Member {
+export function memberNamed({ diskSet }: Pool, name: string): PoolMember {
   return findMember(diskSet.membership, name, (number) => diskSet.disk(number)?.directory);
 }

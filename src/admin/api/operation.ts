@@ -5,10 +5,10 @@
 import * as v from 'valibot';
 import { about, type Infer } from '../../base/data/schemas.js';
 import type { OperatingError } from '../../base/errors.js';
-import type { Origin, Host, Service } from './host.js';
+import type { Origin, OperationContext, ControlService } from './host.js';
 
-export type Fields = Readonly<Record<string, unknown>>;
-export type AnyRequest = Fields & { readonly verb: string };
+export type RequestFields = Readonly<Record<string, unknown>>;
+export type AnyRequest = RequestFields & { readonly verb: string };
 
 /**
  * Who may call an operation besides the control socket. A stolen session or token must not be able to run a program, or
@@ -88,7 +88,7 @@ export interface Partitions {
 /** What the partitions must agree on before any of them gets a request. */
 export interface Plan {
   /** Returns the fields that differ for a partition. @throws OperatingError if it is to get no request */
-  readonly fieldsFor: (partition: number) => Fields;
+  readonly fieldsFor: (partition: number) => RequestFields;
   readonly gaps?: readonly string[];
 }
 
@@ -113,11 +113,11 @@ export interface Steps<Request, Answer> {
   /** The operation that takes the later steps. */
   readonly verb: string;
   /** Returns the fields of the next request, or undefined after the last step. */
-  readonly next: (answer: Answer, request: Request) => Fields | undefined;
+  readonly next: (answer: Answer, request: Request) => RequestFields | undefined;
   /** Combines the answers so far with the next one. */
   readonly join: (total: Answer, step: Answer) => Answer;
   /** Returns the fields with which a step that has failed still gives its answer. */
-  readonly afterError?: (error: OperatingError) => Fields | undefined;
+  readonly afterError?: (error: OperatingError) => RequestFields | undefined;
 }
 
 interface Declaration<On, Request, Answer> {
@@ -165,15 +165,16 @@ interface Signature<Name extends string, Request extends v.ObjectEntries, Answer
 }
 
 /** An operation as the code that serves all of them sees it. */
-export type OperationOn<On> = Signature<string, v.ObjectEntries, v.GenericSchema> & Declaration<On, Fields, unknown>;
+export type OperationOn<On> = Signature<string, v.ObjectEntries, v.GenericSchema> &
+  Declaration<On, RequestFields, unknown>;
 
 export type Parsed<Request extends v.ObjectEntries> = v.InferOutput<v.StrictObjectSchema<Request, undefined>>;
 
 type Declare<On, Extra> = <const Name extends string, Request extends v.ObjectEntries, Answer extends v.GenericSchema>(
   declaration: Signature<Name, Request, Answer> &
     Declaration<On, NoInfer<Parsed<Request>>, NoInfer<Infer<Answer>>> &
-    (On extends Host ? { readonly route: unknown } : unknown),
-) => Signature<Name, Request, Answer> & Declaration<On, Fields, unknown> & Extra;
+    (On extends OperationContext ? { readonly route: unknown } : unknown),
+) => Signature<Name, Request, Answer> & Declaration<On, RequestFields, unknown> & Extra;
 
 /**
  * Returns a function that checks the parts of a declaration against its schemas. The table passes them only what those
@@ -184,24 +185,25 @@ export function declaring<On, Extra extends object>(extra: Extra): Declare<On, E
 }
 
 /** Declares an operation on an open pool. */
-export const operation = declaring<Host, { readonly on: 'pool' }>({ on: 'pool' });
+export const operation = declaring<OperationContext, { readonly on: 'pool' }>({ on: 'pool' });
 
 /** Declares an operation on the process. In a cluster the node answers it. */
-export const serviceOperation = declaring<Service, { readonly on: 'service' }>({ on: 'service' });
+export const serviceOperation = declaring<ControlService, { readonly on: 'service' }>({ on: 'service' });
 
-export type Operation =
-  (OperationOn<Host> & { readonly on: 'pool' }) | (OperationOn<Service> & { readonly on: 'service' });
+export type AdminOperation =
+  | (OperationOn<OperationContext> & { readonly on: 'pool' })
+  | (OperationOn<ControlService> & { readonly on: 'service' });
 
 /** A request that its operation's schema has accepted. */
-export interface Call<Op = Operation> extends Origin {
+export interface OperationCall<Op = AdminOperation> extends Origin {
   readonly operation: Op;
   readonly request: AnyRequest;
 }
 
 /** A call without its origin. */
-export type Asked<Op = Operation> = Pick<Call<Op>, 'operation' | 'request'>;
+export type ParsedRequest<Op = AdminOperation> = Pick<OperationCall<Op>, 'operation' | 'request'>;
 
-export function isChange({ operation: { changes }, request }: Asked): boolean {
+export function isChange({ operation: { changes }, request }: ParsedRequest): boolean {
   return typeof changes === 'boolean' ? changes : changes(request);
 }
 

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { about, text } from '../../base/data/schemas.js';
 import { PAGE_ITEMS } from '../limits.js';
 
-export interface Page<T> {
+export interface ListPage<T> {
   readonly items: readonly T[];
   readonly next: string | null;
 }
@@ -12,22 +12,22 @@ export const pageFields = { after: about('The `next` of the previous page.', v.o
 
 export function pageSchema<Item extends v.GenericSchema>(
   item: Item,
-): v.GenericSchema<unknown, Page<v.InferOutput<Item>>> {
+): v.GenericSchema<unknown, ListPage<v.InferOutput<Item>>> {
   return v.object({
     items: v.array(item),
     next: about('The value of `after` for the next page, or null.', v.nullable(text)),
   });
 }
 
-export const nameOf = ({ name }: { readonly name: string }): string => name;
+export const getName = ({ name }: { readonly name: string }): string => name;
 
 /** Returns the page that follows the name `after`, with a report of each item. */
-export function pageOf<T, Report>(
+export function buildPage<T, Report>(
   all: readonly T[],
   keyOf: (item: T) => string,
   after: string,
   report: (item: T) => Report,
-): Page<Report> {
+): ListPage<Report> {
   const rest = all.filter((item) => keyOf(item) > after).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
   const last = rest.length > PAGE_ITEMS ? rest[PAGE_ITEMS - 1] : undefined;
   return { items: rest.slice(0, PAGE_ITEMS).map(report), next: last === undefined ? null : keyOf(last) };

@@ -2,7 +2,7 @@
  * Long work whose results a command fetches page by page. The work waits while a page is ready, so neither side holds
  * more than that, and a slow reader slows the work down.
  */
-import { Condition, Deferred } from '../../base/async/waiting.js';
+import { ConditionVariable, Deferred } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
@@ -34,7 +34,7 @@ export class PagedTask<Item, State> {
   #failure: OperatingError | undefined;
   #cancellation: OperatingError | undefined;
   #wakeReader: () => void = () => undefined;
-  readonly #room = new Condition();
+  readonly #room = new ConditionVariable();
 
   constructor(clock: Pick<Clock, 'after'>, state: State, work: (task: PagedTask<Item, State>) => Promise<void>) {
     this.#clock = clock;

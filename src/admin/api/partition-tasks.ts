@@ -8,7 +8,7 @@ import { ignoreCodes } from '../../base/expected-errors.js';
 import type { Log } from '../../base/log.js';
 import { errorMessage } from '../../pool/process/error-message.js';
 import { fanOut, isNotHere, meaningNotHere, numbersBelow } from './fan-out.js';
-import { type AnyRequest, type Asked, type Call, isChange, type Partitions } from './operation.js';
+import { type AnyRequest, type ParsedRequest, type OperationCall, isChange, type Partitions } from './operation.js';
 import { PagedTask } from './paged-task.js';
 import type { PartitionsPage, PartitionStep } from './partitions-page.js';
 
@@ -21,7 +21,7 @@ const NO_TOTALS: Totals = { covered: [], absent: [], missing: [], gaps: [] };
 
 /** Takes all steps in one partition, and returns its mark. */
 async function runSteps(
-  { operation, request }: Asked,
+  { operation, request }: ParsedRequest,
   ask: (sent: AnyRequest) => Promise<unknown>,
   report: (step: Pick<PartitionStep, 'answer' | 'next'>) => Promise<void>,
 ): Promise<string | undefined> {
@@ -42,7 +42,7 @@ async function runSteps(
 }
 
 async function runEverywhere(
-  call: Asked,
+  call: ParsedRequest,
   partitions: Partitions,
   report: (step: PartitionStep) => Promise<void>,
 ): Promise<Totals> {
@@ -94,7 +94,7 @@ export class PartitionTasks {
    * Resolves with the first page.
    * @param reach returns connections to the partitions that last until the signal aborts
    */
-  begin(call: Call, reach: (ended: AbortSignal) => Partitions): Promise<PartitionsPage> {
+  begin(call: OperationCall, reach: (ended: AbortSignal) => Partitions): Promise<PartitionsPage> {
     const { operation, connection } = call;
     if (this.#running.size >= TASKS_MAX) refuse('EBUSY', `${TASKS_MAX} requests for all partitions are in progress`);
     this.#last.get(connection)?.cancel(new OperatingError('ECANCELED', 'the command has started another task'));
@@ -129,7 +129,7 @@ export class PartitionTasks {
     for (const ending of this.#running) ending.abort();
   }
 
-  async #run(task: Task, call: Call, partitions: Partitions): Promise<void> {
+  async #run(task: Task, call: OperationCall, partitions: Partitions): Promise<void> {
     const { name } = call.operation;
     let hasReader = true;
     void task.cancelled.then(() => (hasReader = false));

@@ -8,11 +8,11 @@ import { SUBCODES } from '../../base/subcodes.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
-import { keyAt } from '../../engine/objects/key-places.js';
+import { pathToObjectKey } from '../../engine/objects/key-places.js';
 import { toBytes, toText } from '../../engine/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import type { Pool } from '../../pool/pool.js';
-import type { Host } from './host.js';
+import type { OperationContext } from './host.js';
 import type { Parsed } from './operation.js';
 import { spelledInPool } from './spelled-paths.js';
 
@@ -26,7 +26,7 @@ export const placeFields = {
   path: about('A path from the root of the pool. Symbolic links are not followed.', v.optional(text)),
   ino: about('An inode number, in place of `path`.', v.optional(integer(1))),
 };
-export type Place = Parsed<typeof placeFields>;
+export type FileReference = Parsed<typeof placeFields>;
 
 interface Found {
   readonly ino: number;
@@ -65,7 +65,7 @@ export async function lookUp(pool: Pool, path: string, what = 'file or directory
 }
 
 /** @throws OperatingError EINVAL unless exactly one of the two fields is given */
-export async function findPlace(pool: Pool, { ino, path }: Place): Promise<Pick<Found, 'ino' | 'name'>> {
+export async function findPlace(pool: Pool, { ino, path }: FileReference): Promise<Pick<Found, 'ino' | 'name'>> {
   if (path !== undefined && ino !== undefined) refuse('EINVAL', 'the request has both "path" and "ino"');
   if (path !== undefined) return lookUp(pool, path);
   if (ino === undefined) refuse('EINVAL', 'the request needs the field "path"');
@@ -93,7 +93,7 @@ export async function placeInBucket(
     const top = paths.get(bucket.directory);
     if (top === undefined || (top !== '' && !`${path}/`.startsWith(`${top}/`))) continue;
     const inside = top === '' ? path : path.slice(top.length + 1);
-    return { bucket, key: inside === '' ? '' : keyAt({ bucket, names: inside.split('/') }) };
+    return { bucket, key: inside === '' ? '' : pathToObjectKey({ bucket, names: inside.split('/') }) };
   }
   return undefined;
 }
@@ -103,7 +103,10 @@ export async function placeInBucket(
  * files.
  * @throws OperatingError EXDEV
  */
-export async function refuseForeignBucket({ cluster, pool }: Host, [name]: readonly string[]): Promise<void> {
+export async function refuseForeignBucket(
+  { cluster, pool }: OperationContext,
+  [name]: readonly string[],
+): Promise<void> {
   if (name === undefined || cluster === undefined || pool.namespace.objects.buckets.get(name) !== undefined) return;
   const partition = await cluster.partitionOf(name);
   if (partition === undefined || partition === cluster.partition) return;

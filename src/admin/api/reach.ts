@@ -1,7 +1,7 @@
 /** The fields with which a request reaches beyond the partition that is asked. */
 import * as v from 'valibot';
 import { about, flag, text } from '../../base/data/schemas.js';
-import type { AnyRequest, Fields, Operation, Steps } from './operation.js';
+import type { AnyRequest, RequestFields, AdminOperation, Steps } from './operation.js';
 import type { PartitionsPage, PartitionStep } from './partitions-page.js';
 
 export const reachFields = {
@@ -12,12 +12,12 @@ export const reachFields = {
   on_host: about('In a cluster: runs it on the store of this host, which is a pool of its own.', v.optional(text)),
 };
 
-export function takesAllPartitions({ route }: Pick<Operation, 'route'>): boolean {
+export function takesAllPartitions({ route }: Pick<AdminOperation, 'route'>): boolean {
   return route === 'each' || (typeof route === 'object' && 'otherwise' in route && route.otherwise === 'each');
 }
 
 /** Returns the further fields that an operation accepts. */
-export function reachFieldsOf(operation: Pick<Operation, 'route' | 'onStore'>): v.ObjectEntries {
+export function listReachFields(operation: Pick<AdminOperation, 'route' | 'onStore'>): v.ObjectEntries {
   const entries: v.ObjectEntries = {};
   if (takesAllPartitions(operation)) entries.all_partitions = reachFields.all_partitions;
   if (operation.onStore === true) entries.on_host = reachFields.on_host;
@@ -30,7 +30,7 @@ export function withoutReach(request: AnyRequest): AnyRequest {
 }
 
 /** @param own the steps that the operation takes in one partition */
-export function partitionSteps(own?: Steps<Fields, unknown>): Steps<Fields, PartitionsPage> {
+export function partitionSteps(own?: Steps<RequestFields, unknown>): Steps<RequestFields, PartitionsPage> {
   return {
     verb: 'partitions-more',
     next: ({ done }) => (done ? undefined : {}),

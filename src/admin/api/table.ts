@@ -2,13 +2,13 @@
 import * as v from 'valibot';
 import { assert } from '../../base/assert.js';
 import { refuse } from '../../base/errors.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
-import type { Operation, Asked } from './operation.js';
-import { reachFieldsOf } from './reach.js';
+import { asFields } from '../monitoring/audit/filter.js';
+import type { AdminOperation, ParsedRequest } from './operation.js';
+import { listReachFields } from './reach.js';
 
-export type Listed = Pick<Operation, 'name' | 'request' | 'route' | 'onStore'>;
+export type TableOperation = Pick<AdminOperation, 'name' | 'request' | 'route' | 'onStore'>;
 
-export class OperationTable<Op extends Listed = Operation> {
+export class OperationTable<Op extends TableOperation = AdminOperation> {
   readonly #byName: ReadonlyMap<unknown, Op>;
 
   constructor(readonly all: readonly Op[]) {
@@ -24,11 +24,11 @@ export class OperationTable<Op extends Listed = Operation> {
    * Fills in the defaults, so that a daemon of an earlier version accepts the result too.
    * @throws OperatingError EINVAL
    */
-  parse(message: unknown): Asked<Op> {
-    const { verb, ...fields } = fieldsOf(message);
+  parse(message: unknown): ParsedRequest<Op> {
+    const { verb, ...fields } = asFields(message);
     const operation =
       this.get(verb) ?? refuse('EINVAL', 'the request is not valid at "verb": there is no such operation');
-    const schema = v.strictObject({ ...operation.request, ...reachFieldsOf(operation) });
+    const schema = v.strictObject({ ...operation.request, ...listReachFields(operation) });
     const { success, output, issues } = v.safeParse(schema, fields);
     if (success) return { operation, request: { verb: operation.name, ...output } };
     const [{ expected, input, message: reason }] = issues;

@@ -5,7 +5,7 @@ import { plural } from '../../base/plural.js';
 import { ACCOUNT_LIMITS } from '../../engine/namespace/limits.js';
 import { ROOT_USER } from '../accounts/names.js';
 import { OWNER_ID_MAX } from '../limits.js';
-import { describeSubject, EXISTS, parseDocument, sibling, type EntryName, type Subject } from './entries.js';
+import { describeSubject, EXISTS, parseDocument, sibling, type ConfigEntryName, type Subject } from './entries.js';
 import {
   defineField,
   hasDeny,
@@ -30,7 +30,7 @@ export const LIST_ITEMS: Readonly<Partial<Record<string, 'policy' | 'group' | 'r
 
 /** A key of the file has no secret if it is to keep the one that it has. */
 const keySchema = v.nullable(v.object({ secret: v.optional(text) }));
-export type KeyValue = v.InferOutput<typeof keySchema>;
+export type AccessKeyValue = v.InferOutput<typeof keySchema>;
 
 export function keyOwner(name: string, { pool }: Pick<PlanView, 'pool'>): string | undefined {
   return v.parse(v.optional(text), pool.values.get({ kind: 'key', name, field: 'user' }));
@@ -88,7 +88,7 @@ export const listField = defineField({
   change: () => ({ action: '', requests: [] }),
 });
 
-function itemRequest({ kind, name, field, item = '' }: EntryName, adds: boolean): ApplyRequest {
+function itemRequest({ kind, name, field, item = '' }: ConfigEntryName, adds: boolean): ApplyRequest {
   if (field === 'group') return { verb: adds ? 'group-add' : 'group-remove', name: item, users: [name] };
   const holder = kind === 'user' ? { users: [name] } : { groups: [name] };
   return { verb: adds ? 'policy-attach' : 'policy-detach', policies: [item], ...holder };
@@ -165,7 +165,7 @@ export const groupFields = {
   policy: policyItem,
 };
 
-function createUser(entry: EntryName, view: PlanView): EntryChange {
+function createUser(entry: ConfigEntryName, view: PlanView): EntryChange {
   const policies = wantedItems(entry, 'policies', view);
   const groups = wantedItems(entry, 'groups', view);
   const needs = [
@@ -198,7 +198,7 @@ function refusalToDeleteUser(name: string, view: PlanView): string | false {
 }
 
 /** A user who cannot be deleted is disabled, so the refusal leaves nobody with access. */
-function deleteUser({ name }: EntryName, view: PlanView): EntryChange {
+function deleteUser({ name }: ConfigEntryName, view: PlanView): EntryChange {
   const keys = listUserKeys(name, view);
   const refusal = refusalToDeleteUser(name, view);
   return {
@@ -261,7 +261,7 @@ export const userFields = {
   'quota inodes': quotaField('inodes'),
 };
 
-function changeKey(entry: EntryName, wanted: KeyValue, view: PlanView): EntryChange {
+function changeKey(entry: ConfigEntryName, wanted: AccessKeyValue, view: PlanView): EntryChange {
   const { name: id } = entry;
   if (wanted === null) return { action: 'delete', requests: [{ verb: 'key-delete', id }], restricts: true };
 

@@ -7,7 +7,7 @@ import {
   listOwnedBuckets,
   listUserKeys,
   wantedItems,
-  type KeyValue,
+  type AccessKeyValue,
 } from './account-fields.js';
 import {
   entryId,
@@ -18,16 +18,16 @@ import {
   SUBJECT_KINDS,
   subjectId,
   type ApplyMode,
-  type EntryName,
+  type ConfigEntryName,
   type FileContents,
-  type FileEntry,
+  type ConfigEntry,
   type Subject,
 } from './entries.js';
 import type { PlanView } from './field.js';
-import { fieldFor, isKnownField, isPoolWide, isPresent } from './fields.js';
+import { getField, isKnownField, isPoolWide, isInPool } from './fields.js';
 import type { PoolState } from './pool-state.js';
 
-export interface AgendaItem extends EntryName {
+export interface AgendaItem extends ConfigEntryName {
   /**
    * Where the value comes from. `file`: the file states it. `list`: the file has the list, and this item is not in it.
    * `record`: the entry is a left-over, and the value is that of a new pool.
@@ -41,8 +41,8 @@ export interface AgendaItem extends EntryName {
 const REMOVAL_ORDER = ['key', 'bucket', 'user', 'group', 'policy'];
 
 /** Returns the recorded entries that this release knows, and that concern the partitions of the run. */
-export function recordedEntries(record: ManagedRecord, { partition }: ApplyMode): [EntryName, ManagedEntry][] {
-  return record.entries().flatMap(([id, managed]): [EntryName, ManagedEntry][] => {
+export function recordedEntries(record: ManagedRecord, { partition }: ApplyMode): [ConfigEntryName, ManagedEntry][] {
+  return record.entries().flatMap(([id, managed]): [ConfigEntryName, ManagedEntry][] => {
     const entry = parseEntryId(id);
     if (entry === undefined || !isKnownField(entry)) return [];
     return isPoolWide(entry) && entry.item !== partitionItem(partition) ? [] : [[entry, managed]];
@@ -77,7 +77,7 @@ export class Agenda implements PlanView {
   }
 
   /** Such a claim is refused, so the file must not change the key, or come to manage it. */
-  #claimsForeignKey(entry: FileEntry): boolean {
+  #claimsForeignKey(entry: ConfigEntry): boolean {
     const owner = entry.kind === 'key' && entry.field === 'user' ? keyOwner(entry.name, this) : undefined;
     return owner !== undefined && owner !== entry.value && !this.wasApplied(entry);
   }
@@ -86,14 +86,14 @@ export class Agenda implements PlanView {
     if (!this.#items.has(entryId(item))) this.#items.set(entryId(item), item);
   }
 
-  #addFromFile(entry: FileEntry): void {
+  #addFromFile(entry: ConfigEntry): void {
     const keepsSecret =
-      entry.kind === 'key' && entry.field === EXISTS && (entry.value as KeyValue)?.secret === undefined;
+      entry.kind === 'key' && entry.field === EXISTS && (entry.value as AccessKeyValue)?.secret === undefined;
     const value = keepsSecret ? (this.pool.values.get(entry) ?? entry.value) : entry.value;
     this.#add({ ...entry, origin: 'file', value });
   }
 
-  #addSurplus(list: FileEntry): void {
+  #addSurplus(list: ConfigEntry): void {
     const field = LIST_ITEMS[list.field];
     if (field === undefined) return;
     for (const item of this.pool.values.items(list, field)) {
@@ -107,9 +107,9 @@ export class Agenda implements PlanView {
     }
   }
 
-  #addLeftOver(entry: EntryName, { file }: ManagedEntry): void {
+  #addLeftOver(entry: ConfigEntryName, { file }: ManagedEntry): void {
     if (file !== this.file.name || this.hasMistake(entry)) return;
-    this.#add({ ...entry, origin: 'record', value: fieldFor(entry).initial(entry, this.pool) });
+    this.#add({ ...entry, origin: 'record', value: getField(entry).initial(entry, this.pool) });
   }
 
   /**
@@ -119,7 +119,7 @@ export class Agenda implements PlanView {
   #addDefaultPolicy(user: AgendaItem): void {
     if (this.hasMistake(user)) return;
     const entry = sibling(user, 'policy', DEFAULT_POLICY);
-    const isNew = !isPresent(user, this.pool);
+    const isNew = !isInPool(user, this.pool);
     const names = (list: string): boolean => this.get(sibling(user, list))?.origin === 'file';
     if (names('policies') || (this.mode.prune && names('groups'))) {
       if (isNew) this.#add({ ...entry, origin: 'list', value: false, line: user.line });
@@ -140,31 +140,31 @@ export class Agenda implements PlanView {
   /** A user who owns a bucket may have to stay, and must then lose its access all the same. */
   #disableLeaver(user: AgendaItem): void {
     const staysForGood =
-      fieldFor(user).keeps?.(user, this) || this.isSharedWithOtherFile(user, listUserKeys(user.name, this));
+      getField(user).keeps?.(user, this) || this.isSharedWithOtherFile(user, listUserKeys(user.name, this));
     if (staysForGood || !this.prunes(user) || listOwnedBuckets(user.name, this).length === 0) return;
     const entry = sibling(user, 'disabled');
     this.#items.set(entryId(entry), { ...entry, origin: 'file', value: true });
   }
 
-  get(entry: EntryName): AgendaItem | undefined {
+  get(entry: ConfigEntryName): AgendaItem | undefined {
     return this.#items.get(entryId(entry));
   }
 
-  history(entry: EntryName): ManagedEntry {
+  history(entry: ConfigEntryName): ManagedEntry {
     return this.record.get(entryId(entry)) ?? {};
   }
 
   /** A start prunes what its own file has had. */
-  prunes(entry: EntryName): boolean {
+  prunes(entry: ConfigEntryName): boolean {
     return this.isPruning && (!this.mode.atStart || this.history(entry).started !== undefined);
   }
 
-  wanted(entry: EntryName): unknown {
+  wanted(entry: ConfigEntryName): unknown {
     const item = this.get(entry);
     return item?.origin === 'record' && !this.prunes(entry) ? undefined : item?.value;
   }
 
-  wasApplied(entry: EntryName): boolean {
+  wasApplied(entry: ConfigEntryName): boolean {
     return this.history(entry).applied !== undefined;
   }
 
@@ -187,7 +187,7 @@ export class Agenda implements PlanView {
       const isLeaving = this.get(sibling(item, EXISTS))?.origin === 'record';
       const removal = SUBJECT_KINDS.length + REMOVAL_ORDER.indexOf(item.kind);
       const phase = isLeaving ? removal : SUBJECT_KINDS.indexOf(item.kind);
-      const rank = item.field === EXISTS ? Number.MIN_SAFE_INTEGER : fieldFor(item).rank?.(item, item.value, this);
+      const rank = item.field === EXISTS ? Number.MIN_SAFE_INTEGER : getField(item).rank?.(item, item.value, this);
       return { item, phase, subject, rank: rank ?? 0 };
     });
     placed.sort((a, b) => a.phase - b.phase || a.subject - b.subject || a.rank - b.rank);

@@ -8,7 +8,7 @@ import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
 import type { VersioningRequest } from '../buckets/operations.js';
-import { EXISTS, parseDocument, sibling, type EntryName } from './entries.js';
+import { EXISTS, parseDocument, sibling, type ConfigEntryName } from './entries.js';
 import { defineField, hasDeny, quotaField, switchField, type EntryChange, type PlanView } from './field.js';
 import { MIXED } from './pool-state.js';
 import type { ApplyRequest } from './requests.js';
@@ -21,8 +21,9 @@ type RetentionPeriod = v.InferOutput<typeof periodSchema>;
 
 const NEEDS_LOCK = 'this needs "object-lock: true"';
 
-const stored = (entry: EntryName, field: string, { pool }: PlanView): unknown => pool.values.get(sibling(entry, field));
-const isLocked = (entry: EntryName, view: PlanView): boolean => stored(entry, 'object-lock', view) === true;
+const stored = (entry: ConfigEntryName, field: string, { pool }: PlanView): unknown =>
+  pool.values.get(sibling(entry, field));
+const isLocked = (entry: ConfigEntryName, view: PlanView): boolean => stored(entry, 'object-lock', view) === true;
 
 function isPublicPolicy(bucket: string, document: unknown): boolean {
   try {
@@ -32,11 +33,11 @@ function isPublicPolicy(bucket: string, document: unknown): boolean {
   }
 }
 
-function setVersioning({ name }: EntryName, versioning: VersioningRequest): ApplyRequest[] {
+function setVersioning({ name }: ConfigEntryName, versioning: VersioningRequest): ApplyRequest[] {
   return [{ verb: 'bucket-set', name, versioning }];
 }
 
-function createBucket(entry: EntryName, view: PlanView): EntryChange {
+function createBucket(entry: ConfigEntryName, view: PlanView): EntryChange {
   const { name } = entry;
   const { values, buckets } = view.pool;
   const covered = sibling(entry, 'owner');
@@ -54,13 +55,13 @@ function createBucket(entry: EntryName, view: PlanView): EntryChange {
   };
 }
 
-function reasonToKeepBucket({ name }: EntryName, { pool }: PlanView): string | false {
+function reasonToKeepBucket({ name }: ConfigEntryName, { pool }: PlanView): string | false {
   const facts = pool.buckets.get(name);
   if (facts?.isPublished === true) return 'It publishes a directory.';
   return facts?.isEmpty !== true && 'It is not empty.';
 }
 
-function changeRetention(entry: EntryName, period: RetentionPeriod, isCompliance: boolean): EntryChange {
+function changeRetention(entry: ConfigEntryName, period: RetentionPeriod, isCompliance: boolean): EntryChange {
   const mode = isCompliance ? 'compliance' : 'governance';
   if (period === null) {
     return {

@@ -19,7 +19,7 @@ export interface Subject {
   readonly name: string;
 }
 
-export interface EntryName extends Subject {
+export interface ConfigEntryName extends Subject {
   readonly field: string;
   /** The policy, group or rule that the field is about. For a setting or a schedule it is the partition, if any. */
   readonly item?: string | undefined;
@@ -32,7 +32,7 @@ const fileEntrySchema = v.object({
   line: count,
   value: v.unknown(),
 });
-export type FileEntry = Infer<typeof fileEntrySchema>;
+export type ConfigEntry = Infer<typeof fileEntrySchema>;
 
 /** A mistake that the reader of the file has found in a subject. The entries with the mistake are left out. */
 const subjectMistakeSchema = v.object({
@@ -81,7 +81,7 @@ export const findingSchema = v.object({
   reason: about('Whole sentences. For a left-over, they say what it still does.', v.optional(text)),
   code: about('The error code of a failure.', v.optional(text)),
 });
-export type Finding = Infer<typeof findingSchema>;
+export type ApplyFinding = Infer<typeof findingSchema>;
 
 export const applyProgressSchema = v.object({
   total: about('The entries of the file, and the left-overs.', count),
@@ -94,20 +94,20 @@ export type ApplyProgress = v.InferOutput<typeof applyProgressSchema>;
 export const subjectId = ({ kind, name }: Subject): string => `${kind}/${name}`;
 
 /** Returns the id under which the pool records an entry. Only the item may contain a slash. */
-export function entryId(entry: EntryName): string {
+export function entryId(entry: ConfigEntryName): string {
   const id = `${subjectId(entry)}/${entry.field}`;
   return entry.item === undefined ? id : `${id}/${entry.item}`;
 }
 
 /** Reverses `entryId`. Returns undefined for a kind that only a later release knows. */
-export function parseEntryId(id: string): EntryName | undefined {
+export function parseEntryId(id: string): ConfigEntryName | undefined {
   const [first, name = '', field = '', ...rest] = id.split('/');
   const kind = SUBJECT_KINDS.find((each) => each === first);
   return kind && { kind, name, field, item: rest.length === 0 ? undefined : rest.join('/') };
 }
 
 /** Returns the name of another entry of the same subject. */
-export function sibling({ kind, name }: Subject, field: string, item?: string): EntryName {
+export function sibling({ kind, name }: Subject, field: string, item?: string): ConfigEntryName {
   return { kind, name, field, item };
 }
 
@@ -116,7 +116,8 @@ export const partitionItem = (partition: ApplyMode['partition']): string | undef
   partition === undefined || partition === 'all' || partition === 0 ? undefined : String(partition);
 
 /** The quota of a user stays when the user is deleted, because its files do. */
-export const outlivesSubject = ({ kind, field }: EntryName): boolean => kind === 'user' && field.startsWith('quota');
+export const outlivesSubject = ({ kind, field }: ConfigEntryName): boolean =>
+  kind === 'user' && field.startsWith('quota');
 
 export function describeSubject({ kind, name }: Subject): string {
   return kind === 'snapshots' ? kind : `${kind} "${name}"`;

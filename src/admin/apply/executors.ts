@@ -7,9 +7,9 @@ import { groupOperations } from '../accounts/groups.js';
 import { keyOperations } from '../accounts/keys.js';
 import { policyOperations } from '../accounts/policies.js';
 import { userOperations } from '../accounts/users.js';
-import type { Host, Origin } from '../api/host.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
-import { parseEntryId, type ApplyMode, type EntryName } from './entries.js';
+import type { OperationContext, Origin } from '../api/host.js';
+import { asFields } from '../monitoring/audit/filter.js';
+import { parseEntryId, type ApplyMode, type ConfigEntryName } from './entries.js';
 import { onlyRestricts, type EntryChange } from './field.js';
 import { isKnownField, isPoolWide, storedForm } from './fields.js';
 import { readPoolState } from './pool-state.js';
@@ -19,15 +19,15 @@ import type { ApplySender } from './requests.js';
 export type Intents = ReadonlyMap<string, NonNullable<ManagedEntry['pending']>>;
 
 /** Carries out a change, and resolves with the warnings of its operations. @throws OperatingError */
-export type StepExecutor = (entry: EntryName, change: EntryChange, intents: Intents) => Promise<string[]>;
+export type StepExecutor = (entry: ConfigEntryName, change: EntryChange, intents: Intents) => Promise<string[]>;
 
 function warningsIn(answer: unknown): string[] {
-  const { warnings } = fieldsOf(answer);
+  const { warnings } = asFields(answer);
   return Array.isArray(warnings) ? warnings.map(String) : [];
 }
 
 /** Completes or drops the records of the changes that have begun, as the pool's state shows. It changes only memory. */
-export async function settlePending(host: Host, send: ApplySender, record: ManagedRecord): Promise<void> {
+export async function settlePending(host: OperationContext, send: ApplySender, record: ManagedRecord): Promise<void> {
   for (const [id, { pending, ...before }] of record.entries()) {
     const entry = parseEntryId(id);
     if (pending === undefined || entry === undefined || !isKnownField(entry)) continue;
@@ -38,7 +38,12 @@ export async function settlePending(host: Host, send: ApplySender, record: Manag
 }
 
 /** The record learns of a change before the pool gets it, so no crash can separate the two. */
-export function poolExecutor(host: Host, send: ApplySender, record: ManagedRecord, mode: ApplyMode): StepExecutor {
+export function poolExecutor(
+  host: OperationContext,
+  send: ApplySender,
+  record: ManagedRecord,
+  mode: ApplyMode,
+): StepExecutor {
   const recordIntents = async (intents: Intents): Promise<void> => {
     for (const [id, pending] of intents) record.set(id, { ...record.get(id), pending });
     await record.save();
@@ -68,7 +73,7 @@ export function poolExecutor(host: Host, send: ApplySender, record: ManagedRecor
 const ACCOUNT_OPERATIONS = [...policyOperations, ...groupOperations, ...userOperations, ...keyOperations];
 
 /** Runs the operations on accounts against a copy in memory. The fields predict what the other operations refuse. */
-export async function rehearsingExecutor(host: Host, origin: Origin): Promise<StepExecutor> {
+export async function rehearsingExecutor(host: OperationContext, origin: Origin): Promise<StepExecutor> {
   // A pool that is read-only only because it was opened for this dry run has no such problem.
   const status = host.pool.index.writable ? undefined : await host.status();
   const isReadOnly = status?.problems.some(({ code }) => code === 'read-only') === true;

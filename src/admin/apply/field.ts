@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 import { formatBytes } from '../../base/values/size.js';
-import { canonicalJson, parseDocument, type ApplyMode, type EntryName, type Subject } from './entries.js';
+import { canonicalJson, parseDocument, type ApplyMode, type ConfigEntryName, type Subject } from './entries.js';
 import type { PoolState } from './pool-state.js';
 import type { ApplyRequest } from './requests.js';
 
@@ -11,9 +11,9 @@ export interface PlanView {
   readonly pool: PoolState;
   readonly mode: ApplyMode;
   /** Returns the value that the file or pruning gives an entry, or undefined if neither does. */
-  wanted(entry: EntryName): unknown;
+  wanted(entry: ConfigEntryName): unknown;
   /** Returns true if a file has applied the entry at some time. */
-  wasApplied(entry: EntryName): boolean;
+  wasApplied(entry: ConfigEntryName): boolean;
   hasMistake(subject: Subject): boolean;
 }
 
@@ -32,25 +32,25 @@ export interface EntryChange {
   readonly refusal?: string | false | undefined;
   readonly warning?: string | false;
   /** The other entries to which the requests give their wanted values. */
-  readonly covers?: readonly EntryName[];
+  readonly covers?: readonly ConfigEntryName[];
   /** The values that other entries get as a consequence. */
-  readonly implies?: readonly (readonly [EntryName, unknown])[];
+  readonly implies?: readonly (readonly [ConfigEntryName, unknown])[];
 }
 
 export interface EntryField<Value = unknown> {
   /** The values that a file can give. The pool's value may also be MIXED. */
   readonly schema: v.GenericSchema<unknown, Value>;
   /** Returns the value of an entry that nothing has set. Pruning restores it. */
-  initial(entry: EntryName, pool: PoolState): Value;
+  initial(entry: ConfigEntryName, pool: PoolState): Value;
   /** Returns the part of a value that counts in a comparison. The default is all of it. */
   meaning?(value: Value): unknown;
   /** Returns the place of the change among those of its subject. The default is 0, and lower ones come first. */
-  rank?(entry: EntryName, wanted: Value, view: PlanView): number;
-  change(entry: EntryName, wanted: Value, view: PlanView): EntryChange;
+  rank?(entry: ConfigEntryName, wanted: Value, view: PlanView): number;
+  change(entry: ConfigEntryName, wanted: Value, view: PlanView): EntryChange;
   /** Returns sentences about what a left-over still does, if that matters. */
-  effect?(entry: EntryName, view: PlanView): string | undefined;
+  effect?(entry: ConfigEntryName, view: PlanView): string | undefined;
   /** Returns why pruning leaves an entry as it is, if it does. */
-  keeps?(entry: EntryName, view: PlanView): string | false;
+  keeps?(entry: ConfigEntryName, view: PlanView): string | false;
 }
 
 /** Checks the parts of a field against its schema. The planner passes them only what the schema has accepted. */

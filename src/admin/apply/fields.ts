@@ -3,7 +3,7 @@ import { must } from '../../base/assert.js';
 import { sha256Of } from '../../base/crypto/sha256.js';
 import { groupFields, keyFields, policyFields, userFields } from './account-fields.js';
 import { bucketFields } from './bucket-fields.js';
-import { canonicalJson, EXISTS, sibling, type EntryName, type SubjectKind } from './entries.js';
+import { canonicalJson, EXISTS, sibling, type ConfigEntryName, type SubjectKind } from './entries.js';
 import type { EntryField } from './field.js';
 import { settingFields, snapshotFields } from './pool-fields.js';
 import { MIXED, type PoolState } from './pool-state.js';
@@ -24,25 +24,26 @@ const RECORDED_CHARACTERS_MAX = 48;
 /** A digest has 132 bits. */
 const DIGEST_CHARACTERS = 22;
 
-export const isKnownField = ({ kind, field }: EntryName): boolean => Object.hasOwn(FIELDS[kind], field);
+export const isKnownField = ({ kind, field }: ConfigEntryName): boolean => Object.hasOwn(FIELDS[kind], field);
 
-export const fieldFor = (entry: EntryName): EntryField => must(FIELDS[entry.kind][entry.field], 'the field is known');
+export const getField = (entry: ConfigEntryName): EntryField =>
+  must(FIELDS[entry.kind][entry.field], 'the field is known');
 
-export const isPoolWide = ({ kind }: EntryName): boolean => kind === 'setting' || kind === 'snapshots';
+export const isPoolWide = ({ kind }: ConfigEntryName): boolean => kind === 'setting' || kind === 'snapshots';
 
 /** Users and keys let somebody sign in, so the pool remembers their deletion after a file has dropped them. */
-export const isCredential = ({ kind, field }: EntryName): boolean =>
+export const isCredential = ({ kind, field }: ConfigEntryName): boolean =>
   field === EXISTS && (kind === 'user' || kind === 'key');
 
 /** Returns the entry without which this one has no meaning, if there is one. */
-export function parentEntry(entry: EntryName): EntryName | undefined {
+export function parentEntry(entry: ConfigEntryName): ConfigEntryName | undefined {
   if (entry.field === EXISTS || isPoolWide(entry)) return undefined;
   return entry.field === 'rule disabled' ? sibling(entry, 'rule', entry.item) : sibling(entry, EXISTS);
 }
 
 /** Returns the text that stands for a value in comparisons and in the record. It never contains a secret. */
-export function recordedForm(entry: EntryName, value: unknown): string {
-  const field = fieldFor(entry);
+export function recordedForm(entry: ConfigEntryName, value: unknown): string {
+  const field = getField(entry);
   const json = canonicalJson(field.meaning === undefined || value === MIXED ? value : field.meaning(value));
   const hasSecret = entry.kind === 'key' && entry.field === EXISTS && value !== null;
   if (!hasSecret && json.length <= RECORDED_CHARACTERS_MAX) return json;
@@ -51,13 +52,13 @@ export function recordedForm(entry: EntryName, value: unknown): string {
     .slice(0, DIGEST_CHARACTERS)}`;
 }
 
-export function initialForm(entry: EntryName, pool: PoolState): string {
-  return recordedForm(entry, fieldFor(entry).initial(entry, pool));
+export function initialForm(entry: ConfigEntryName, pool: PoolState): string {
+  return recordedForm(entry, getField(entry).initial(entry, pool));
 }
 
-export function storedForm(entry: EntryName, pool: PoolState): string {
-  return recordedForm(entry, pool.values.get(entry) ?? fieldFor(entry).initial(entry, pool));
+export function storedForm(entry: ConfigEntryName, pool: PoolState): string {
+  return recordedForm(entry, pool.values.get(entry) ?? getField(entry).initial(entry, pool));
 }
 
 /** Returns true if the subject or the rule that an entry stands for is in the pool. */
-export const isPresent = (entry: EntryName, pool: PoolState): boolean => Boolean(pool.values.get(entry));
+export const isInPool = (entry: ConfigEntryName, pool: PoolState): boolean => Boolean(pool.values.get(entry));

@@ -1,10 +1,10 @@
 /** Finds the keys and the lifecycle rules of a file that have no effect, although the file does not say so. */
 import { keyOwner } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
-import { describeSubject, EXISTS, sibling, type EntryName, type Finding } from './entries.js';
-import { isPresent } from './fields.js';
+import { describeSubject, EXISTS, sibling, type ConfigEntryName, type ApplyFinding } from './entries.js';
+import { isInPool } from './fields.js';
 
-function staysDisabled(entry: EntryName, agenda: Agenda): boolean {
+function staysDisabled(entry: ConfigEntryName, agenda: Agenda): boolean {
   return agenda.pool.values.get(entry) === true && agenda.get(entry) === undefined;
 }
 
@@ -23,9 +23,9 @@ function reasonOfIdleness(item: AgendaItem, agenda: Agenda): string | undefined 
   return staysDisabled(user, agenda) ? 'its user stays disabled.' : undefined;
 }
 
-export function findIdleEntries(items: readonly AgendaItem[], agenda: Agenda): Finding[] {
-  const present = items.filter((item) => item.origin === 'file' && isPresent(item, agenda.pool));
-  return present.flatMap((item): Finding[] => {
+export function findIdleEntries(items: readonly AgendaItem[], agenda: Agenda): ApplyFinding[] {
+  const present = items.filter((item) => item.origin === 'file' && isInPool(item, agenda.pool));
+  return present.flatMap((item): ApplyFinding[] => {
     const reason = reasonOfIdleness(item, agenda);
     if (reason === undefined) return [];
     return [{ outcome: 'warning', line: item.line, subject: describeSubject(item), action: '', reason }];

@@ -1,13 +1,13 @@
 /** Completes the record of a change that a crash has interrupted, before anybody else can change the entry. */
 import { asOperatingError } from '../../base/errors.js';
-import type { Host } from '../api/host.js';
-import { senderFor } from './requests.js';
+import type { OperationContext } from '../api/host.js';
+import { createApplySender } from './requests.js';
 
 /** A failure is only logged, because the next run of `ostraka apply` tries again. */
-export async function settleInterruptedApply(host: Host): Promise<void> {
+export async function settleInterruptedApply(host: OperationContext): Promise<void> {
   if (!host.pool.index.writable) return;
   const ended = new AbortController();
-  const send = senderFor(host, { connection: ended.signal, caller: undefined });
+  const send = createApplySender(host, { connection: ended.signal, caller: undefined });
   try {
     await host.pool.managed.edit(async (record) => {
       if (record.entries().every(([, { pending }]) => pending === undefined)) return;

@@ -5,7 +5,7 @@ import { recordedEntries, type Agenda, type AgendaItem } from './agenda.js';
 import { entryId, EXISTS, outlivesSubject, parseEntryId, sibling, subjectId } from './entries.js';
 import { initialForm, isCredential, recordedForm } from './fields.js';
 
-export class Ledger {
+export class ApplyLedger {
   constructor(
     private readonly record: ManagedRecord,
     private readonly agenda: Agenda,

@@ -1,9 +1,9 @@
 /** Decides what becomes of an entry that has left the file. It does no I/O. */
 import { listUserKeys } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
-import { EXISTS, type EntryName } from './entries.js';
+import { EXISTS, type ConfigEntryName } from './entries.js';
 import { onlyRestricts, type EntryChange } from './field.js';
-import { fieldFor, initialForm, storedForm } from './fields.js';
+import { getField, initialForm, storedForm } from './fields.js';
 
 export type LeftOverVerdict =
   /** `gone`: the pool has nothing of the file's any more. `unnoticed`: the entry waits for its subject's removal. */
@@ -24,20 +24,20 @@ function mayPrune(item: AgendaItem, change: EntryChange, agenda: Agenda): boolea
 }
 
 function reasonToKeep(item: AgendaItem, agenda: Agenda): string | false {
-  const own = fieldFor(item).keeps?.(item, agenda) ?? false;
+  const own = getField(item).keeps?.(item, agenda) ?? false;
   if (own !== false || item.field !== EXISTS) return own;
   const keys = item.kind === 'user' ? listUserKeys(item.name, agenda) : [];
   return agenda.isSharedWithOtherFile(item, keys) && 'Another file manages a part of it.';
 }
 
 /** @param parent the entry of the subject or rule to which this one belongs, and which the pool has */
-export function judgeLeftOver(item: AgendaItem, parent: EntryName | undefined, agenda: Agenda): LeftOverVerdict {
+export function judgeLeftOver(item: AgendaItem, parent: ConfigEntryName | undefined, agenda: Agenda): LeftOverVerdict {
   const { file, applied } = agenda.history(item);
   const initial = initialForm(item, agenda.pool);
   const hasLeftNothing = file !== undefined && (applied ?? initial) === initial;
   if (hasLeftNothing || storedForm(item, agenda.pool) === initial) return { outcome: 'gone' };
 
-  const field = fieldFor(item);
+  const field = getField(item);
   const change = field.change(item, item.value, agenda);
   const isOrphan = parent !== undefined && agenda.get(parent)?.origin !== 'file';
   const awaitsParent = isOrphan && agenda.history(parent).file !== undefined;

@@ -5,7 +5,7 @@ import { gunzip } from 'node:zlib';
 import * as v from 'valibot';
 import { about, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import type { Host, Origin } from '../api/host.js';
+import type { OperationContext, Origin } from '../api/host.js';
 import { operation } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { FILE_CONTENTS_BYTES_MAX } from '../limits.js';
@@ -19,7 +19,7 @@ import {
   type ApplyMode,
   type ApplyProgress,
   type FileContents,
-  type Finding,
+  type ApplyFinding,
 } from './entries.js';
 import { applyRecordOperation } from './released-record.js';
 
@@ -34,23 +34,23 @@ async function unpackContents(packed: string): Promise<FileContents> {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), fileContentsSchema), json.toString(), { abortEarly: true });
   if (!parsed.success) refuse('EINVAL', `the contents are not valid at "${v.getDotPath(parsed.issues[0]) ?? ''}"`);
 
-  const { fieldFor, isKnownField } = await import('./fields.js');
-  const invalid = parsed.output.entries.find((each) => !isKnownField(each) || !v.is(fieldFor(each).schema, each.value));
+  const { getField, isKnownField } = await import('./fields.js');
+  const invalid = parsed.output.entries.find((each) => !isKnownField(each) || !v.is(getField(each).schema, each.value));
   if (invalid !== undefined) refuse('EINVAL', `the entry "${entryId(invalid)}" is not valid`);
   return parsed.output;
 }
 
-async function startApplying(host: Host, { caller }: Origin, packed: string, mode: ApplyMode) {
+async function startApplying(host: OperationContext, { caller }: Origin, packed: string, mode: ApplyMode) {
   const file = await unpackContents(packed);
   const { applyFile } = await import('./run.js');
   const progress = { total: 0, examined: 0, unchanged: 0, stops_server: false };
-  return new PagedTask<Finding, ApplyProgress>(host.clock, progress, async (task) => {
+  return new PagedTask<ApplyFinding, ApplyProgress>(host.clock, progress, async (task) => {
     let isCancelled = false;
     void task.cancelled.then(() => (isCancelled = true));
     // The run holds the record, so it must not wait for a slow reader. The limit on entries bounds its findings.
     const observer = {
       progress,
-      report: (finding: Finding) => task.add(finding),
+      report: (finding: ApplyFinding) => task.add(finding),
       checkWanted(): void {
         if (isCancelled) refuse('ECANCELED', 'the run was interrupted', 'Run the command again to complete it.');
       },

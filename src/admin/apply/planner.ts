@@ -4,7 +4,7 @@
  */
 import { OperatingError } from '../../base/errors.js';
 import type { ManagedEntry } from '../../pool/managed-entries.js';
-import { LIST_ITEMS, type KeyValue } from './account-fields.js';
+import { LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
 import {
   describeSubject,
@@ -12,20 +12,20 @@ import {
   outlivesSubject,
   sibling,
   subjectId,
-  type EntryName,
+  type ConfigEntryName,
   type FileContents,
-  type Finding,
+  type ApplyFinding,
   type Subject,
 } from './entries.js';
 import { onlyRestricts, type EntryChange } from './field.js';
-import { fieldFor, isCredential, isPresent, parentEntry, recordedForm, storedForm } from './fields.js';
-import type { Ledger } from './ledger.js';
+import { getField, isCredential, isInPool, parentEntry, recordedForm, storedForm } from './fields.js';
+import type { ApplyLedger } from './ledger.js';
 import { judgeLeftOver } from './left-overs.js';
 
 export interface PlannedStep {
   readonly item: AgendaItem;
   readonly change: EntryChange;
-  readonly state: NonNullable<Finding['state']>;
+  readonly state: NonNullable<ApplyFinding['state']>;
 }
 
 const REVOKED = 'It was revoked, so change it in the file or remove it there.';
@@ -51,9 +51,9 @@ export class Planner {
 
   constructor(
     private readonly agenda: Agenda,
-    private readonly ledger: Ledger,
+    private readonly ledger: ApplyLedger,
     mistakes: FileContents['mistakes'],
-    private readonly report: (finding: Finding) => void,
+    private readonly report: (finding: ApplyFinding) => void,
   ) {
     for (const mistake of mistakes) {
       this.#noteFailure(mistake, mistake.restricts, !mistake.isIsolated);
@@ -65,25 +65,29 @@ export class Planner {
     this.unapplied.add(describeSubject(subject));
     this.#failedSubjects.add(id);
     if (blocksOthers) this.#broken.set(id, restricts || this.#broken.get(id) === true);
-    if (restricts && isPresent(sibling(subject, EXISTS), this.agenda.pool)) this.lacksRestriction = true;
+    if (restricts && isInPool(sibling(subject, EXISTS), this.agenda.pool)) this.lacksRestriction = true;
   }
 
-  #tell(outcome: Finding['outcome'], { item, change, state }: PlannedStep, more: Partial<Finding> = {}): void {
+  #tell(
+    outcome: ApplyFinding['outcome'],
+    { item, change, state }: PlannedStep,
+    more: Partial<ApplyFinding> = {},
+  ): void {
     this.report({ outcome, state, line: item.line, subject: describeSubject(item), action: change.action, ...more });
   }
 
   /** A left-over that has outlived its subject stands alone. */
-  #parent(item: AgendaItem): EntryName | undefined {
+  #parent(item: AgendaItem): ConfigEntryName | undefined {
     const parent = parentEntry(item);
     if (parent === undefined || item.origin !== 'record' || !outlivesSubject(item)) return parent;
-    return isPresent(parent, this.agenda.pool) ? parent : undefined;
+    return isInPool(parent, this.agenda.pool) ? parent : undefined;
   }
 
   /** Returns the step for an entry, if one is to be carried out. */
   decide(item: AgendaItem): PlannedStep | undefined {
     const parent = this.#parent(item);
     if (this.#covered.has(item)) return undefined;
-    if (parent !== undefined && !isPresent(parent, this.agenda.pool)) {
+    if (parent !== undefined && !isInPool(parent, this.agenda.pool)) {
       if (item.origin === 'file') this.ledger.noteSkipped(item);
       else this.ledger.release(item);
       return undefined;
@@ -121,9 +125,9 @@ export class Planner {
     }
 
     const history = ledger.history(item);
-    const change = fieldFor(item).change(item, item.value, agenda);
+    const change = getField(item).change(item, item.value, agenda);
     const hasDrifted = history.applied !== undefined && history.applied !== stored;
-    const isNew = item.field === EXISTS && !isPresent(item, agenda.pool);
+    const isNew = item.field === EXISTS && !isInPool(item, agenda.pool);
     const plainState = isNew ? 'created' : 'changed';
     const step = { item, change, state: hasDrifted ? 'drifted' : plainState } as const;
 
@@ -143,9 +147,9 @@ export class Planner {
 
   /** A key whose secret is unknown need not be created if it is not to work. */
   #isKeyToLeaveOut(item: AgendaItem): boolean {
-    if (item.kind !== 'key' || item.field !== EXISTS || isPresent(item, this.agenda.pool)) return false;
+    if (item.kind !== 'key' || item.field !== EXISTS || isInPool(item, this.agenda.pool)) return false;
     const isDisabled = this.agenda.wanted(sibling(item, 'disabled')) === true;
-    return (item.value as KeyValue)?.secret === undefined && isDisabled;
+    return (item.value as AccessKeyValue)?.secret === undefined && isDisabled;
   }
 
   /** A command corrects all drift. A start follows only the changes of its own file, and revives nothing (I20). */
@@ -177,7 +181,7 @@ export class Planner {
   #isPossible(step: PlannedStep): boolean {
     const { item, change } = step;
     const { needs = [], grants = false, restricts = false } = change;
-    const absent = needs.find((subject) => !isPresent(sibling(subject, EXISTS), this.agenda.pool));
+    const absent = needs.find((subject) => !isInPool(sibling(subject, EXISTS), this.agenda.pool));
     const blocks = (subject: Subject): boolean => {
       const wasToRestrict = this.#broken.get(subjectId(subject));
       return grants && wasToRestrict !== undefined && (wasToRestrict || !restricts);

@@ -2,12 +2,12 @@
 import * as v from 'valibot';
 import { integer, text } from '../../base/data/schemas.js';
 import { plural } from '../../base/plural.js';
-import { effectiveSettings, settingKey, settingsSchema } from '../../pool/config/settings.js';
+import { effectiveSettings, findSetting, settingsSchema } from '../../pool/config/settings.js';
 import { DEFAULT_BUDGET, type BudgetChange } from '../../pool/jobs/snapshot-budget.js';
 import { NO_SCHEDULE, PERIODS, type Period, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import { amountText } from '../monitoring/api/budget-text.js';
-import { sibling, type EntryName } from './entries.js';
+import { sibling, type ConfigEntryName } from './entries.js';
 import { defineField, type EntryField, type PlanView } from './field.js';
 import type { ApplyRequest } from './requests.js';
 
@@ -17,11 +17,11 @@ export const settingFields = {
   value: defineField({
     schema: settingsSchema,
     initial({ name }, pool) {
-      const { field } = settingKey(name);
+      const { field } = findSetting(name);
       return v.parse(settingsSchema, { [field]: pool.initialSettings[field] });
     },
     change: ({ name }, settings, view) => ({
-      action: `set to ${settingKey(name).format(effectiveSettings(settings))}`,
+      action: `set to ${findSetting(name).format(effectiveSettings(settings))}`,
       requests: [{ verb: 'settings', settings, partitions: scope(view) }],
       grants: (settings.uploadExpiryDays ?? settings.snapshotKeep) !== undefined,
     }),
@@ -34,7 +34,7 @@ function changeSchedule(counts: Partial<Schedule>, budget: BudgetChange | undefi
 }
 
 /** Returns the counts that the pool has, or that it will have once the file is applied. */
-function scheduleIn(entry: EntryName, view: PlanView, isFinal: boolean): Schedule {
+function scheduleIn(entry: ConfigEntryName, view: PlanView, isFinal: boolean): Schedule {
   const schedule = { ...NO_SCHEDULE };
   for (const period of PERIODS) {
     const count = sibling(entry, period, entry.item);

@@ -2,14 +2,14 @@
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { isErrno } from '../../base/errors.js';
 import type { AccountView } from '../../engine/namespace/api/accounts.js';
-import type { Owner } from '../../engine/namespace/api/object-store.js';
+import type { FileOwner } from '../../engine/namespace/api/object-store.js';
 import { PUBLIC_BLOCKS } from '../../frontend/s3/access/bucket-rules.js';
 import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
-import { defaultSettings, newPoolSettings, settingKeys, type Settings } from '../../pool/config/settings.js';
-import { expired, PERIODS, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import { defaultSettings, newPoolSettings, settingKeys, type EffectiveSettings } from '../../pool/config/settings.js';
+import { findExpiredSnapshots, PERIODS, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { defaultOwner } from '../accounts/users.js';
-import type { Host } from '../api/host.js';
-import type { Page } from '../api/page.js';
+import type { OperationContext } from '../api/host.js';
+import type { ListPage } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
 import {
   canonicalJson,
@@ -20,7 +20,7 @@ import {
   sibling,
   subjectId,
   type ApplyMode,
-  type EntryName,
+  type ConfigEntryName,
   type Subject,
 } from './entries.js';
 import type { ApplyAnswer, ApplySender } from './requests.js';
@@ -29,7 +29,7 @@ import type { ApplyAnswer, ApplySender } from './requests.js';
 export const MIXED = 'mixed';
 
 interface StoredValue {
-  readonly entry: EntryName;
+  readonly entry: ConfigEntryName;
   readonly value: unknown;
 }
 
@@ -37,11 +37,11 @@ interface StoredValue {
 export class EntryValues {
   readonly #bySubject = new Map<string, Map<string, StoredValue>>();
 
-  get(entry: EntryName): unknown {
+  get(entry: ConfigEntryName): unknown {
     return this.#bySubject.get(subjectId(entry))?.get(entryId(entry))?.value;
   }
 
-  set(entry: EntryName, value: unknown): void {
+  set(entry: ConfigEntryName, value: unknown): void {
     const values = this.#bySubject.get(subjectId(entry)) ?? new Map<string, StoredValue>();
     values.set(entryId(entry), { entry, value });
     this.#bySubject.set(subjectId(entry), values);
@@ -85,8 +85,8 @@ export interface PoolState {
   readonly classes: readonly string[];
   readonly blocksPublicAccess: boolean;
   readonly isServer: boolean;
-  readonly defaultOwner: Owner;
-  readonly initialSettings: Settings;
+  readonly defaultOwner: FileOwner;
+  readonly initialSettings: EffectiveSettings;
   readonly scheduledSnapshots: number;
   /** Counts the snapshots that a schedule would delete at once. */
   readonly countExpired: (schedule: Schedule) => number;
@@ -99,7 +99,7 @@ export interface Interest {
   readonly partition: ApplyMode['partition'];
 }
 
-async function readPages<T>(read: (after: string) => Promise<Page<T>>): Promise<T[]> {
+async function readPages<T>(read: (after: string) => Promise<ListPage<T>>): Promise<T[]> {
   const items: T[] = [];
   for (let after: string | null = ''; after !== null;) {
     const page = await read(after);
@@ -160,7 +160,7 @@ function setBucketValues(bucket: ApplyAnswer<'bucket-show'>, values: EntryValues
 }
 
 async function readBuckets(
-  host: Host,
+  host: OperationContext,
   send: ApplySender,
   { subjects, prunableBuckets }: Interest,
   values: EntryValues,
@@ -201,9 +201,9 @@ async function readBuckets(
   return facts;
 }
 
-async function readPartition(send: ApplySender, partition: number): Promise<[EntryName, unknown][]> {
+async function readPartition(send: ApplySender, partition: number): Promise<[ConfigEntryName, unknown][]> {
   const { settings = {} } = await send({ verb: 'settings', partitions: 'one' }, partition);
-  const found = settingKeys.map(({ key, field }): [EntryName, unknown] => [
+  const found = settingKeys.map(({ key, field }): [ConfigEntryName, unknown] => [
     { kind: 'setting', name: key, field: 'value' },
     { [field]: settings[field] },
   ]);
@@ -219,7 +219,7 @@ async function readPartition(send: ApplySender, partition: number): Promise<[Ent
   return found;
 }
 
-async function readPoolWide(host: Host, send: ApplySender, { partition }: Interest, values: EntryValues) {
+async function readPoolWide(host: OperationContext, send: ApplySender, { partition }: Interest, values: EntryValues) {
   const count = host.cluster?.partitions() ?? 1;
   const partitions = partition === 'all' ? Array.from({ length: count }, (_, number) => number) : [partition ?? 0];
   for (const number of partitions) {
@@ -232,7 +232,7 @@ async function readPoolWide(host: Host, send: ApplySender, { partition }: Intere
 }
 
 /** Reads only what the subjects need, so a partition that is down does not hold up a file with accounts alone. */
-export async function readPoolState(host: Host, send: ApplySender, interest: Interest): Promise<PoolState> {
+export async function readPoolState(host: OperationContext, send: ApplySender, interest: Interest): Promise<PoolState> {
   const { pool, store, clock, scheduler } = host;
   const has = (...kinds: Subject['kind'][]): boolean => interest.subjects.some(({ kind }) => kinds.includes(kind));
   const values = new EntryValues();
@@ -257,6 +257,6 @@ export async function readPoolState(host: Host, send: ApplySender, interest: Int
     defaultOwner: defaultOwner(),
     initialSettings: { ...defaultSettings, ...pool.settingsStore.defaults, ...newPoolSettings },
     scheduledSnapshots: snapshots.filter(({ scheduled }) => scheduled).length,
-    countExpired: (schedule) => expired(schedule, snapshots, nowSeconds).length,
+    countExpired: (schedule) => findExpiredSnapshots(schedule, snapshots, nowSeconds).length,
   };
 }

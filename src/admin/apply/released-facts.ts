@@ -8,11 +8,11 @@ import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import type { ManagedRecord } from '../../pool/managed-entries.js';
 import type { Pool } from '../../pool/pool.js';
 import { FACT_HALF_CHARACTERS } from '../limits.js';
-import { LIST_ITEMS, type KeyValue } from './account-fields.js';
+import { LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
 import { describeSubject, entryId, parseDocument, sibling } from './entries.js';
-import { fieldFor, isCredential, recordedForm, storedForm } from './fields.js';
-import { readFacts, topicOf } from './released-record.js';
+import { getField, isCredential, recordedForm, storedForm } from './fields.js';
+import { readFacts, factTopic } from './released-record.js';
 import { ruleMeaning } from './rule-fields.js';
 
 /** The recorded form of a value that was applied, and that neither the file nor the pool has. */
@@ -37,14 +37,14 @@ function releasedRule(rule: unknown, isDisabled: boolean): unknown {
 /** Returns the values under which the release may have recorded this one. */
 function releasedValues(entry: AgendaItem, value: unknown, agenda: Agenda): unknown[] {
   const { kind, field, item } = entry;
-  if (kind === 'key' && isCredential(entry)) return [(value as KeyValue)?.secret];
+  if (kind === 'key' && isCredential(entry)) return [(value as AccessKeyValue)?.secret];
   if (field === 'retention') return [null, true, false].map((isCompliance) => [value, isCompliance]);
   if (field === 'compliance') return [[agenda.wanted(sibling(entry, 'retention')), value]];
   if (field === 'rule') return [releasedRule(value, true), releasedRule(value, false)];
   if (field === 'rule disabled') {
     return [releasedRule(agenda.wanted(sibling(entry, 'rule', item)) ?? null, value === true)];
   }
-  return [typeof value === 'string' ? (fieldFor(entry).meaning?.(value) ?? value) : value];
+  return [typeof value === 'string' ? (getField(entry).meaning?.(value) ?? value) : value];
 }
 
 function releasedFacts(entry: AgendaItem, value: unknown, agenda: Agenda): string[] {
@@ -65,7 +65,7 @@ export async function adoptReleasedFacts(
 ): Promise<void> {
   const stored = await readFacts(pool);
   const facts = new Set(stored);
-  const topics = new Set([...facts].map(topicOf));
+  const topics = new Set([...facts].map(factTopic));
   if (stored?.length === 0) return;
   const marked = new Set(record.entries().map(([id]) => id));
 
@@ -79,7 +79,7 @@ export async function adoptReleasedFacts(
     }
 
     const wantedFacts = releasedFacts(item, item.value, agenda);
-    const topic = topicOf(wantedFacts[0] ?? '');
+    const topic = factTopic(wantedFacts[0] ?? '');
     // The mark keeps the old record from speaking again after the entry has left the new one.
     const mark = `released/${topic}`;
     if (!topics.has(topic) || marked.has(mark)) continue;
@@ -89,7 +89,7 @@ export async function adoptReleasedFacts(
     } else if (wantedFacts.some((fact) => facts.has(fact))) {
       record.set(id, { applied: wanted, started: wanted });
     } else {
-      const present = agenda.pool.values.get(item) ?? fieldFor(item).initial(item, agenda.pool);
+      const present = agenda.pool.values.get(item) ?? getField(item).initial(item, agenda.pool);
       const isApplied = releasedFacts(item, present, agenda).some((fact) => facts.has(fact));
       record.set(id, { applied: isApplied ? storedForm(item, agenda.pool) : UNKNOWN_VALUE });
     }

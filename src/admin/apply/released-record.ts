@@ -14,7 +14,7 @@ import { operation } from '../api/operation.js';
 import { FACT_HALF_CHARACTERS, FILE_FACTS_MAX, RECORDED_FACTS_MAX } from '../limits.js';
 
 const fact = v.pipe(text, v.regex(new RegExp(`^[\\w-]{${2 * FACT_HALF_CHARACTERS}}$`)));
-export const topicOf = (each: string): string => each.slice(0, FACT_HALF_CHARACTERS);
+export const factTopic = (each: string): string => each.slice(0, FACT_HALF_CHARACTERS);
 
 /** Sealing may need a transaction of its own, so the row cannot be read and written in one. */
 const changing = new Mutex();
@@ -39,8 +39,8 @@ async function storeFacts(
   replaces: boolean,
 ): Promise<void> {
   const given = new Set(facts);
-  const replaced = new Set(replaces ? facts.map(topicOf) : []);
-  const others = [...before].filter((each) => !given.has(each) && !replaced.has(topicOf(each)));
+  const replaced = new Set(replaces ? facts.map(factTopic) : []);
+  const others = [...before].filter((each) => !given.has(each) && !replaced.has(factTopic(each)));
   const after = [...others, ...given].slice(-RECORDED_FACTS_MAX);
   if (after.length === before.size && after.every((each) => before.has(each))) return;
 

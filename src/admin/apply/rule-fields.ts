@@ -1,10 +1,10 @@
 /** The fields for the lifecycle rules of a bucket. Whether a rule is disabled is an entry of its own. */
 import * as v from 'valibot';
 import { plural } from '../../base/plural.js';
-import { filterOf, ruleSchema, type Rule } from '../../frontend/s3/lifecycle/configuration.js';
+import { ruleFilter, ruleSchema, type Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import { RULES_MAX } from '../../frontend/s3/lifecycle/limits.js';
 import { listField } from './account-fields.js';
-import { canonicalJson, sibling, type EntryName } from './entries.js';
+import { canonicalJson, sibling, type ConfigEntryName } from './entries.js';
 import { defineField, switchField, type EntryChange, type PlanView } from './field.js';
 import type { ApplyRequest } from './requests.js';
 
@@ -12,21 +12,21 @@ const schema = v.nullable(ruleSchema);
 
 /** Clients that add a rule write the filters of the others back in a form of their own. */
 export function ruleMeaning(rule: Rule | null): object | null {
-  return rule && { ...rule, Status: undefined, Prefix: undefined, Filter: filterOf(rule) };
+  return rule && { ...rule, Status: undefined, Prefix: undefined, Filter: ruleFilter(rule) };
 }
 
-function storedRule(entry: EntryName, { pool }: PlanView): Rule | null {
+function storedRule(entry: ConfigEntryName, { pool }: PlanView): Rule | null {
   return v.parse(schema, pool.values.get(sibling(entry, 'rule', entry.item)) ?? null);
 }
 
-function storeRule({ name: bucket }: EntryName, rule: Rule, isDisabled: boolean): ApplyRequest[] {
+function storeRule({ name: bucket }: ConfigEntryName, rule: Rule, isDisabled: boolean): ApplyRequest[] {
   const document = JSON.stringify({ Rules: [{ ...rule, Status: isDisabled ? 'Disabled' : 'Enabled' }] });
   return [{ verb: 'lifecycle-set', bucket, document, merge: true }];
 }
 
 /** Returns the file's names of the fields that keep a rule from deleting more. */
 function restraints(rule: Rule): string[] {
-  const { prefix, tags, above, below } = filterOf(rule);
+  const { prefix, tags, above, below } = ruleFilter(rule);
   const older = rule.NoncurrentVersionExpiration;
   const fields = {
     prefix: prefix !== '',
@@ -62,7 +62,7 @@ function onlyDelays(rule: Rule, before: Rule): boolean {
   return shape(rule) === shape(before) && ages(rule).every((days, at) => days >= (ages(before)[at] ?? 0));
 }
 
-function refusalOfRule(entry: EntryName, rule: Rule, { pool }: PlanView): string | undefined {
+function refusalOfRule(entry: ConfigEntryName, rule: Rule, { pool }: PlanView): string | undefined {
   const moves = [...(rule.Transitions ?? []), ...(rule.NoncurrentVersionTransitions ?? [])];
   const unknown = moves.find(({ StorageClass }) => !pool.classes.includes(StorageClass));
   if (unknown !== undefined) return `the pool has no storage class "${unknown.StorageClass}"`;
@@ -70,7 +70,7 @@ function refusalOfRule(entry: EntryName, rule: Rule, { pool }: PlanView): string
   return others.length < RULES_MAX ? undefined : `a bucket can have at most ${RULES_MAX} rules`;
 }
 
-function changeRule(entry: EntryName, rule: Rule | null, view: PlanView): EntryChange {
+function changeRule(entry: ConfigEntryName, rule: Rule | null, view: PlanView): EntryChange {
   const { name: bucket, item: id } = entry;
   const status = sibling(entry, 'rule disabled', id);
   if (rule === null) {
@@ -103,7 +103,7 @@ function describeDeletions(rule: Rule): string {
   if (rule.AbortIncompleteMultipartUpload !== undefined) parts.push('unfinished uploads');
   if (parts.length === 0) return 'The rule is still in force, and deletes no object.';
 
-  const { prefix } = filterOf(rule);
+  const { prefix } = ruleFilter(rule);
   const where = prefix === '' ? 'in the whole bucket' : `with the prefix "${prefix}"`;
   return `The rule still deletes ${parts.join(' and ')}, ${where}.`;
 }

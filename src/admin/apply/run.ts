@@ -1,29 +1,36 @@
 /** Applies the contents of a file to a pool: it reads the state, and takes the steps that the planner decides. */
 import { asOperatingError } from '../../base/errors.js';
 import type { ManagedRecord } from '../../pool/managed-entries.js';
-import type { Host, Origin } from '../api/host.js';
+import type { OperationContext, Origin } from '../api/host.js';
 import { UNAPPLIED_NAMES_MAX } from '../limits.js';
 import { Agenda, recordedEntries, type AgendaItem } from './agenda.js';
-import { entryId, EXISTS, type ApplyMode, type ApplyProgress, type FileContents, type Finding } from './entries.js';
+import {
+  entryId,
+  EXISTS,
+  type ApplyMode,
+  type ApplyProgress,
+  type FileContents,
+  type ApplyFinding,
+} from './entries.js';
 import { poolExecutor, rehearsingExecutor, settlePending, type StepExecutor } from './executors.js';
-import { isPresent, recordedForm } from './fields.js';
+import { isInPool, recordedForm } from './fields.js';
 import { findIdleEntries } from './idle-entries.js';
-import { Ledger } from './ledger.js';
+import { ApplyLedger } from './ledger.js';
 import { Planner, type PlannedStep } from './planner.js';
 import { readPoolState } from './pool-state.js';
 import { adoptReleasedFacts } from './released-facts.js';
-import { senderFor, type ApplySender } from './requests.js';
+import { createApplySender, type ApplySender } from './requests.js';
 
 export interface ApplyObserver {
   readonly progress: ApplyProgress;
-  report(finding: Finding): void;
+  report(finding: ApplyFinding): void;
   /** @throws OperatingError once the caller has gone, or the daemon stops */
   checkWanted(): void;
 }
 
 const LOST_RECORD = 'a part of the record of what files have applied cannot be read.';
 
-function notice(outcome: 'warning' | 'failed', action: string, reason: string, code?: string): Finding {
+function notice(outcome: 'warning' | 'failed', action: string, reason: string, code?: string): ApplyFinding {
   return { outcome, subject: 'pool', action, reason, code };
 }
 
@@ -32,13 +39,13 @@ class ApplyPass {
   readonly #send: ApplySender;
 
   constructor(
-    private readonly host: Host,
+    private readonly host: OperationContext,
     private readonly origin: Origin,
     private readonly file: FileContents,
     private readonly mode: ApplyMode,
     private readonly observer: ApplyObserver,
   ) {
-    this.#send = senderFor(host, origin);
+    this.#send = createApplySender(host, origin);
   }
 
   async #readAgenda(record: ManagedRecord): Promise<Agenda> {
@@ -73,7 +80,7 @@ class ApplyPass {
     this.#assumeApplied(items, record);
     await adoptReleasedFacts(host.pool, items, agenda, record);
 
-    const ledger = new Ledger(record, agenda, file.name);
+    const ledger = new ApplyLedger(record, agenda, file.name);
     const planner = new Planner(agenda, ledger, file.mistakes, (finding) => observer.report(finding));
     const execute = mode.dryRun
       ? await rehearsingExecutor(host, this.origin)
@@ -116,7 +123,7 @@ class ApplyPass {
 
 interface StepContext {
   readonly planner: Planner;
-  readonly ledger: Ledger;
+  readonly ledger: ApplyLedger;
   readonly record: ManagedRecord;
   readonly agenda: Agenda;
   readonly execute: StepExecutor;
@@ -124,7 +131,7 @@ interface StepContext {
 
 async function takeStep(step: PlannedStep, { planner, ledger, record, agenda, execute }: StepContext): Promise<void> {
   const { item, change } = step;
-  if (item.field === EXISTS && !isPresent(item, agenda.pool)) ledger.forgetFields(item);
+  if (item.field === EXISTS && !isInPool(item, agenda.pool)) ledger.forgetFields(item);
   const intents = planner.results(step).map(([entry, result]) => {
     const value = recordedForm(entry, result);
     return [entryId(entry), { value, entry: ledger.afterChange(entry, value) }] as const;
@@ -149,14 +156,14 @@ function describeProblem(unapplied: ReadonlySet<string>): string {
 
 /** A server that has nothing to serve yet starts only with its whole file, and changes nothing otherwise. */
 async function refusesFirstStart(
-  host: Host,
+  host: OperationContext,
   origin: Origin,
   file: FileContents,
   mode: ApplyMode,
   observer: ApplyObserver,
 ) {
-  const findings: Finding[] = [];
-  const collector = { ...observer, report: (finding: Finding) => void findings.push(finding) };
+  const findings: ApplyFinding[] = [];
+  const collector = { ...observer, report: (finding: ApplyFinding) => void findings.push(finding) };
   const rehearsal = new ApplyPass(host, origin, file, { ...mode, dryRun: true }, collector);
   await rehearsal.run(await host.pool.managed.read());
   const failures = findings.filter(({ outcome }) => outcome === 'failed');
@@ -166,7 +173,7 @@ async function refusesFirstStart(
 
 /** @throws OperatingError if the pool's state cannot be read, or if the run is cancelled */
 export async function applyFile(
-  host: Host,
+  host: OperationContext,
   origin: Origin,
   file: FileContents,
   mode: ApplyMode,

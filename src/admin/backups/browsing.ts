@@ -11,23 +11,23 @@ import type { OpenPoint } from '../../copies/backup/restore/browse/backup-reader
 import { fileReportSchema } from '../../copies/backup/restore/browse/file-report.js';
 import { openDestination } from '../../copies/backup/destinations/open-destination.js';
 import { incompleteSchema, pointReportSchema } from '../../copies/backup/common/results.js';
-import type { Work } from '../../copies/backup/common/site.js';
-import { kindOf } from '../../copies/backup/destinations/kinds.js';
+import type { BackupWork } from '../../copies/backup/common/site.js';
+import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import type { ArchiveSource, BackupSelection } from '../../frontend/console/api/archive-source.js';
 import { operation } from '../api/operation.js';
-import { namesOf, path } from './fields.js';
+import { splitBackupPath, path } from './fields.js';
 import { ownBackup } from './own-backup.js';
 
 async function withPoint<T>(
   backups: BackupService,
   { name, point }: { readonly name: string; readonly point?: string | undefined },
-  work: Work,
+  work: BackupWork,
   use: (point: OpenPoint) => Promise<T>,
 ): Promise<T> {
   const { random, cluster } = backups.site;
   const backup = await backups.definitions.get(name);
   const { target, whole, damage } = backup;
-  if (!kindOf(target.address).listsNamesAlone) {
+  if (!destinationKind(target.address).listsNamesAlone) {
     refuse(
       'ENOTSUP',
       'another pool lists its files only by sending all their data',
@@ -51,7 +51,7 @@ export async function openSelection(
   backups: BackupService,
   { backup: name, point, paths }: BackupSelection,
 ): Promise<ArchiveSource> {
-  const { Selection } = await import('../../copies/backup/restore/browse/selection.js');
+  const { ArchiveSelection } = await import('../../copies/backup/restore/browse/selection.js');
   const closer = new AbortController();
   const close = async (): Promise<void> => {
     closer.abort();
@@ -66,7 +66,7 @@ export async function openSelection(
       return open;
     }),
   );
-  return new Selection(await Promise.race([opened.promise, held]), paths, close);
+  return new ArchiveSelection(await Promise.race([opened.promise, held]), paths, close);
 }
 
 export const browseOperations = [
@@ -89,7 +89,7 @@ export const browseOperations = [
       incomplete: about('What damage keeps from being listed.', v.optional(incompleteSchema)),
     }),
     async run({ backups }, request, { connection }) {
-      const names = namesOf(request.path);
+      const names = splitBackupPath(request.path);
       const { directoryPage } = await import('../../copies/backup/restore/browse/directory-page.js');
       return backups.perform(connection, (work) =>
         withPoint(backups, request, work, async (point) => {

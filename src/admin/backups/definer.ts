@@ -7,17 +7,17 @@ import type { Definer } from '../../copies/backup/restore/restored-definitions.j
 import { text } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { formatCode } from '../../base/values/code.js';
-import { parseOwnerId } from '../../metadata/index/schema/quota-row.js';
+import { parseQuotaOwner } from '../../metadata/index/schema/quota-row.js';
 import { checkDefinition } from '../../pool/members/class-disks.js';
 import { parseAccess } from '../../copies/targets/access.js';
-import type { Host, RestOfCluster } from '../api/host.js';
-import { membersOf } from '../api/members.js';
+import type { OperationContext, RestOfCluster } from '../api/host.js';
+import { requireMembershipChanger } from '../api/members.js';
 
 type Ask = (request: Parameters<RestOfCluster['ask']>[1]) => Promise<unknown>;
 
 const classNamesSchema = v.object({ classes: v.nullish(v.array(v.object({ name: text })), []) });
 
-async function inOthers({ cluster }: Host, define: (ask: Ask) => Promise<unknown>): Promise<void> {
+async function inOthers({ cluster }: OperationContext, define: (ask: Ask) => Promise<unknown>): Promise<void> {
   if (cluster === undefined) return;
   for (let partition = 0; partition < cluster.partitions(); partition++) {
     if (partition === cluster.partition) continue;
@@ -28,11 +28,11 @@ async function inOthers({ cluster }: Host, define: (ask: Ask) => Promise<unknown
   }
 }
 
-export function definerOf(host: Host): Definer {
+export function createDefiner(host: OperationContext): Definer {
   const { pool, targets } = host;
   return {
     async defineClass(wanted) {
-      const members = membersOf(pool, 'storage classes cannot be changed');
+      const members = requireMembershipChanger(pool, 'storage classes cannot be changed');
       await members.exclusively(async () => {
         checkDefinition(pool.namespace.classes.defined, wanted, members.membership.members);
         await members.defineClass(wanted);
@@ -47,7 +47,7 @@ export function definerOf(host: Host): Definer {
     },
     async setOwnerQuota(owner, limits) {
       await pool.namespace.ownerQuotas.set(owner, limits);
-      const { kind, name } = parseOwnerId(owner);
+      const { kind, name } = parseQuotaOwner(owner);
       const whose = { [kind]: kind === 'user' ? name : Number(name) };
       await inOthers(host, (ask) =>
         ask({ verb: 'quota-owner-set', ...whose, bytes: limits.bytesMax, inodes: limits.inodesMax }),

@@ -1,17 +1,17 @@
 /** Decides whether a directory is a sound place for a backup. */
 import { dirname } from 'node:path';
 import { isErrno, refuse } from '../../base/errors.js';
-import { shellWord } from '../../base/printable.js';
+import { shellWordForMessage } from '../../base/printable.js';
 import { configuredMountpoints } from '../../pool/config/fstab.js';
 import { HeldDirectory } from '../../data/disk/device/held-directory.js';
-import { isDirectoryAddress, liesIn } from '../../data/disk/object/directory-address.js';
-import { isInMemory, type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { isDirectoryAddress, isInsideDirectory } from '../../data/disk/object/directory-address.js';
+import { isInMemory, type MountEntry, findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { diskOnSameDrive } from '../../pool/members/devices.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 
 /** No path here has symbolic links. */
-export interface Surroundings {
+export interface MachineLayout {
   readonly mounts: readonly MountEntry[];
   /** The mount points of fstab and of mount units. */
   readonly configured: readonly string[];
@@ -24,21 +24,25 @@ export interface Surroundings {
  */
 export function judgeDirectory(
   path: string,
-  { mounts, configured, disks }: Surroundings,
+  { mounts, configured, disks }: MachineLayout,
   isEncrypted: boolean,
 ): string[] {
   const isMounted = (point: string): boolean =>
     mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
-  const bare = configured.find((point) => point !== '/' && liesIn(path, point) && !isMounted(point));
+  const bare = configured.find((point) => point !== '/' && isInsideDirectory(path, point) && !isMounted(point));
   if (bare !== undefined) {
-    refuse('ENXIO', `the disk of ${bare} is not mounted`, `Nothing was written. Run: mount ${shellWord(bare)}`);
+    refuse(
+      'ENXIO',
+      `the disk of ${bare} is not mounted`,
+      `Nothing was written. Run: mount ${shellWordForMessage(bare)}`,
+    );
   }
-  if (disks.some((disk) => liesIn(path, disk) || liesIn(disk, path))) {
+  if (disks.some((disk) => isInsideDirectory(path, disk) || isInsideDirectory(disk, path))) {
     refuse('EINVAL', 'a disk of the pool lies at this address', 'Choose a directory on another disk.');
   }
 
-  const { device, type = '' } = mountOf(mounts, path) ?? {};
-  const shares = (other: string): boolean => mountOf(mounts, other)?.device === device;
+  const { device, type = '' } = findMountOfPath(mounts, path) ?? {};
+  const shares = (other: string): boolean => findMountOfPath(mounts, other)?.device === device;
   const warnings: string[] = [];
   const disk = disks.find(shares);
   if (shares('/')) {
@@ -66,11 +70,15 @@ export function judgeDirectory(
  * thread pool.
  * @throws OperatingError ENXIO if neither exists; EINVAL if it is in the pool's own mount
  */
-export async function reachDirectory({ mount, clock }: Host, address: string, signal: AbortSignal): Promise<void> {
+export async function reachDirectory(
+  { mount, clock }: OperationContext,
+  address: string,
+  signal: AbortSignal,
+): Promise<void> {
   const place = await mount?.place();
   const mounts = await mountTable();
   const refuseOwnMount = (path: string): void => {
-    if (place !== undefined && mountOf(mounts, path)?.device === mountOf(mounts, place)?.device) {
+    if (place !== undefined && findMountOfPath(mounts, path)?.device === findMountOfPath(mounts, place)?.device) {
       refuse('EINVAL', 'the directory of the backup is inside the pool itself', 'Choose a directory on another disk.');
     }
   };
@@ -92,7 +100,7 @@ export async function reachDirectory({ mount, clock }: Host, address: string, si
 
 /** Returns warnings about the directory of a new backup. @throws OperatingError */
 export async function checkDirectory(
-  host: Host,
+  host: OperationContext,
   address: string,
   isEncrypted: boolean,
   signal: AbortSignal,

@@ -2,8 +2,8 @@
 import * as v from 'valibot';
 import { about, flag, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import type { Settings } from '../../copies/backup/backup-service.js';
-import { type Excluding, exclusionsOf } from '../../copies/backup/common/definitions.js';
+import type { BackupSettings } from '../../copies/backup/backup-service.js';
+import { type Excluding, backupExclusions } from '../../copies/backup/common/definitions.js';
 import { shown, stored } from '../../copies/backup/common/site.js';
 import { checkPatterns, isAnchored, PathMatcher } from '../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
@@ -31,8 +31,8 @@ export function exclusionsAfter(old: Excluding, request: Parsed<typeof exclusion
 }
 
 /** @throws OperatingError EINVAL, E2BIG */
-export function checkExclusions(settings: Settings): void {
-  const exclusions = exclusionsOf(settings);
+export function checkExclusions(settings: BackupSettings): void {
+  const exclusions = backupExclusions(settings);
   if (exclusions === undefined) return;
   if (settings.whole !== undefined) {
     refuse(
@@ -71,7 +71,7 @@ function isOverruled(pattern: string, matcher: PathMatcher): boolean {
 
 /** Names those of the `added` patterns that probably do not mean what they say. */
 export function patternWarnings(
-  settings: Settings,
+  settings: BackupSettings,
   matches: readonly PatternMatches[],
   added: readonly string[] = [],
 ): string[] {

@@ -8,7 +8,7 @@ import { credentialsSchema } from '../../copies/backup/common/definitions.js';
 import { isValidDestination } from '../../copies/backup/destinations/open-destination.js';
 import { repositoryKeySchema } from '../../copies/backup/repository/api.js';
 import { INCLUDED_PATHS_MAX } from '../../engine/namespace/api/included-paths.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';
 
@@ -57,7 +57,7 @@ export const transfer = {
 };
 
 /** @throws OperatingError EINVAL */
-export function namesOf(given: string): string[] {
+export function splitBackupPath(given: string): string[] {
   // An unset variable must not stand for the whole pool.
   if (given === '') refuse('EINVAL', 'the path is empty', 'Write / for the entire pool.');
   const names = given.split('/').filter((name) => name !== '' && name !== '.');
@@ -65,14 +65,14 @@ export function namesOf(given: string): string[] {
 }
 
 /** @throws OperatingError EINVAL */
-export function pathsOf(request: {
+export function parseBackupPaths(request: {
   readonly path: string;
   readonly paths?: readonly string[] | undefined;
 }): string[][] {
   if (request.paths !== undefined && request.path !== '/') refuse('EINVAL', 'the request has both "path" and "paths"');
-  return (request.paths ?? [request.path]).map(namesOf);
+  return (request.paths ?? [request.path]).map(splitBackupPath);
 }
 
-export function needWritable({ pool }: Host): void {
+export function needWritable({ pool }: OperationContext): void {
   if (pool.readOnlyReason !== undefined) refuse('EROFS', `the pool is read-only: ${pool.readOnlyReason}`);
 }

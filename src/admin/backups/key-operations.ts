@@ -7,8 +7,8 @@ import { crashOnBug, refuse } from '../../base/errors.js';
 import { refuseSealed } from '../../copies/backup/destinations/open-destination.js';
 import { operation, scoped } from '../api/operation.js';
 import { directoryScope, keyFile, needWritable } from './fields.js';
-import { type Recovery, recoveryOf, recoverySchema } from './recovery.js';
-import { sheetLines, sheetOf } from './sheet.js';
+import { type BackupRecoveryInfo, describeRecovery, recoverySchema } from './recovery.js';
+import { sheetLines, buildRecoverySheet } from './sheet.js';
 
 export const keyOperations = [
   operation({
@@ -29,22 +29,22 @@ export const keyOperations = [
       refuseSealed(target);
 
       const { pool } = await host.status();
-      const withSheet = (recovery: Recovery) => ({
+      const withSheet = (recovery: BackupRecoveryInfo) => ({
         ...recovery,
-        sheet: sheetLines(pool, name, sheetOf(pool, recovery)).join('\n'),
+        sheet: sheetLines(pool, name, buildRecoverySheet(pool, recovery)).join('\n'),
       });
-      if (key?.master === undefined) return withSheet(recoveryOf(host, backup));
+      if (key?.master === undefined) return withSheet(describeRecovery(host, backup));
 
-      const { optionsOf, readCurrentSlot } = await import('./repository-access.js');
+      const { backupRepositoryOptions, readCurrentSlot } = await import('./repository-access.js');
       // Another pool may have changed the key, so the pool's own copy serves only while the repository is away.
       const slot = await host.backups
-        .perform(connection, (work) => readCurrentSlot(optionsOf(host, target, work), key))
+        .perform(connection, (work) => readCurrentSlot(backupRepositoryOptions(host, target, work), key))
         .catch((thrown: unknown) => {
           crashOnBug(thrown);
           if (key.slot === undefined) throw thrown;
           return key.slot;
         });
-      return withSheet(recoveryOf(host, backup, slot));
+      return withSheet(describeRecovery(host, backup, slot));
     },
   }),
   operation({
@@ -73,7 +73,7 @@ export const keyOperations = [
     },
     async run(host, { name, slotKey, keyFile: path }, { connection }) {
       const { backups } = host;
-      const { changeRepositoryKey, optionsOf } = await import('./repository-access.js');
+      const { changeRepositoryKey, backupRepositoryOptions } = await import('./repository-access.js');
       needWritable(host);
       return backups.perform(connection, (work) =>
         backups.change(name, work, async (backup) => {
@@ -88,12 +88,12 @@ export const keyOperations = [
           }
           const file = path === undefined ? backup.keyFile && { ...backup.keyFile, isReplaced: true } : { path };
           const { slot, oldKeyOpens } = await changeRepositoryKey(
-            optionsOf(host, target, work),
+            backupRepositoryOptions(host, target, work),
             target.key,
             slotKey,
             (key) => backups.definitions.put({ ...backup, keyFile: file, target: { ...target, key } }),
           );
-          return { recovery: recoveryOf(host, backup, slot), old_key_opens: oldKeyOpens };
+          return { recovery: describeRecovery(host, backup, slot), old_key_opens: oldKeyOpens };
         }),
       );
     },

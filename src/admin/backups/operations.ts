@@ -9,7 +9,7 @@ import { stored } from '../../copies/backup/common/site.js';
 import { operation, scoped } from '../api/operation.js';
 import { spelledInPool } from '../api/spelled-paths.js';
 import { browseOperations } from './browsing.js';
-import { namesOf, needWritable, off, path, transfer } from './fields.js';
+import { splitBackupPath, needWritable, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
 import { restoreOperations } from './restore.js';
 import { setUpOperations } from './set-up.js';
@@ -185,7 +185,7 @@ const transferOperations = [
     }),
     audit: { fields: ['path'] },
     run: ({ pool }, request) =>
-      pool.namespace.mirrors.promote(stored(namesOf(request.path))).then((held) => ({ held })),
+      pool.namespace.mirrors.promote(stored(splitBackupPath(request.path))).then((held) => ({ held })),
   }),
   operation({
     name: 'receive-abort',
@@ -196,7 +196,7 @@ const transferOperations = [
     request: { into: path },
     answer: v.object({ aborted: about('False if there was none.', flag) }),
     audit: { fields: ['into'], answer: ['aborted'] },
-    run: async ({ pool }, { into }) => ({ aborted: await pool.namespace.mirrors.abort(stored(namesOf(into))) }),
+    run: async ({ pool }, { into }) => ({ aborted: await pool.namespace.mirrors.abort(stored(splitBackupPath(into))) }),
   }),
   operation({
     name: 'receive-token',
@@ -208,7 +208,7 @@ const transferOperations = [
     answer: v.object({ resume: v.nullable(text) }),
     async run({ backups }, { into }) {
       const { resumeToken } = await streams();
-      const token = await resumeToken(backups.site, namesOf(into));
+      const token = await resumeToken(backups.site, splitBackupPath(into));
       return { resume: token ?? null };
     },
   }),
@@ -233,11 +233,11 @@ const streamOperations = [
     audit: { fields: ['snapshot', 'since', 'path', 'accounts'], answer: ['outcome'] },
     async run(host, { snapshot, since, resume, accounts, plain, ...request }, { connection }) {
       const { site } = host.backups;
-      const { resumed, send, withoutSnapshot } = await streams();
+      const { resumed, sendStream, withoutSnapshot } = await streams();
       const named = (name: string) =>
         host.pool.namespace.snapshots.get(name) ??
         refuse('ENOENT', `there is no snapshot "${name}"`, '"ostraka snapshot list POOL" shows the snapshots.');
-      const top = await spelledInPool(host.pool, namesOf(request.path));
+      const top = await spelledInPool(host.pool, splitBackupPath(request.path));
       const fromStart = () => ({
         snapshot: snapshot === undefined ? withoutSnapshot(site) : named(snapshot),
         since: since === undefined ? since : named(since),
@@ -245,7 +245,7 @@ const streamOperations = [
       });
       const sending = resume === undefined ? fromStart() : await resumed(site, resume);
       return TransferTask.begin(host, connection, async (work, { output }) => ({
-        sent: await send(site, { ...sending, accounts, plain }, output, work),
+        sent: await sendStream(site, { ...sending, accounts, plain }, output, work),
       }));
     },
   }),
@@ -259,7 +259,7 @@ const streamOperations = [
     ...transfer,
     audit: { fields: ['into', 'force', 'accounts'], answer: ['outcome'] },
     async run(host, request, { connection }) {
-      const options = { ...request, into: namesOf(request.into) };
+      const options = { ...request, into: splitBackupPath(request.into) };
       const { receive } = await streams();
       return TransferTask.begin(host, connection, async (work, { input }) => ({
         received: await receive(host.backups.site, options, input, work),
@@ -282,7 +282,10 @@ const streamOperations = [
     ...transfer,
     audit: { fields: ['pool', 'into', 'keep', 'accounts', 'client'], answer: ['outcome'] },
     async run(host, request, { connection }) {
-      const options = { ...request, confinedTo: request.into === undefined ? undefined : namesOf(request.into) };
+      const options = {
+        ...request,
+        confinedTo: request.into === undefined ? undefined : splitBackupPath(request.into),
+      };
       const { ServedSession } = await import('../../copies/backup/serve.js');
       return TransferTask.begin(host, connection, async (work, pipes) => ({
         served: await new ServedSession(host.backups.site, options, pipes, work).run(),

@@ -1,10 +1,10 @@
 /** Gives the choice of a point what the pool knows of its own backups. */
 import type { BackupService } from '../../copies/backup/backup-service.js';
 import type { Backup, DestinationAccess } from '../../copies/backup/common/definitions.js';
-import type { Site } from '../../copies/backup/common/site.js';
+import type { BackupContext } from '../../copies/backup/common/site.js';
 import type { OwnBackup } from '../../copies/backup/restore/points/choose-point.js';
 
-export const ownBackup = ({ id }: Site, { lastState }: Backup): OwnBackup => ({ pool: id, lastState });
+export const ownBackup = ({ id }: BackupContext, { lastState }: Backup): OwnBackup => ({ pool: id, lastState });
 
 /** Returns the points of a destination that the checks of this pool have found incomplete. */
 export async function knownDamage(

@@ -3,13 +3,13 @@ import * as v from 'valibot';
 import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { nameFromStored } from '../../base/printable.js';
-import type { Settings } from '../../copies/backup/backup-service.js';
-import { type Site, stored } from '../../copies/backup/common/site.js';
-import { directoriesOn } from '../../engine/history/mirrors/tree-settings.js';
+import type { BackupSettings } from '../../copies/backup/backup-service.js';
+import { type BackupContext, stored } from '../../copies/backup/common/site.js';
+import { listPathDirectories } from '../../engine/history/mirrors/tree-settings.js';
 import { isAnchored, PathMatcher } from '../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
-import type { Path } from '../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../engine/namespace/api/path-store.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import { parseDirent } from '../../metadata/index/schema/dirent-row.js';
 import { direntRange } from '../../metadata/index/schema/tables.js';
@@ -51,7 +51,7 @@ class Search {
   }
 
   /** Counts the entry if it matches. Returns true if it is a directory in which the search must go on. */
-  visit(path: Path, isFolder: boolean): boolean {
+  visit(path: PoolPath, isFolder: boolean): boolean {
     if (this.#matcher.excludes(path, isFolder)) {
       this.found.count++;
       const example = `/${nameFromStored(path.join('/'))}${isFolder ? '/' : ''}`;
@@ -66,12 +66,12 @@ class Search {
 
 interface Directory {
   readonly ino: number;
-  readonly path: Path;
+  readonly path: PoolPath;
   readonly searches: readonly Search[];
 }
 
 /** Reads the directories level by level. Those that are left in the queue are not read, or not to their end. */
-async function walk({ pool, clock }: Site, queue: Directory[], namesMax: number): Promise<void> {
+async function walk({ pool, clock }: BackupContext, queue: Directory[], namesMax: number): Promise<void> {
   const endMs = clock.monotonicMs() + PATTERN_SEARCH.timeMs;
   let names = 0;
   for (let directory = queue[0]; directory !== undefined; directory = queue[0]) {
@@ -89,11 +89,16 @@ async function walk({ pool, clock }: Site, queue: Directory[], namesMax: number)
   }
 }
 
-async function searchTogether(site: Site, paths: readonly Path[], all: Search[], namesMax: number): Promise<void> {
+async function searchTogether(
+  site: BackupContext,
+  paths: readonly PoolPath[],
+  all: Search[],
+  namesMax: number,
+): Promise<void> {
   const queue: Directory[] = [];
   for (const path of paths) {
     const searches = all.filter((search) => search.visit(path, true));
-    const directories = await directoriesOn(site.pool.namespace.metadataStore, path);
+    const directories = await listPathDirectories(site.pool.namespace.metadataStore, path);
     const top = directories[path.length];
     if (top !== undefined && searches.length > 0) queue.push({ ino: top.ino, path, searches });
   }
@@ -105,8 +110,8 @@ async function searchTogether(site: Site, paths: readonly Path[], all: Search[],
 
 /** Each pattern is taken by itself, within the directories that the backup copies. */
 export async function patternMatches(
-  site: Site,
-  settings: Pick<Settings, 'path' | 'included' | 'exclude'>,
+  site: BackupContext,
+  settings: Pick<BackupSettings, 'path' | 'included' | 'exclude'>,
   namesMax: number = PATTERN_SEARCH.names,
 ): Promise<PatternMatches[]> {
   const searches = (settings.exclude ?? []).map((pattern) => new Search(pattern));

@@ -1,8 +1,8 @@
 /** Tells the operator who defines a backup that its destination holds files which this pool has not restored. */
 import { ignoreFailure } from '../../base/errors.js';
-import type { Settings } from '../../copies/backup/backup-service.js';
-import type { Work } from '../../copies/backup/common/site.js';
-import type { Host } from '../api/host.js';
+import type { BackupSettings } from '../../copies/backup/backup-service.js';
+import type { BackupWork } from '../../copies/backup/common/site.js';
+import type { OperationContext } from '../api/host.js';
 
 /**
  * Returns a warning if the destination holds the backup of an earlier pool. It only reads the destination. One that
@@ -11,10 +11,10 @@ import type { Host } from '../api/host.js';
  * @throws OperatingError EEXIST
  */
 export async function predecessorWarnings(
-  { backups, cluster, pool }: Host,
-  settings: Settings,
+  { backups, cluster, pool }: OperationContext,
+  settings: BackupSettings,
   refuses: boolean,
-  work: Work,
+  work: BackupWork,
 ): Promise<string[]> {
   const { name, target, whole } = settings;
   // Partition 0 speaks for the backup of a whole cluster.

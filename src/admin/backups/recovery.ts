@@ -8,7 +8,7 @@ import type { Backup, DestinationAccess, Excluding } from '../../copies/backup/c
 import { shown } from '../../copies/backup/common/site.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { excludedText } from '../monitoring/api/copies-text.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 
 export const recoverySchema = v.object({
   address: text,
@@ -23,12 +23,12 @@ export const recoverySchema = v.object({
     v.array(v.object({ name: text, value: v.nullable(text) })),
   ),
 });
-export type Recovery = Infer<typeof recoverySchema>;
+export type BackupRecoveryInfo = Infer<typeof recoverySchema>;
 
 export function neededVariables(
   { address, credentials }: DestinationAccess,
   environment: NodeJS.ProcessEnv,
-): Recovery['variables'] {
+): BackupRecoveryInfo['variables'] {
   if (!address.startsWith('s3://')) return [];
   const { profile, ca, endpoint = 'https:' } = parseStoreAddress(address);
   const usesKeys = credentials === undefined && profile === undefined && Boolean(environment.AWS_SECRET_ACCESS_KEY);
@@ -44,11 +44,11 @@ export function neededVariables(
   return usesKeys ? [...needed, { name: 'AWS_SECRET_ACCESS_KEY', value: null }] : needed;
 }
 
-export function recoveryOf(
-  { pool }: Host,
+export function describeRecovery(
+  { pool }: OperationContext,
   backup: Pick<Backup, 'target' | 'whole' | 'path' | 'included' | 'accounts'> & Excluding,
   slot = backup.target.key?.slot,
-): Recovery {
+): BackupRecoveryInfo {
   const { target, whole, path, included, accounts } = backup;
   return {
     address: whole ?? target.address,

@@ -1,10 +1,10 @@
 /** Decides which settings a backup keeps when a request replaces it and does not name them (I20). */
-import type { Settings } from '../../copies/backup/backup-service.js';
+import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
 import { PARITY_PERCENT } from '../../copies/backup/limits.js';
 import { formatKeep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
 import { shown } from '../../copies/backup/common/site.js';
-import { kindOf } from '../../copies/backup/destinations/kinds.js';
+import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import { VERIFY_SECONDS } from '../../copies/backup/run/verification.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { replacementWarnings } from '../api/replacement.js';
@@ -18,14 +18,14 @@ type Named = Readonly<
   >
 >;
 
-export function droppedPaths(old: Settings, wanted: Settings): string[] {
+export function droppedPaths(old: BackupSettings, wanted: BackupSettings): string[] {
   const paths = chosenPaths(wanted).map(shown);
   return chosenPaths(old)
     .map(shown)
     .filter((path) => !paths.includes(path));
 }
 
-export function expiryWarnings(old: Settings, { keep }: Settings): string[] {
+export function expiryWarnings(old: BackupSettings, { keep }: BackupSettings): string[] {
   if (old.keep !== undefined || keep === undefined) return [];
   return [
     `the backup has kept all its points so far. The next run deletes all but ${formatKeep(keep)} and the newest. ` +
@@ -37,11 +37,15 @@ export function expiryWarnings(old: Settings, { keep }: Settings): string[] {
  * The schedule, the accounts, and more parity or verification than the default are protections. So are the paths and
  * patterns, if the repository is not encrypted.
  */
-export function replacing(old: Backup, wanted: Settings, named: Named): { settings: Settings; warnings: string[] } {
+export function replacing(
+  old: Backup,
+  wanted: BackupSettings,
+  named: Named,
+): { settings: BackupSettings; warnings: string[] } {
   let settings = wanted;
   const kept: string[] = [];
   const dropped: string[] = [];
-  const decide = (option: string, field: keyof Settings, protects: boolean): void => {
+  const decide = (option: string, field: keyof BackupSettings, protects: boolean): void => {
     const list = protects ? kept : dropped;
     list.push(option);
     if (protects) settings = { ...settings, [field]: old[field] };
@@ -61,7 +65,7 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
     decide('--accounts', 'accounts', old.target.address === wanted.target.address);
   }
   if (parity !== undefined && wanted.parityPercent === undefined) {
-    const { hasParity } = kindOf(wanted.target.address);
+    const { hasParity } = destinationKind(wanted.target.address);
     decide(`--parity ${parity}`, 'parityPercent', hasParity && parity > PARITY_PERCENT);
   }
   if (verifySeconds !== undefined && wanted.verifySeconds === undefined) {

@@ -6,14 +6,14 @@ import { ignoreCodes } from '../../base/expected-errors.js';
 import type { OpenPart } from '../../copies/backup/restore/partitions/choose-parts.js';
 import { normaliseDestination, openDestination } from '../../copies/backup/destinations/open-destination.js';
 import type { ReceiveResult } from '../../copies/backup/common/results.js';
-import { kindOf } from '../../copies/backup/destinations/kinds.js';
+import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { operation } from '../api/operation.js';
 import { refuseForeignBucket } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
 import { SECONDS_MAX } from '../limits.js';
-import { definerOf } from './definer.js';
+import { createDefiner } from './definer.js';
 import { knownDamage, ownBackup } from './own-backup.js';
 import { TransferTask } from './transfer-task.js';
 import {
@@ -22,12 +22,12 @@ import {
   directoryScope,
   key,
   limit,
-  namesOf,
+  splitBackupPath,
   off,
   path,
   transfer,
   paths,
-  pathsOf,
+  parseBackupPaths,
 } from './fields.js';
 
 export const restoreOperations = [
@@ -77,21 +77,21 @@ export const restoreOperations = [
 
       const backup = name === undefined ? undefined : await backups.definitions.get(name);
       const access = backup?.target ?? { ...request, address: normaliseDestination(from ?? '') };
-      const named = pathsOf(request);
+      const named = parseBackupPaths(request);
       const options = {
         ...request,
         at: request.at === SECONDS_MAX ? Infinity : request.at,
         own: backup && ownBackup(backups.site, backup),
         damaged: await knownDamage(backups, access),
-        into: await spelledInPool(host.pool, namesOf(request.into)),
+        into: await spelledInPool(host.pool, splitBackupPath(request.into)),
         ...choosePaths(named),
         named,
         exact: request.exact === true,
-        definer: definerOf(host),
+        definer: createDefiner(host),
       };
       await refuseForeignBucket(host, options.into);
 
-      const [{ restore, restoreCluster }, { holdsCluster, pointsOfPart }] = await Promise.all([
+      const [{ restoreBackup, restoreCluster }, { holdsCluster, pointsOfPart }] = await Promise.all([
         import('../../copies/backup/restore/restore.js'),
         import('../../copies/backup/restore/partitions/choose-parts.js'),
       ]);
@@ -105,12 +105,12 @@ export const restoreOperations = [
         }
         const openPart: OpenPart = (partition) =>
           openDestination({ address: partAddress(access.address, partition) }, { ...work, random: site.random });
-        const mayHideCluster = backup === undefined && !kindOf(access.address).refusesClusterAddress;
+        const mayHideCluster = backup === undefined && !destinationKind(access.address).refusesClusterAddress;
         if (mayHideCluster && (await holdsCluster(openPart))) {
           return { received: await fromParts((open) => restoreCluster(site, open, 0, options, work)) };
         }
         const received = await backups
-          .readFrom(access, request.limit, work, (destination) => restore(site, destination, options, work))
+          .readFrom(access, request.limit, work, (destination) => restoreBackup(site, destination, options, work))
           .catch(async (thrown: unknown) => {
             const mayBeCluster =
               backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);

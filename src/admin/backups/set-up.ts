@@ -6,7 +6,7 @@ import { ignoreCodes } from '../../base/expected-errors.js';
 import { afterChange } from '../../base/values/change.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { backupReportSchema } from '../../copies/backup/common/backup-report.js';
-import type { Settings } from '../../copies/backup/backup-service.js';
+import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import { type DestinationAccess, keepSchema, type Backup } from '../../copies/backup/common/definitions.js';
 import {
   normaliseDestination,
@@ -16,13 +16,13 @@ import {
 import { pathWarnings } from '../../copies/backup/run/path-warnings.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { formatKeep, parseKeep, type Keep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
-import { type DestinationKind, kindOf, refuseUnused } from '../../copies/backup/destinations/kinds.js';
+import { type DestinationKind, destinationKind, refuseUnused } from '../../copies/backup/destinations/kinds.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from '../../copies/backup/repository/api.js';
-import { shown, type Work } from '../../copies/backup/common/site.js';
+import { shown, type BackupWork } from '../../copies/backup/common/site.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { NO_SCHEDULE } from '../../pool/jobs/snapshot-schedule.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { always, operation, scoped, type Parsed } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
@@ -34,24 +34,28 @@ import {
   key,
   keyFile,
   limit,
-  namesOf,
+  splitBackupPath,
   needWritable,
   off,
   path,
   paths,
-  pathsOf,
+  parseBackupPaths,
 } from './fields.js';
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
 import { patternMatches, patternMatchesSchema } from './pattern-matches.js';
 import { predecessorWarnings } from './predecessor.js';
-import { recoveryOf, recoverySchema } from './recovery.js';
+import { describeRecovery, recoverySchema } from './recovery.js';
 import { droppedPaths, expiryWarnings, replacing } from './replace.js';
 import { checkExclusions, exclusionFields, exclusionsAfter, patternWarnings } from './exclusions.js';
 import { checkTiming, timingAfter, timingFields } from './timing.js';
 
 /** Returns undefined if the place is empty, or is a directory that does not exist yet. */
-async function headerAt(host: Host, access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
+async function headerAt(
+  host: OperationContext,
+  access: DestinationAccess,
+  work: BackupWork,
+): Promise<RepositoryHeader | undefined> {
   const isDirectory = isDirectoryAddress(access.address);
   if (isDirectory) await reachDirectory(host, access.address, work.signal);
   return host.backups.repositoryHeader(access, work).catch((thrown: unknown) => {
@@ -62,7 +66,7 @@ async function headerAt(host: Host, access: DestinationAccess, work: Work): Prom
 
 /** Returns what the command would send in `key` and `header`. */
 function keyFrom(
-  host: Host,
+  host: OperationContext,
   access: DestinationAccess,
   secret: string | null,
   connection: AbortSignal,
@@ -82,10 +86,10 @@ function checkedKeep(keep: Keep): Keep | undefined {
 
 /** @param whole the address, if the backup is that of a whole cluster */
 async function directoriesOf(
-  { pool }: Host,
+  { pool }: OperationContext,
   typed: readonly string[][],
   whole: string | undefined,
-): Promise<Pick<Settings, 'path' | 'included'>> {
+): Promise<Pick<BackupSettings, 'path' | 'included'>> {
   const found: string[][] = [];
   for (const names of typed) {
     if (whole !== undefined && names.length > 0) {
@@ -102,7 +106,7 @@ async function directoriesOf(
   return choosePaths(found);
 }
 
-function checkSettings({ pool }: Host, kind: DestinationKind, settings: Settings): void {
+function checkSettings({ pool }: OperationContext, kind: DestinationKind, settings: BackupSettings): void {
   const { target, parityPercent } = settings;
   checkTiming(settings);
   checkExclusions(settings);
@@ -114,16 +118,19 @@ function checkSettings({ pool }: Host, kind: DestinationKind, settings: Settings
 }
 
 async function examineRepository(
-  host: Host,
-  { target, whole }: Settings,
+  host: OperationContext,
+  { target, whole }: BackupSettings,
   header: RepositoryHeader | undefined,
-  work: Work,
+  work: BackupWork,
 ) {
-  const { examine } = await import('./repository-access.js');
-  return examine(host, target, header, work, whole);
+  const { examineDestination } = await import('./repository-access.js');
+  return examineDestination(host, target, header, work, whole);
 }
 
-async function twinWarnings({ backups }: Host, { name, target: { key } }: Settings): Promise<string[]> {
+async function twinWarnings(
+  { backups }: OperationContext,
+  { name, target: { key } }: BackupSettings,
+): Promise<string[]> {
   const all = await backups.definitions.readable();
   const twin = key && all.find((each) => each.name !== name && each.target.key?.store === key.store);
   if (twin === undefined) return [];
@@ -131,9 +138,9 @@ async function twinWarnings({ backups }: Host, { name, target: { key } }: Settin
 }
 
 function define(
-  host: Host,
+  host: OperationContext,
   kind: DestinationKind,
-  settings: Settings,
+  settings: BackupSettings,
   header: RepositoryHeader | undefined,
   { replace, refuseUnrestored = false }: { readonly replace: boolean; readonly refuseUnrestored?: boolean | undefined },
   connection: AbortSignal,
@@ -143,7 +150,7 @@ function define(
     const ofPoints = header === undefined ? await predecessorWarnings(host, settings, refuseUnrestored, work) : [];
     const report = await host.backups.add(settings, header, replace, work);
     const warnings = [...(examined?.warnings ?? []), ...ofPoints, ...(await twinWarnings(host, settings))];
-    return { ...report, warnings, recovery: recoveryOf(host, settings, examined?.slot) };
+    return { ...report, warnings, recovery: describeRecovery(host, settings, examined?.slot) };
   });
 }
 
@@ -179,15 +186,15 @@ const setFields = {
 };
 
 function movedTo(
-  { cluster }: Host,
+  { cluster }: OperationContext,
   old: Backup,
   request: Parsed<typeof setFields>,
-): Pick<Settings, 'target' | 'whole'> {
+): Pick<BackupSettings, 'target' | 'whole'> {
   const { target, whole } = old;
   if (request.address === undefined && request.credentials === undefined) return { target, whole };
   refuseSealed(target);
   const place = normaliseDestination(request.address ?? whole ?? target.address);
-  if (kindOf(place) !== kindOf(target.address)) {
+  if (destinationKind(place) !== destinationKind(target.address)) {
     refuse('EINVAL', 'a mirror and a repository cannot take the place of each other', 'Add a new backup.');
   }
   const own = whole === undefined ? place : partAddress(place, cluster?.partition ?? 0);
@@ -199,8 +206,12 @@ function movedTo(
   return { target: { ...target, address: own, credentials: storeKeys }, whole: whole && place };
 }
 
-async function changed(host: Host, old: Backup, request: Parsed<typeof setFields>): Promise<Settings> {
-  const typed = request.paths?.map(namesOf);
+async function changed(
+  host: OperationContext,
+  old: Backup,
+  request: Parsed<typeof setFields>,
+): Promise<BackupSettings> {
+  const typed = request.paths?.map(splitBackupPath);
   const choice = typed === undefined ? old : await directoriesOf(host, typed, old.whole);
   const counts = { ...NO_SCHEDULE, ...old.keep };
   for (const name of KEEP_COUNTS) counts[name] = request.keep?.[name] ?? counts[name] ?? 0;
@@ -326,13 +337,13 @@ export const setUpOperations = [
       const place = { address: normaliseDestination(request.address), credentials: request.credentials };
       const partition = request.partitions === 'all' ? host.cluster?.partition : undefined;
       const whole = partition === undefined ? undefined : place.address;
-      const choice = await directoriesOf(host, pathsOf({ ...request, path: request.path ?? '/' }), whole);
+      const choice = await directoriesOf(host, parseBackupPaths({ ...request, path: request.path ?? '/' }), whole);
       needWritable(host);
       if (secret !== undefined && (request.key ?? request.header) !== undefined) {
         refuse('EINVAL', '"secret" excludes "key" and "header"');
       }
 
-      const kind = kindOf(place.address);
+      const kind = destinationKind(place.address);
       refuseUnused(kind, { secrets: [secret, request.header] });
       const { header, key: repositoryKey } =
         secret === undefined ? request : await keyFrom(host, place, secret, connection);
@@ -388,7 +399,7 @@ export const setUpOperations = [
       const report = await backups.perform(connection, (work) =>
         backups.edit(request.name, work, async (old) => {
           const settings = await changed(host, old, request);
-          const kind = kindOf(settings.target.address);
+          const kind = destinationKind(settings.target.address);
           checkSettings(host, kind, settings);
           const dropped = droppedPaths(old, settings);
           if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);

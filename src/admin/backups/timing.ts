@@ -4,12 +4,12 @@ import { about, integer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import { afterChange } from '../../base/values/change.js';
-import type { Settings } from '../../copies/backup/backup-service.js';
+import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import { timeOfDaySchema } from '../../copies/backup/common/definitions.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import type { Parsed } from '../api/operation.js';
 
-type Timing = Pick<Settings, 'everySeconds' | 'timeOfDay' | 'awaySeconds'>;
+type Timing = Pick<BackupSettings, 'everySeconds' | 'timeOfDay' | 'awaySeconds'>;
 
 export const timingFields = {
   at: about(
@@ -36,7 +36,7 @@ export function timingAfter(
 }
 
 /** @throws OperatingError EINVAL */
-export function checkTiming({ target, everySeconds, timeOfDay, awaySeconds }: Settings): void {
+export function checkTiming({ target, everySeconds, timeOfDay, awaySeconds }: BackupSettings): void {
   if (timeOfDay !== undefined && (everySeconds === undefined || everySeconds % DAY_SECONDS !== 0)) {
     refuse('EINVAL', 'a time of day needs an interval of whole days', 'Give --every 1d, or --at off.');
   }

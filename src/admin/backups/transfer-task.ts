@@ -11,10 +11,10 @@ import { asOperatingError, type OperatingError, refuse } from '../../base/errors
 import { plural } from '../../base/plural.js';
 import { transferProgressSchema } from '../../copies/backup/common/backup-report.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
-import { Meter } from '../../copies/backup/common/meter.js';
+import { TransferMeter } from '../../copies/backup/common/meter.js';
 import * as results from '../../copies/backup/common/results.js';
 import { BytePipe, isPieces } from '../../copies/backup/transfer/byte-pipe.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 
 /** The longest wait for an answer, and so the interval at which the command learns of progress. */
@@ -29,7 +29,7 @@ const outcomeSchema = v.object({
   put_back: v.optional(results.putBackResultSchema),
   served: v.optional(results.serveResultSchema),
 });
-export type Outcome = Infer<typeof outcomeSchema>;
+export type TransferOutcome = Infer<typeof outcomeSchema>;
 
 export const transferPageSchema = v.object({
   progress: transferProgressSchema,
@@ -53,22 +53,22 @@ export const exchangedSchema = v.object({
 type Act = (
   work: Parameters<Parameters<BackupService['perform']>[1]>[0],
   pipes: Pick<TransferTask, 'input' | 'output'>,
-) => Promise<Outcome>;
+) => Promise<TransferOutcome>;
 
 const tasks = new WeakMap<AbortSignal, TransferTask>();
 
 export class TransferTask {
   readonly input = new BytePipe();
   readonly output = new BytePipe();
-  readonly #meter: Meter;
-  #end: { readonly outcome: Outcome } | { readonly failure: OperatingError } | undefined;
+  readonly #meter: TransferMeter;
+  #end: { readonly outcome: TransferOutcome } | { readonly failure: OperatingError } | undefined;
 
   private constructor(private readonly clock: Clock) {
-    this.#meter = new Meter(clock);
+    this.#meter = new TransferMeter(clock);
   }
 
   /** Returns the first page at once. */
-  static begin({ backups, clock }: Host, connection: AbortSignal, act: Act): TransferPage {
+  static begin({ backups, clock }: OperationContext, connection: AbortSignal, act: Act): TransferPage {
     const last = tasks.get(connection);
     if (last !== undefined && last.#end === undefined) refuse('EBUSY', 'this connection already has a transfer');
     const task = new TransferTask(clock);

@@ -4,12 +4,12 @@
 import { OperatingError } from '../../base/errors.js';
 import { withoutByteOrderMark } from '../../base/values/text.js';
 import { isPublicGrant } from '../../frontend/s3/access/acl.js';
-import { PUBLIC_BLOCKS, type BucketRules } from '../../frontend/s3/access/bucket-rules.js';
+import { PUBLIC_BLOCKS, type BucketAccessRules } from '../../frontend/s3/access/bucket-rules.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
 import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
-import { type AccessContext, authoriserOf } from '../access/authoriser.js';
+import { type AccessContext, createAuthoriser } from '../access/authoriser.js';
 import type { BucketReport, BucketAccessReport } from './reports.js';
 
 /** An omitted value is unchanged. */
@@ -21,7 +21,7 @@ export interface AccessChange {
   readonly acls?: boolean | undefined;
 }
 
-function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketRules): BucketReport['public'] {
+function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketAccessRules): BucketReport['public'] {
   if (hasPublicPolicy && !blocks.has('RestrictPublicBuckets')) return 'yes';
   if (blocks.has('IgnorePublicAcls')) return 'no';
   if (acl.grants.some(isPublicGrant)) return 'yes';
@@ -32,7 +32,7 @@ export async function exposures(
   context: AccessContext,
   buckets: readonly Bucket[],
 ): Promise<Map<Bucket, BucketReport['public']>> {
-  const authoriser = authoriserOf(context);
+  const authoriser = createAuthoriser(context);
   const found = new Map<Bucket, BucketReport['public']>();
   for (const bucket of buckets) {
     found.set(bucket, exposureOf(authoriser.rulesOf(bucket)));
@@ -43,7 +43,7 @@ export async function exposures(
 }
 
 export function accessReport(context: AccessContext, bucket: Bucket): BucketAccessReport {
-  const { policy, acl, ownership, blocks, ignoresAcls } = authoriserOf(context).rulesOf(bucket);
+  const { policy, acl, ownership, blocks, ignoresAcls } = createAuthoriser(context).rulesOf(bucket);
   const ownBlocks = bucket.settings.get(ACCESS_SETTINGS.publicBlocks)?.split(',') ?? [];
   return {
     policy: bucket.settings.get(ACCESS_SETTINGS.policy) ?? null,
@@ -64,7 +64,7 @@ export function accessReport(context: AccessContext, bucket: Bucket): BucketAcce
  * before or after.
  * @throws OperatingError EINVAL
  */
-export function settingsFor(
+export function planAccessSettings(
   context: AccessContext,
   bucket: Bucket,
   change: AccessChange,
@@ -73,7 +73,7 @@ export function settingsFor(
   const policy = change.policy && withoutByteOrderMark(change.policy);
   if (typeof policy === 'string' && isPublic(parsePolicy(policy, { kind: 'bucket', bucket: bucket.name }))) {
     const byServer = context.server?.block_public_access === true;
-    if (byServer || (isPrivate ?? authoriserOf(context).rulesOf(bucket).blocks.has('BlockPublicPolicy'))) {
+    if (byServer || (isPrivate ?? createAuthoriser(context).rulesOf(bucket).blocks.has('BlockPublicPolicy'))) {
       throw new OperatingError('EINVAL', 'the policy is public, and Block Public Access forbids that', {
         hint: byServer
           ? 'The server was enabled with --block-public-access.'

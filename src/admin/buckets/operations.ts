@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { integer, about, type Infer, text, flag } from '../../base/data/schemas.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import { BYPASS_SETTING, bypassOf, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
+import { BYPASS_SETTING, readBypass, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { summariseUploads, uploadsSummarySchema } from '../monitoring/api/server-report.js';
 import { userNamed } from '../../engine/objects/accounts/references.js';
 import { ObjectError, type Bucket } from '../../engine/namespace/api/object-store.js';
@@ -15,9 +15,9 @@ import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
 import type { AccessContext } from '../access/authoriser.js';
 import { defaultOwner, ownerFields } from '../accounts/users.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { type Parsed, operation } from '../api/operation.js';
-import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
+import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
 import type * as BucketAccess from './bucket-access.js';
 import { rangeOperations, rangesReport, rangesReportSchema } from './ranges.js';
@@ -104,10 +104,10 @@ async function setBucket(
   { name, owner, versioning, uid, gid, ...change }: Parsed<typeof setFields>,
 ): Promise<Bucket> {
   const { accounts, buckets } = access.store;
-  const { settingsFor } = await bucketAccess();
+  const { planAccessSettings } = await bucketAccess();
   let bucket = bucketNamed(access.store, name);
   // A bad policy or an unknown user is reported before anything changes.
-  const settings = settingsFor(access, bucket, change);
+  const settings = planAccessSettings(access, bucket, change);
   if (typeof owner === 'string') userNamed(accounts, owner);
   const files = (uid ?? gid) === undefined ? undefined : fileOwner(uid ?? bucket.files?.uid, gid ?? bucket.files?.gid);
 
@@ -134,7 +134,7 @@ async function directoryAt(pool: Pool, path: string): Promise<number> {
   throw new OperatingError('ENOTDIR', `"${posix.basename(path)}" is not a directory`, { path });
 }
 
-async function deleteBucket(host: Host, name: string, keepFiles: boolean): Promise<BucketReport> {
+async function deleteBucket(host: OperationContext, name: string, keepFiles: boolean): Promise<BucketReport> {
   const bucket = bucketNamed(host.store, name);
   const report = await bucketReport(host, bucket);
   try {
@@ -149,7 +149,7 @@ async function deleteBucket(host: Host, name: string, keepFiles: boolean): Promi
   return report;
 }
 
-async function hasNoKeys({ store, cluster }: Host, bucket: Bucket): Promise<boolean> {
+async function hasNoKeys({ store, cluster }: OperationContext, bucket: Bucket): Promise<boolean> {
   if ((cluster?.ranges.membersOf(bucket.name).length ?? 0) > 1) return false;
   const { versions, next } = await store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 });
   return versions.length === 0 && next === undefined;
@@ -159,15 +159,15 @@ function lockReport(bucket: Bucket): BucketReport['object_lock'] {
   const { objectLock, defaultRetention: rule } = bucket;
   if (objectLock !== true) return null;
   const retention = rule === undefined ? null : { mode: rule.mode, days: null, years: null, [rule.unit]: rule.count };
-  return { default_retention: retention, bypass: bypassOf(bucket) };
+  return { default_retention: retention, bypass: readBypass(bucket) };
 }
 
-async function bucketReport(host: Host, bucket: Bucket): Promise<BucketReport> {
+async function bucketReport(host: OperationContext, bucket: Bucket): Promise<BucketReport> {
   const [report] = await bucketReports(host, [bucket]);
   return must(report, 'each bucket has a report');
 }
 
-async function bucketReports(host: Host, buckets: readonly Bucket[]): Promise<BucketReport[]> {
+async function bucketReports(host: OperationContext, buckets: readonly Bucket[]): Promise<BucketReport[]> {
   const directories = buckets.map(({ directory }) => directory);
   const paths = await directoryPaths(host.pool.index, host.clock, directories);
   const access = await bucketAccess();
@@ -191,7 +191,7 @@ async function bucketReports(host: Host, buckets: readonly Bucket[]): Promise<Bu
   });
 }
 
-const byName = { bucket: nameOf };
+const byName = { bucket: getName };
 
 export const bucketOperations = [
   operation({
@@ -218,7 +218,7 @@ export const bucketOperations = [
         // Each partition of a split bucket lists it.
         const all = pages.flatMap((page) => page.items);
         const distinct = new Map(all.map((report) => [report.bucket, report]));
-        const { items, next } = pageOf(
+        const { items, next } = buildPage(
           [...distinct.values()],
           ({ bucket }) => bucket,
           after,
@@ -230,7 +230,7 @@ export const bucketOperations = [
       },
     },
     async run(host, { after }) {
-      const { items, next } = pageOf(host.store.buckets.all(), nameOf, after, (bucket) => bucket);
+      const { items, next } = buildPage(host.store.buckets.all(), getName, after, (bucket) => bucket);
       return { items: await bucketReports(host, items), next };
     },
   }),

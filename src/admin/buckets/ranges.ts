@@ -4,9 +4,9 @@ import { KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
 import { about, count, flag, integer, text, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { toText } from '../../engine/objects/keys.js';
-import type { Host, RestOfCluster } from '../api/host.js';
+import type { OperationContext, RestOfCluster } from '../api/host.js';
 import { operation } from '../api/operation.js';
-import { nameOf } from '../api/page.js';
+import { getName } from '../api/page.js';
 
 const spanFields = {
   start: about('The first key.', text),
@@ -33,14 +33,14 @@ export const rangesReportSchema = v.object({
 });
 export type RangesReport = Infer<typeof rangesReportSchema>;
 
-const clusterOf = ({ cluster }: Host): RestOfCluster =>
+const clusterOf = ({ cluster }: OperationContext): RestOfCluster =>
   cluster ?? refuse('EINVAL', 'the pool is not a cluster, so it has no partitions');
 const shown = ({ start, end }: KeySpan): { start: string; end: string | null } => ({
   start: toText(start),
   end: end === KEYS_END ? null : toText(end),
 });
 
-export async function rangesReport(host: Host, name: string): Promise<RangesReport> {
+export async function rangesReport(host: OperationContext, name: string): Promise<RangesReport> {
   const { layout, failure } = await clusterOf(host).ranges.status(name);
   const { ranges, move } = layout;
   const error = failure === undefined ? null : { code: failure.code, message: failure.message };
@@ -55,7 +55,7 @@ const forceSchema = about(
   'Moves the keys even if that leaves them without a backup, or stops one.',
   v.optional(flag, false),
 );
-const common = { access: 'console', answer: rangesReportSchema, route: { bucket: nameOf } } as const;
+const common = { access: 'console', answer: rangesReportSchema, route: { bucket: getName } } as const;
 
 export const rangeOperations = [
   operation({

@@ -7,7 +7,7 @@ import { plural } from '../../base/plural.js';
 import { parseCode } from '../../base/values/code.js';
 import { COMPRESSION_LEVEL_MAX } from '../../base/values/compression.js';
 import { movesToClass } from '../../engine/namespace/api/lifecycle.js';
-import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import { classDescriptionSchema } from '../monitoring/api/class-report.js';
 import { describeClass } from '../monitoring/status/class-status.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
@@ -16,7 +16,7 @@ import { queuedConversion } from '../../engine/namespace/transactions/class-watc
 import { checkDefinition, parseGroup } from '../../pool/members/class-disks.js';
 import { indexSpread } from '../../pool/members/survival.js';
 import type { Pool } from '../../pool/pool.js';
-import { memberNamed, membersOf } from '../api/members.js';
+import { memberNamed, requireMembershipChanger } from '../api/members.js';
 import { type Parsed, operation, nothing, never, scoped } from '../api/operation.js';
 import { placeFields, findPlace } from '../api/paths.js';
 
@@ -72,7 +72,7 @@ function refuseIfRulesName({ namespace }: Pool, name: string): void {
 }
 
 async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise<ClassChange> {
-  const members = membersOf(pool, REFUSAL);
+  const members = requireMembershipChanger(pool, REFUSAL);
   const { classes } = pool.namespace;
   const name = parseClassName(request.name);
   const { row, created } = await members.exclusively(async () => {
@@ -104,7 +104,7 @@ async function regroup(
   pool: Pool,
   request: { readonly group: string; readonly disks: readonly string[] },
 ): Promise<GroupChange> {
-  const members = membersOf(pool, REFUSAL);
+  const members = requireMembershipChanger(pool, REFUSAL);
   const group = parseGroup(request.group);
   const found = request.disks.map((name) => memberNamed(pool, name).number);
   const disks = [...new Set(found)];
@@ -129,7 +129,7 @@ async function show(pool: Pool, ino: number): Promise<PathClass> {
   }
   const applying = await classes.hasWalks();
   return {
-    class: describeClass(pool, classes.defined.get(classOf(row))),
+    class: describeClass(pool, classes.defined.get(inodeStorageClass(row))),
     converting: isDirectory(row.mode)
       ? await classes.hasWork()
       : (await queuedConversion(pool.index, ino)) !== undefined,
@@ -165,7 +165,7 @@ export const classOperations = [
     route: { definition: 'existing' },
     audit: { fields: ['name'] },
     async run({ pool }, { name }) {
-      membersOf(pool, REFUSAL);
+      requireMembershipChanger(pool, REFUSAL);
       refuseIfRulesName(pool, parseClassName(name));
       await pool.services?.renewal.releaseNow();
       await pool.namespace.classes.remove(parseClassName(name));
@@ -182,7 +182,7 @@ export const classOperations = [
     answer: pathClassSchema,
     audit: { fields: ['path', 'ino', 'name'] },
     async run({ pool }, request) {
-      membersOf(pool, REFUSAL);
+      requireMembershipChanger(pool, REFUSAL);
       const { ino } = await findPlace(pool, request);
       await pool.namespace.classes.set(ino, parseClassName(request.name));
       await startConversion(pool);
@@ -212,7 +212,7 @@ export const classOperations = [
     answer: nothing,
     audit: { when: never },
     async run({ pool }) {
-      membersOf(pool, REFUSAL);
+      requireMembershipChanger(pool, REFUSAL);
       const { classes } = pool.namespace;
       // A pool without classes has weaker blobs if it has borrowed them, or has gone back to an index from before a
       // conversion.

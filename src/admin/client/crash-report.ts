@@ -13,7 +13,7 @@ import { reachDaemon } from '../socket/control-client.js';
 import { ownUid, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
 import { addEvent, EventStore, openTrouble } from '../monitoring/events/event-store.js';
 import { DAEMON_TROUBLE } from '../monitoring/events/tracker.js';
-import { Dispatcher, pendingFor } from '../monitoring/alerts/dispatcher.js';
+import { AlertDispatcher, listPendingEvents } from '../monitoring/alerts/dispatcher.js';
 import { BACKOFF, CRASH_RETRY_MS, STOP_GRACE_MS } from '../monitoring/alerts/limits.js';
 import { receiversPath } from '../monitoring/alerts/receivers.js';
 
@@ -79,7 +79,7 @@ export async function deliverWithoutDaemon(folders: Folders, pool: PoolIdentity,
     const store = await EventStore.open(folders, pool, log);
     if (store === undefined) return;
 
-    const dispatcher = new Dispatcher({ folders, pool, store, clock: systemClock, log });
+    const dispatcher = new AlertDispatcher({ folders, pool, store, clock: systemClock, log });
     await dispatcher.dispatch();
     // A receiver that hangs must not keep the lock from the next daemon.
     const stopWatching = repeatEvery(systemClock, STOP_GRACE_MS, async () => {
@@ -90,7 +90,7 @@ export async function deliverWithoutDaemon(folders: Folders, pool: PoolIdentity,
     await dispatcher.idle();
     stopWatching();
     await store.close();
-    if (dispatcher.receivers.every((receiver) => pendingFor(store.state, receiver).length === 0)) return;
+    if (dispatcher.receivers.every((receiver) => listPendingEvents(store.state, receiver).length === 0)) return;
     await systemClock.sleep(backoffMs(BACKOFF, attempt));
   }
 }

@@ -15,7 +15,7 @@ import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { SERVED_BACKUP } from '../../pool/process/launch.js';
-import type { Client } from '../operations.js';
+import type { DaemonClient } from '../operations.js';
 import { reachDaemon } from '../socket/control-client.js';
 
 const DAEMON_EXIT_MS = 60_000;
@@ -49,7 +49,7 @@ export async function poolStatus(folders: Folders, definition: PoolDefinition): 
  * Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or
  * warnings.
  */
-export async function requestStatus(client: Client): Promise<StatusReport> {
+export async function requestStatus(client: DaemonClient): Promise<StatusReport> {
   const report = await client.request({ verb: 'status' });
   return {
     ...report,

@@ -2,10 +2,10 @@
  * Finds the directories that stand where a disk or a volume belongs, or that would not outlast the machine's memory.
  */
 import { OperatingError, refuse } from '../../base/errors.js';
-import { shellWord } from '../../base/printable.js';
+import { shellWordForMessage } from '../../base/printable.js';
 import { configuredMountpoints } from '../../pool/config/fstab.js';
-import { liesIn } from '../../data/disk/object/directory-address.js';
-import { isInMemory, type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { isInsideDirectory } from '../../data/disk/object/directory-address.js';
+import { isInMemory, type MountEntry, findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { diskOnSameDrive } from '../../pool/members/devices.js';
 
@@ -13,7 +13,7 @@ import { diskOnSameDrive } from '../../pool/members/devices.js';
 export const isContainer = (): boolean => process.pid === 1 || Boolean(process.env.container);
 
 const isNoVolume = (mounts: readonly MountEntry[], path: string): boolean =>
-  isContainer() && (mountOf(mounts, path)?.mountpoint ?? '/') === '/';
+  isContainer() && (findMountOfPath(mounts, path)?.mountpoint ?? '/') === '/';
 
 /**
  * A disk on a bare mount point, or in a container's own files, would hide the real one and be lost.
@@ -33,9 +33,9 @@ export async function refuseBareDirectories(
   const unmounted = mountpoints.filter((point) => point !== '/' && !isMounted(point));
   for (const disk of directories) {
     const path = await real(disk);
-    const bare = unmounted.find((point) => liesIn(path, point));
+    const bare = unmounted.find((point) => isInsideDirectory(path, point));
     if (bare !== undefined) {
-      refuse('ENXIO', `the disk of ${bare} is not mounted`, `${outcome} Run: mount ${shellWord(bare)}`);
+      refuse('ENXIO', `the disk of ${bare} is not mounted`, `${outcome} Run: mount ${shellWordForMessage(bare)}`);
     }
     if (isNoVolume(mounts, path)) {
       throw new OperatingError('ENXIO', 'this directory is no volume, so its data would be lost with the container', {
@@ -63,7 +63,7 @@ export async function fleetingDirectories(
   for (const directory of directories) {
     const { path } = await physical(directory);
     const others = disks.includes(directory) ? [] : realDisks;
-    const disk = others.find((each) => mountOf(mounts, each)?.device === mountOf(mounts, path)?.device);
+    const disk = others.find((each) => findMountOfPath(mounts, each)?.device === findMountOfPath(mounts, path)?.device);
     const shared = await diskOnSameDrive(mounts, path, others);
     if (disk !== undefined) {
       found.set(directory, `is on the file system of the disk ${disk}, and is lost with it`);

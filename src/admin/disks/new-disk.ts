@@ -3,7 +3,7 @@ import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { probeDisk } from '../monitoring/health/probe.js';
 import { checkCandidate, fileSystemWarnings } from '../../pool/members/candidates.js';
 import { type PlacedDisk, sharedDeviceWarnings } from '../../pool/members/devices.js';
-import { isSamePlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';
+import { isSameDiskPlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';
 import { claimForOwner } from '../../pool/offline/pool-owner.js';
 import type { Pool } from '../../pool/pool.js';
 
@@ -24,7 +24,7 @@ export async function checkNewDisk(
       member,
     }));
     const inUse = places.filter(
-      ({ place, online, member }) => online || member.number !== replaces || !isSamePlace(place, path),
+      ({ place, online, member }) => online || member.number !== replaces || !isSameDiskPlace(place, path),
     );
     refuseOverlap(
       path,

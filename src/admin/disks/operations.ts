@@ -6,15 +6,15 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { JobOptions } from '../../engine/durability/jobs/job.js';
 import { PRIORITIES, type Priority } from '../../engine/durability/jobs/priority.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { resolvePlace } from '../../data/disk/places.js';
 import { checkZone } from '../../pool/members/candidates.js';
 import { parseGroup } from '../../pool/members/class-disks.js';
 import type { MembershipChanger } from '../../pool/members/membership-changer.js';
 import { spacePreviewSchema } from '../../pool/offline/space-preview.js';
 import type { Pool } from '../../pool/pool.js';
-import type { Host } from '../api/host.js';
-import { probeDisksNow, memberNamed, membersOf } from '../api/members.js';
+import type { OperationContext } from '../api/host.js';
+import { probeDisksNow, memberNamed, requireMembershipChanger } from '../api/members.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { diskHardwareSchema } from '../monitoring/api/status-report.js';
 import { parseSmartType } from '../monitoring/events/smart-types.js';
@@ -40,13 +40,13 @@ const changing = { changes: true, route: 'stores', onStore: true } as const;
  * The operator has often just unplugged the old disk, and a drain must not try to copy from it.
  * @throws OperatingError EROFS
  */
-async function prepare(host: Host): Promise<MembershipChanger> {
-  const members = membersOf(host.pool, 'the disks cannot be changed');
+async function prepare(host: OperationContext): Promise<MembershipChanger> {
+  const members = requireMembershipChanger(host.pool, 'the disks cannot be changed');
   await probeDisksNow(host);
   return members;
 }
 
-async function refuseBare({ isServer }: Host, directory: string): Promise<void> {
+async function refuseBare({ isServer }: OperationContext, directory: string): Promise<void> {
   if (isServer && !isStoreAddress(directory)) await refuseBareDirectories([directory], 'The pool is unchanged.');
 }
 
@@ -167,7 +167,7 @@ export const diskOperations = [
     answer: v.object({ disks: v.array(v.object({ ...diskFields, cleared_errors: count })) }),
     audit: { fields: ['disk'] },
     async run({ pool }, request) {
-      membersOf(pool, 'the error counts cannot be cleared');
+      requireMembershipChanger(pool, 'the error counts cannot be cleared');
       const named = request.disk === undefined ? undefined : memberNamed(pool, request.disk);
       const chosen = pool.diskSet
         .members()
@@ -192,7 +192,7 @@ export const diskOperations = [
     audit: { fields: ['disk', 'type'] },
     async run({ pool, events }, request) {
       const type = parseSmartType(request.type);
-      membersOf(pool, 'the device type cannot be set');
+      requireMembershipChanger(pool, 'the device type cannot be set');
       const member = memberNamed(pool, request.disk);
       if (isStoreAddress(member.directory)) {
         throw new OperatingError('EINVAL', `disk ${member.number} is a store, and has no device`, {
@@ -270,19 +270,19 @@ function normalised(place: string): string {
 }
 
 /** A new disk may be mounted in the place of one that was taken offline. */
-function joinAt({ outages }: Pool, directory: string, join: () => Promise<Member>): Promise<Member> {
+function joinAt({ outages }: Pool, directory: string, join: () => Promise<PoolMember>): Promise<PoolMember> {
   return outages?.reusing(directory, join) ?? join();
 }
 
-function namesOf(pool: Pool, { number, id, role, voter, directory }: Member): Omit<DiskAnswer['disk'], 'state'> {
+function namesOf(pool: Pool, { number, id, role, voter, directory }: PoolMember): Omit<DiskAnswer['disk'], 'state'> {
   return { number, id, role, voter, path: pool.diskSet.disk(number)?.directory ?? directory };
 }
 
-function answer(pool: Pool, member: Member, warnings: readonly string[] = []): DiskAnswer {
+function answer(pool: Pool, member: PoolMember, warnings: readonly string[] = []): DiskAnswer {
   return { disk: { ...namesOf(pool, member), state: member.state }, gone: false, warnings };
 }
 
-async function startDrain(host: Host, priority?: Priority): Promise<void> {
+async function startDrain(host: OperationContext, priority?: Priority): Promise<void> {
   // The probe brings a read-only disk online, so that the drain can copy from it.
   await probeDisksNow(host);
   await startJob(host.pool, 'drain', priority && { priority });

@@ -17,8 +17,8 @@ import { blobsThatNeed } from '../../pool/members/disk-use.js';
 import { takenOffline, type PlannedOutages } from '../../pool/members/planned-outages.js';
 import type { Pool } from '../../pool/pool.js';
 import { votersNeeded } from '../../metadata/quorum/change-membership.js';
-import type { Host } from '../api/host.js';
-import { memberNamed, probeDisksNow, membersOf } from '../api/members.js';
+import type { OperationContext } from '../api/host.js';
+import { memberNamed, probeDisksNow, requireMembershipChanger } from '../api/members.js';
 
 /**
  * How long to wait for the calls in flight on a disk to end, and for its files to be closed. A stalled call fails
@@ -43,7 +43,7 @@ export const outageAnswerSchema = v.object({
 export type OutageAnswer = Infer<typeof outageAnswerSchema>;
 
 /** @throws OperatingError EBUSY if the pool needs the disk; EROFS if it is to go offline while the pool is read-only */
-export async function changeOutage(host: Host, name: string, offline: boolean): Promise<OutageAnswer> {
+export async function changeOutage(host: OperationContext, name: string, offline: boolean): Promise<OutageAnswer> {
   const { pool } = host;
   const { diskSet } = pool;
   if (pool.log.external !== undefined) {
@@ -77,11 +77,15 @@ function memberNumbered({ diskSet }: Pool, number: number): SetMember {
   return found;
 }
 
-async function takeOffline(host: Host, outages: PlannedOutages, number: number): Promise<string[]> {
+async function takeOffline(host: OperationContext, outages: PlannedOutages, number: number): Promise<string[]> {
   const { pool } = host;
   const { diskSet } = pool;
   if (outages.has(memberNumbered(pool, number).member.id)) return [];
-  const members = membersOf(pool, 'a disk cannot be taken offline', 'It was mounted read-only. Unmount it first.');
+  const members = requireMembershipChanger(
+    pool,
+    'a disk cannot be taken offline',
+    'It was mounted read-only. Unmount it first.',
+  );
   await probeDisksNow(host);
 
   const open = diskSet.disk(number)?.directory;

@@ -1,7 +1,7 @@
 /** Works out the space that a pool would have with one more disk. It writes nothing. */
 import { withDirectory } from '../../data/disk/identity/disk-opener.js';
 import { checkUnused } from '../../data/disk/identity/superblock-file.js';
-import { placeOpener, capacityAt } from '../../data/disk/places.js';
+import { placeOpener, readCapacity } from '../../data/disk/places.js';
 import { probeDisk } from '../monitoring/health/probe.js';
 import { previewCodes, sizeWarnings, type SpacePreview } from '../../pool/offline/space-preview.js';
 import type { Pool } from '../../pool/pool.js';
@@ -30,7 +30,7 @@ export async function previewNewDisk(
     }
   }
 
-  const capacity = await capacityAt(added.directory);
+  const capacity = await readCapacity(added.directory);
   const after = new Forecast([...disks, { ...added, ...capacity, active: true }]);
   const codes = previewCodes(after, defined.all(), [added.group], new Forecast(disks));
   return { codes, warnings: [...warnings, ...sizeWarnings([...disks, capacity]), ...after.warnings(defined.all())] };

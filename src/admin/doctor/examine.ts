@@ -5,12 +5,12 @@
  */
 import { DAY_SECONDS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
-import { shellWord } from '../../base/printable.js';
+import { shellWordForMessage } from '../../base/printable.js';
 import type { BackupReport } from '../../copies/backup/common/backup-report.js';
 import { massChangeText } from '../../copies/backup/common/damage-text.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
 import { budgetWarning } from '../monitoring/api/budget-text.js';
-import { backupWarnings, overdueText, spanText, copiedText, runsText } from '../monitoring/api/copies-text.js';
+import { backupWarnings, overdueText, formatTimeSpan, copiedText, runsText } from '../monitoring/api/copies-text.js';
 import type { DeliveryReport, ReceiverReport } from '../monitoring/api/event-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { survivalSentence } from '../monitoring/api/survival-text.js';
@@ -19,11 +19,11 @@ import { SCRUB_OVERDUE_SECONDS } from '../monitoring/events/limits.js';
 import { DEFAULT_BUDGET } from '../../pool/jobs/snapshot-budget.js';
 import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
 import type { BootState } from '../../pool/config/units.js';
-import { HEADROOM_TEXT, type Obstacle } from '../../pool/members/rebuild-obstacles.js';
-import type { Point } from './report.js';
+import { HEADROOM_TEXT, type RebuildObstacle } from '../../pool/members/rebuild-obstacles.js';
+import type { DoctorCheck } from './report.js';
 import type { Threat } from './threats.js';
 
-export interface Evidence {
+export interface DoctorEvidence {
   readonly status: StatusReport;
   /** Seconds since 1970, like the other times. */
   readonly now: number;
@@ -32,7 +32,7 @@ export interface Evidence {
   readonly scrubIntervalSeconds: number;
   readonly rebuildAfterSeconds: number;
   /** What would keep each disk from being rebuilt on the others, by its number. Undefined if that is not known yet. */
-  readonly rebuildObstacles: ReadonlyMap<number, readonly Obstacle[]> | undefined;
+  readonly rebuildObstacles: ReadonlyMap<number, readonly RebuildObstacle[]> | undefined;
   /** The other pools of this machine that share a file system with a disk. The obstacles allow for them. */
   readonly neighbours?: readonly string[];
   /** When the snapshots of the schedule were taken, oldest first. */
@@ -69,9 +69,9 @@ export interface Evidence {
 }
 
 /** A dismissal lasts while the point has the same `cause`. */
-export type Finding = Point & { readonly cause: string };
+export type DoctorFinding = DoctorCheck & { readonly cause: string };
 
-type Verdict = Pick<Finding, 'state' | 'message' | 'command' | 'action' | 'cause'>;
+type Verdict = Pick<DoctorFinding, 'state' | 'message' | 'command' | 'action' | 'cause'>;
 
 const PERIOD_DAYS: Readonly<Record<Period, number>> = { hourly: 1 / 24, daily: 1, weekly: 7, monthly: 31, yearly: 366 };
 /** Ransomware may work for days before anyone notices. */
@@ -81,11 +81,16 @@ export const SUGGESTED_SCHEDULE = ['--hourly', '24', '--daily', '30', '--monthly
 
 const covered = (message: string): Verdict => ({ state: 'covered', message, command: null, action: null, cause: '' });
 
-function open(cause: string, message: string, command: string | null = null, action: Point['action'] = null): Verdict {
+function open(
+  cause: string,
+  message: string,
+  command: string | null = null,
+  action: DoctorCheck['action'] = null,
+): Verdict {
   return { state: 'open', message, command: command && `ostraka ${command}`, action, cause };
 }
 
-function redundancy({ status, now, fleeting, cluster }: Evidence): Verdict {
+function redundancy({ status, now, fleeting, cluster }: DoctorEvidence): Verdict {
   const { pool, problems, disks_may_fail: spare = 0, survival } = status;
   const [worst] = problems;
   if (worst !== undefined) {
@@ -139,7 +144,7 @@ function rebuild({
   rebuildAfterSeconds,
   rebuildObstacles,
   neighbours = [],
-}: Evidence): Verdict | undefined {
+}: DoctorEvidence): Verdict | undefined {
   // Without parity nothing can be rebuilt, which the point `redundancy` says.
   if ((classes ?? [{ code }]).every((each) => each.code.endsWith('+0'))) return undefined;
   const risk = 'so the pool stays short of redundancy until you replace it';
@@ -171,11 +176,11 @@ function rebuild({
   }
   return covered(
     `The other disks have the room to rebuild any one disk and keep ${HEADROOM_TEXT} free. ` +
-      `They begin when it has been dead for ${spanText(rebuildAfterSeconds)}.${neighboursText(neighbours)}`,
+      `They begin when it has been dead for ${formatTimeSpan(rebuildAfterSeconds)}.${neighboursText(neighbours)}`,
   );
 }
 
-function hardware({ status: { pool, disks } }: Evidence): Verdict | undefined {
+function hardware({ status: { pool, disks } }: DoctorEvidence): Verdict | undefined {
   const failing = disks.filter((disk) => disk.hardware?.smart === 'failing');
   const [first] = failing;
   if (first === undefined) return undefined;
@@ -183,12 +188,12 @@ function hardware({ status: { pool, disks } }: Evidence): Verdict | undefined {
   return open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks');
 }
 
-function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: Evidence): Verdict {
+function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: DoctorEvidence): Verdict {
   const last = scrubs.find(({ outcome }) => outcome === 'done')?.finishedAt;
   const isRecent = last !== undefined && Math.abs(now - last) < SCRUB_OVERDUE_SECONDS;
   if (scrubIntervalSeconds === 0 && boot?.startsScrubTimer !== true) {
     const message = isRecent
-      ? `The last scrub ended ${spanText(now - last)} ago, but the pool has no scrub schedule. ` +
+      ? `The last scrub ended ${formatTimeSpan(now - last)} ago, but the pool has no scrub schedule. ` +
         'Dismiss this if a timer starts the scrubs.'
       : 'The pool has no scrub schedule, so damage to files that nobody reads can grow until it cannot be repaired.';
     return open(isRecent ? 'unscheduled' : 'none', message, `settings ${pool} scrub-interval=30d`, 'scrub-schedule');
@@ -196,11 +201,11 @@ function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: Ev
 
   if (isRecent) {
     const next =
-      scrubIntervalSeconds === 0 ? 'its timer is enabled' : `one starts every ${spanText(scrubIntervalSeconds)}`;
-    return covered(`A scrub verified all data ${spanText(now - last)} ago, and ${next}.`);
+      scrubIntervalSeconds === 0 ? 'its timer is enabled' : `one starts every ${formatTimeSpan(scrubIntervalSeconds)}`;
+    return covered(`A scrub verified all data ${formatTimeSpan(now - last)} ago, and ${next}.`);
   }
 
-  const since = last === undefined ? 'yet' : `for ${spanText(now - last)}`;
+  const since = last === undefined ? 'yet' : `for ${formatTimeSpan(now - last)}`;
   return open(
     `overdue ${last}`,
     `No scrub has succeeded ${since}, so the data may have unnoticed damage.`,
@@ -209,7 +214,7 @@ function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: Ev
   );
 }
 
-function snapshots(evidence: Evidence): Verdict {
+function snapshots(evidence: DoctorEvidence): Verdict {
   const { status, now, scheduled, skippedAt, scheduleFailure } = evidence;
   const { pool, snapshots: state } = status;
   const [shortest] = state?.schedule ? activePeriods(state.schedule) : [];
@@ -219,11 +224,11 @@ function snapshots(evidence: Evidence): Verdict {
     return open('none', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
   }
 
-  const idle = skippedAt === undefined ? '' : `, and found the pool unchanged ${spanText(now - skippedAt)} ago`;
+  const idle = skippedAt === undefined ? '' : `, and found the pool unchanged ${formatTimeSpan(now - skippedAt)} ago`;
   const age =
     last === undefined
       ? 'The schedule has taken no snapshot yet.'
-      : `The schedule took its last snapshot ${spanText(now - last)} ago${idle}.`;
+      : `The schedule took its last snapshot ${formatTimeSpan(now - last)} ago${idle}.`;
   const isLate = last === undefined || now - (skippedAt ?? last) > 2 * PERIOD_DAYS[shortest] * DAY_SECONDS;
   if (isLate || scheduleFailure !== undefined) {
     const message = scheduleFailure === undefined ? age : `${age} It fails: ${scheduleFailure}.`;
@@ -237,7 +242,7 @@ function snapshots(evidence: Evidence): Verdict {
   return open(shortest, message, `snapshot schedule ${pool} --daily 30`, 'snapshot-schedule');
 }
 
-function budget({ status }: Evidence): Verdict | undefined {
+function budget({ status }: DoctorEvidence): Verdict | undefined {
   const { pool, snapshots: state } = status;
   if (!state?.schedule || state.budget === undefined) return undefined;
   if (state.budget === null) {
@@ -249,21 +254,21 @@ function budget({ status }: Evidence): Verdict | undefined {
   return warning === undefined ? undefined : open('exceeded', warning, `du ${pool}`);
 }
 
-function history({ status: { pool, snapshots: state }, now, scheduled: [first] }: Evidence): Verdict {
+function history({ status: { pool, snapshots: state }, now, scheduled: [first] }: DoctorEvidence): Verdict {
   const schedule = state?.schedule;
   // The first snapshot of the present period may be only a moment old.
   const spans = schedule ? activePeriods(schedule).map((period) => (schedule[period] - 1) * PERIOD_DAYS[period]) : [];
   if (first !== undefined && Math.max(0, ...spans) >= HISTORY_DAYS_MIN) {
     return covered(
       'No client can change a snapshot. ' +
-        `The schedule's counts keep them for at least two weeks, and its oldest is ${spanText(now - first)} old.`,
+        `The schedule's counts keep them for at least two weeks, and its oldest is ${formatTimeSpan(now - first)} old.`,
     );
   }
   const message = 'The pool keeps no snapshots for two weeks, so a client that encrypts files may be noticed too late.';
   return open('short', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
 }
 
-function intruder({ status: { backups } }: Evidence): Verdict | undefined {
+function intruder({ status: { backups } }: DoctorEvidence): Verdict | undefined {
   const message =
     'Whoever controls this machine can delete its snapshots, and every backup that it can write to. ' +
     'Keep one backup on a disk that is unplugged, in a bucket with Object Lock, or behind a restricted ssh key. ' +
@@ -272,7 +277,7 @@ function intruder({ status: { backups } }: Evidence): Verdict | undefined {
   return backups?.length ? open(backups.map(({ target }) => target).join(' '), message, null, 'backups') : undefined;
 }
 
-function massChange({ status: { pool } }: Evidence, backup: BackupReport): Verdict | undefined {
+function massChange({ status: { pool } }: DoctorEvidence, backup: BackupReport): Verdict | undefined {
   const message = massChangeText(backup, pool);
   if (message === undefined) return undefined;
   return open(
@@ -287,13 +292,13 @@ function addBackup(pool: string): string {
   return `backup add ${pool} NAME --to ADDRESS --backup-key-file FILE --every 1d --keep daily=30,monthly=12`;
 }
 
-function exclusions({ status: { pool }, excluded = [] }: Evidence): Verdict | undefined {
+function exclusions({ status: { pool }, excluded = [] }: DoctorEvidence): Verdict | undefined {
   if (excluded.length === 0) return undefined;
   const message = `${excluded.join(' ')} Dismiss this if you can do without those files, or if another backup has them.`;
   return open(excluded.join(), message, `backup set ${pool} NAME --clear-excludes --no-exclude-caches`, 'backups');
 }
 
-function coverage({ status: { pool, backups }, uncovered = [] }: Evidence): Verdict | undefined {
+function coverage({ status: { pool, backups }, uncovered = [] }: DoctorEvidence): Verdict | undefined {
   if (!backups) return open('unknown', 'The definitions of the backups cannot be read.', `status ${pool}`);
   if (backups.some((backup) => copiedText(backup) === '/')) return undefined;
   const paths = [...new Set(backups.map(copiedText))].join(', ');
@@ -305,7 +310,7 @@ function coverage({ status: { pool, backups }, uncovered = [] }: Evidence): Verd
   return open(cause, `${message}${gap} Files without one are lost with the machine.`, addBackup(pool), 'backup-add');
 }
 
-function backupState({ status: { pool }, now, fleeting }: Evidence, backup: BackupReport): Verdict {
+function backupState({ status: { pool }, now, fleeting }: DoctorEvidence, backup: BackupReport): Verdict {
   const { name, last_good: good, last_failure: failure, every_seconds: every } = backup;
   const run = `backup run ${pool} ${name}`;
   const warnings = backupWarnings({ ...backup, mass_change: undefined }, pool).join(' ');
@@ -330,7 +335,7 @@ function backupState({ status: { pool }, now, fleeting }: Evidence, backup: Back
   if (good === null) return open('new', `Backup "${name}" has made no complete copy yet.`, run, 'backups');
   if (backup.overdue) return open(`overdue ${good.at}`, overdueText(backup, now), run, 'backups');
 
-  const age = `Backup "${name}" has a good copy of ${copiedText(backup)} that is ${spanText(now - good.at)} old`;
+  const age = `Backup "${name}" has a good copy of ${copiedText(backup)} that is ${formatTimeSpan(now - good.at)} old`;
   const idle = backup.unchanged_at === undefined ? '' : ' Runs are skipped while nothing changes.';
   const isRegular = every !== null || backup.away_seconds !== undefined;
   if (isRegular) return covered(`${age}, and runs ${runsText(backup)}.${idle}`);
@@ -339,7 +344,7 @@ function backupState({ status: { pool }, now, fleeting }: Evidence, backup: Back
   return open(isOld ? `manual ${good.at}` : 'manual', `${age}, but runs only on request.`, run, 'backups');
 }
 
-function offSite(evidence: Evidence): Verdict | undefined {
+function offSite(evidence: DoctorEvidence): Verdict | undefined {
   const { pool, backups } = evidence.status;
   const whole = backups?.filter((backup) => copiedText(backup) === '/') ?? [];
   const candidates = whole.length > 0 ? whole : (backups ?? []);
@@ -357,21 +362,21 @@ function offSite(evidence: Evidence): Verdict | undefined {
   return open(candidates.map(({ target }) => target).join(' '), message, addBackup(pool), 'backup-add');
 }
 
-function poolKey({ status: { pool }, poolKeys }: Evidence): Verdict {
+function poolKey({ status: { pool }, poolKeys }: DoctorEvidence): Verdict {
   if (poolKeys === undefined) return covered('The pool is not encrypted, so its disks need no key.');
   const message =
     'Nothing opens this pool without a key. Dismiss this once its recovery key is on paper, away from this machine.';
   return open(poolKeys, message, `encryption status ${pool}`);
 }
 
-function backupKey({ status: { pool } }: Evidence, name: string, fingerprint: string): Verdict {
+function backupKey({ status: { pool } }: DoctorEvidence, name: string, fingerprint: string): Verdict {
   const message =
     `Nothing restores backup "${name}" without its key. ` +
     'Dismiss this once the key and the recovery sheet are away from this machine.';
   return open(fingerprint, message, `backup sheet ${pool} ${name}`, 'backups');
 }
 
-function keyFile(evidence: Evidence, { name, key_file: file }: BackupReport): Verdict | undefined {
+function keyFile(evidence: DoctorEvidence, { name, key_file: file }: BackupReport): Verdict | undefined {
   const flaw = evidence.keyFileFlaws?.get(name);
   if (flaw === undefined) return undefined;
   const message =
@@ -381,7 +386,7 @@ function keyFile(evidence: Evidence, { name, key_file: file }: BackupReport): Ve
   return open(cause, message, `backup change-key ${evidence.status.pool} ${name} --new-key-file FILE`);
 }
 
-function alerts({ status, now, receivers, ...evidence }: Evidence): Verdict {
+function alerts({ status, now, receivers, ...evidence }: DoctorEvidence): Verdict {
   const cluster = status.cluster?.name ?? evidence.cluster?.name;
   const owner = cluster === undefined ? status.pool : `${cluster} --all`;
   if (typeof receivers === 'string') {
@@ -403,7 +408,7 @@ function alerts({ status, now, receivers, ...evidence }: Evidence): Verdict {
 
   const [latest] = wanting.toSorted((a, b) => (b.delivered_at ?? 0) - (a.delivered_at ?? 0));
   if (typeof latest?.delivered_at === 'number') {
-    return covered(`${latest.receiver} accepted a message ${spanText(now - latest.delivered_at)} ago.`);
+    return covered(`${latest.receiver} accepted a message ${formatTimeSpan(now - latest.delivered_at)} ago.`);
   }
 
   // The nodes of a cluster send its tests, and no partition learns of them.
@@ -416,38 +421,42 @@ function alerts({ status, now, receivers, ...evidence }: Evidence): Verdict {
   );
 }
 
-function running({ status: { pool, state } }: Evidence): Verdict | undefined {
+function running({ status: { pool, state } }: DoctorEvidence): Verdict | undefined {
   const message =
     'The pool is neither mounted nor served, so it takes no snapshots, runs no backups and scrubs, and sends no alerts.';
   return state === 'unmounted' ? open('closed', message, `systemd install ${pool} MOUNTPOINT --enable`) : undefined;
 }
 
-function startAtBoot({ status: { pool, state, mountpoint }, boot }: Evidence): Verdict | undefined {
+function startAtBoot({ status: { pool, state, mountpoint }, boot }: DoctorEvidence): Verdict | undefined {
   // The point `running` has the same remedy.
   if (boot === undefined || boot.startsPool || state === 'unmounted') return undefined;
   const message =
     'Neither a service nor /etc/fstab starts the pool at boot, so a reboot ends its schedules and its alerts. ' +
     'Dismiss this if something else starts it.';
-  const place = mountpoint ? shellWord(mountpoint) : '--serve';
+  const place = mountpoint ? shellWordForMessage(mountpoint) : '--serve';
   return open('none', message, `systemd install ${pool} ${place} --enable`);
 }
 
-function kernel({ status, isKernelTested }: Evidence): Verdict | undefined {
+function kernel({ status, isKernelTested }: DoctorEvidence): Verdict | undefined {
   const message =
     'This kernel is older than Linux 6.1, the oldest that Ostraka is tested on. A new mount therefore works without ' +
     "the kernel's write-back cache, which makes small writes slower. Upgrade the kernel, or dismiss this.";
   return isKernelTested === false ? open(status.front_end?.kernel_protocol ?? '', message) : undefined;
 }
 
-function mountpointLock({ status: { pool, mountpoint }, boot, isMountpointLocked }: Evidence): Verdict | undefined {
+function mountpointLock({
+  status: { pool, mountpoint },
+  boot,
+  isMountpointLocked,
+}: DoctorEvidence): Verdict | undefined {
   if (!mountpoint || boot?.startsPool !== true || isMountpointLocked !== false) return undefined;
   const message =
     `The directory ${mountpoint} is not locked, so files that programs write there before the pool is mounted ` +
     'go to the system disk. If /etc/fstab mounts the pool, unmount it and mount it again instead of the command.';
-  return open(mountpoint, message, `systemd install ${pool} ${shellWord(mountpoint)}`);
+  return open(mountpoint, message, `systemd install ${pool} ${shellWordForMessage(mountpoint)}`);
 }
 
-function strayFiles({ strayFolders = [], hidesFiles, status }: Evidence): Verdict | undefined {
+function strayFiles({ strayFolders = [], hidesFiles, status }: DoctorEvidence): Verdict | undefined {
   if (hidesFiles === true) {
     const found = `The mount hides files that were written to ${status.mountpoint ?? '?'} itself, outside the pool.`;
     return open('hidden', `${found} Unmount the pool, and move them away.`);
@@ -459,9 +468,9 @@ function strayFiles({ strayFolders = [], hidesFiles, status }: Evidence): Verdic
   return strayFolders.length > 0 ? open(strayFolders.join('\n'), message) : undefined;
 }
 
-export function examine(evidence: Evidence): Finding[] {
+export function examinePool(evidence: DoctorEvidence): DoctorFinding[] {
   const backups = evidence.status.backups ?? [];
-  const findings: Finding[] = [];
+  const findings: DoctorFinding[] = [];
   const add = (threat: Threat, id: string, verdict: Verdict | undefined): void => {
     if (verdict !== undefined) findings.push({ id, threat, ...verdict });
   };

@@ -5,11 +5,11 @@ import { asOperatingError, isErrno } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { MiB } from '../../base/limits.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
-import type { Work } from '../../copies/backup/common/site.js';
+import type { BackupWork } from '../../copies/backup/common/site.js';
 import { HeldDirectory } from '../../data/disk/device/held-directory.js';
-import { mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { BACKUPS_MAX } from '../../pool/limits.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { deriveKey } from '../backups/derive-key.js';
 
 /** The command accepts no larger key file. */
@@ -18,7 +18,7 @@ const KEY_BYTES_MAX = 1 * MiB;
 /** Deriving a key is slow on purpose, so a file is tried on a slot only once. */
 const verdicts = new LRUCache<string, boolean>({ max: BACKUPS_MAX });
 
-async function opens(path: string, { target: { key } }: Backup, { clock, signal }: Work): Promise<boolean> {
+async function opens(path: string, { target: { key } }: Backup, { clock, signal }: BackupWork): Promise<boolean> {
   const directory = await HeldDirectory.open(dirname(path), clock, signal);
   try {
     const version = await directory.stat(basename(path));
@@ -37,13 +37,14 @@ async function opens(path: string, { target: { key } }: Backup, { clock, signal 
 }
 
 /** Returns what is wrong with the key file, as the rest of a sentence. */
-export async function keyFileFlaw({ backups, mount }: Host, backup: Backup): Promise<string | undefined> {
+export async function keyFileFlaw({ backups, mount }: OperationContext, backup: Backup): Promise<string | undefined> {
   const path = backup.keyFile?.path;
   if (path === undefined) return undefined;
   // The daemon must not open a file in its own mount.
   const place = await mount?.place();
   const mounts = await mountTable();
-  const isInPool = place !== undefined && mountOf(mounts, path)?.device === mountOf(mounts, place)?.device;
+  const isInPool =
+    place !== undefined && findMountOfPath(mounts, path)?.device === findMountOfPath(mounts, place)?.device;
   if (isInPool) return 'is inside the pool, and would be lost with it';
   try {
     const isCurrent = await backups.perform(undefined, (work) => opens(path, backup, work));

@@ -9,7 +9,7 @@ import type { Backup } from '../../copies/backup/common/definitions.js';
 import { isSshAddress, parseSshAddress } from '../../copies/backup/ssh/address.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
-import { mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 
 const LOOKUP_MS = 3000;
@@ -31,7 +31,7 @@ async function isOtherHost(host: string, resolve: Resolve): Promise<boolean> {
 async function serverOf(directory: string): Promise<string | undefined> {
   const physical = await pathResolver();
   const { path } = await physical(directory);
-  const { type = '', options = '' } = mountOf(await mountTable(), path) ?? {};
+  const { type = '', options = '' } = findMountOfPath(await mountTable(), path) ?? {};
   return /^(nfs4?|cifs|smb3)$/.test(type) ? /(?:^|,)addr=([^,]+)/.exec(options)?.[1] : undefined;
 }
 

@@ -5,7 +5,7 @@
 import type { DiskNumber } from '../../base/data/ids.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
-import { mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { definedPools, readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
@@ -30,7 +30,7 @@ async function fileSystemFinder(): Promise<FileSystemFinder> {
     for (const { number, role, directory } of members) {
       if (role !== 'data' || isStoreAddress(directory)) continue;
       const { path } = await physical(directory);
-      const mount = mountOf(table, path);
+      const mount = findMountOfPath(table, path);
       if (mount !== undefined) devices.set(number, mount.device);
     }
     return devices;

@@ -7,7 +7,7 @@ import type { Backup } from '../../copies/backup/common/definitions.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
-import { digestOf } from '../../frontend/console/api/secrets.js';
+import { digestSecret } from '../../frontend/console/api/secrets.js';
 import { isMountpointLocked } from '../../frontend/fuse/mountpoint-lock.js';
 import { findStrayFolders } from '../../frontend/fuse/stray-files.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
@@ -15,21 +15,21 @@ import { dismissedKey, encodeSetting, jsonSetting } from '../../metadata/index/s
 import { clusterOfPartition } from '../../pool/config/partition-name.js';
 import { readBootState } from '../../pool/config/units.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { operation } from '../api/operation.js';
 import { fleetingDirectories } from '../disks/bare-directories.js';
-import type { Evidence, Finding } from './examine.js';
+import type { DoctorEvidence, DoctorFinding } from './examine.js';
 import { keyFileFlaw } from './key-files.js';
 import { isOnOtherMachine } from './machines.js';
 import { findNeighbours } from './neighbours.js';
-import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from './report.js';
+import { doctorReport, doctorReportSchema, type DoctorReport, type DoctorCheck } from './report.js';
 import { excludedEverywhere, uncoveredPaths } from './uncovered.js';
 
 /**
  * Returns true if a bucket of this pool has the header of a repository at this address, whatever name leads to the
  * server.
  */
-async function isInOwnBucket({ store }: Host, address: string): Promise<boolean> {
+async function isInOwnBucket({ store }: OperationContext, address: string): Promise<boolean> {
   const { bucket: name, prefix } = parseStoreAddress(address);
   const bucket = store.buckets.get(name);
   if (bucket === undefined) return false;
@@ -39,7 +39,7 @@ async function isInOwnBucket({ store }: Host, address: string): Promise<boolean>
 }
 
 async function fleetingPlaces(
-  host: Host,
+  host: OperationContext,
   { disks, survival }: StatusReport,
   backups: readonly string[],
 ): Promise<Map<string, string>> {
@@ -59,9 +59,9 @@ async function fleetingPlaces(
 }
 
 async function backupEvidence(
-  host: Host,
+  host: OperationContext,
   backups: readonly Backup[],
-): Promise<Pick<Evidence, 'elsewhere' | 'keyFileFlaws' | 'uncovered'>> {
+): Promise<Pick<DoctorEvidence, 'elsewhere' | 'keyFileFlaws' | 'uncovered'>> {
   const elsewhere = new Set<string>();
   const keyFileFlaws = new Map<string, string>();
   for (const backup of backups) {
@@ -74,9 +74,9 @@ async function backupEvidence(
 }
 
 async function mountEvidence(
-  { mount, hidesFiles }: Host,
+  { mount, hidesFiles }: OperationContext,
   { mountpoint }: StatusReport,
-): Promise<Pick<Evidence, 'isKernelTested' | 'isMountpointLocked' | 'strayFolders' | 'hidesFiles'>> {
+): Promise<Pick<DoctorEvidence, 'isKernelTested' | 'isMountpointLocked' | 'strayFolders' | 'hidesFiles'>> {
   if (mount === undefined || mountpoint === null) return {};
   return {
     isKernelTested: mount.connection().isKernelTested,
@@ -86,7 +86,7 @@ async function mountEvidence(
   };
 }
 
-async function findings(host: Host): Promise<Finding[]> {
+async function findings(host: OperationContext): Promise<DoctorFinding[]> {
   const { pool, clock, backups, events, scheduler } = host;
   const status = await host.status();
   const definitions = await backups.definitions.all().catch(orElse([]));
@@ -103,8 +103,8 @@ async function findings(host: Host): Promise<Finding[]> {
   const { poolId, members } = pool.diskSet.membership;
   const neighbours = await findNeighbours(host.folders, poolId, members);
 
-  const { examine } = await import('./examine.js');
-  return examine({
+  const { examinePool } = await import('./examine.js');
+  return examinePool({
     status,
     now: clock.now().seconds,
     scrubs: pool.jobs.history('scrub'),
@@ -130,19 +130,19 @@ async function findings(host: Host): Promise<Finding[]> {
   });
 }
 
-const markOf = ({ id, cause }: Finding): string => digestOf(`${id}\n${cause}`).slice(0, 16);
+const markOf = ({ id, cause }: DoctorFinding): string => digestSecret(`${id}\n${cause}`).slice(0, 16);
 
 /** A damaged row dismisses nothing. */
 const readMarks = async (view: Pick<IndexStore, 'get'>): Promise<string[]> =>
   (await jsonSetting(view, dismissedKey(), v.array(text))) ?? [];
 
-async function report({ pool, cluster }: Host, found: readonly Finding[]): Promise<DoctorReport> {
+async function report({ pool, cluster }: OperationContext, found: readonly DoctorFinding[]): Promise<DoctorReport> {
   const marks = await readMarks(pool.index);
   return doctorReport(
-    found.map((finding): Point => {
+    found.map((finding): DoctorCheck => {
       const { id, threat, state, message, command, action } = finding;
       const shown = state === 'open' && marks.includes(markOf(finding)) ? 'dismissed' : state;
-      const point: Point = { id, threat, state: shown, message, command, action };
+      const point: DoctorCheck = { id, threat, state: shown, message, command, action };
       return cluster === undefined ? point : { ...point, partition: cluster.partition };
     }),
   );

@@ -26,7 +26,7 @@ export const pointSchema = v.object({
   action: about('What the console offers for it.', v.nullable(actionSchema)),
   partition: about('In a cluster, the partition that it concerns.', v.optional(count)),
 });
-export type Point = Infer<typeof pointSchema>;
+export type DoctorCheck = Infer<typeof pointSchema>;
 
 export const doctorReportSchema = v.object({
   points: v.array(pointSchema),
@@ -34,6 +34,6 @@ export const doctorReportSchema = v.object({
 });
 export type DoctorReport = Infer<typeof doctorReportSchema>;
 
-export function doctorReport(points: Point[]): DoctorReport {
+export function doctorReport(points: DoctorCheck[]): DoctorReport {
   return { points, open: points.filter(({ state }) => state === 'open').length };
 }

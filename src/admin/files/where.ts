@@ -5,10 +5,10 @@
 import * as v from 'valibot';
 import { NO_DISK } from '../../base/data/ids.js';
 import { systemClock } from '../../base/async/clock.js';
-import { type Location, contentBytesOf } from '../../base/data/location.js';
+import { type Location, blobContentBytes } from '../../base/data/location.js';
 import { count, about, text, flag, type Infer, integer } from '../../base/data/schemas.js';
 import { XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
-import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import { isRegular } from '../../engine/namespace/api/modes.js';
 import type { Pool } from '../../pool/pool.js';
 import { isCompressed } from '../../data/storage/codec/layout.js';
@@ -69,7 +69,7 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
     class: classes.nameOf(location.storageClass),
     file_bytes: bytes,
     compressed: isCompressed(location),
-    content_bytes: contentBytesOf(location),
+    content_bytes: blobContentBytes(location),
     stored_bytes: location.bytes,
     ...(location.loan && { lender: location.loan.lender }),
     shards: location.shards.map(({ disk }) => (disk === NO_DISK ? null : disk)),
@@ -77,7 +77,7 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
   const named = new Set(blobs.flatMap(({ shards }) => shards));
   const row = await metadataStore.inode(ino);
   return {
-    class: classes.nameOf(classOf(row ?? { flags: 0 })),
+    class: classes.nameOf(inodeStorageClass(row ?? { flags: 0 })),
     size: page.size,
     pending_bytes: page.pendingBytes,
     extents: page.extents,

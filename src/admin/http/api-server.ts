@@ -11,23 +11,23 @@ import { packageVersion } from '../../base/package-root.js';
 import { ownUid } from '../../pool/config/folders.js';
 import { JSON_BYTES_MAX } from '../../frontend/console/api/limits.js';
 import { API_PATH } from '../../frontend/console/api/messages.js';
-import { digestOf } from '../../frontend/console/api/secrets.js';
-import { readJson } from '../../frontend/console/bodies.js';
+import { digestSecret } from '../../frontend/console/api/secrets.js';
+import { readJsonBody } from '../../frontend/console/bodies.js';
 import { ControlConnections } from '../../frontend/console/control-connections.js';
 import { bytesResponse, errorResponse, jsonResponse } from '../../frontend/console/responses.js';
-import { isRead, refuse, bearerToken } from '../../frontend/console/screen.js';
+import { isRead, refuseRequest, bearerToken } from '../../frontend/console/screen.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { parseQuery } from '../../frontend/s3/protocol/request-uri.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
-import { partitionSteps, reachFieldsOf } from '../api/reach.js';
+import { partitionSteps, listReachFields } from '../api/reach.js';
 import { TOKEN_USER } from '../monitoring/audit/caller.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
-import { type Asked, type Call, type Fields, isChange, type Steps } from '../api/operation.js';
+import { asFields } from '../monitoring/audit/filter.js';
+import { type ParsedRequest, type OperationCall, type RequestFields, isChange, type Steps } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
 import { GATHERED_ITEMS_MAX, API_REQUESTS_MAX } from '../limits.js';
 import { scopeRefusal, requestRefusal } from '../tokens/scope.js';
-import { readTokens, type Token } from '../tokens/token-store.js';
+import { readTokens, type AdminToken } from '../tokens/token-store.js';
 import { openApiDocument, queryTypes } from './openapi.js';
 import { TASK_HEADER, POOL_HEADER } from './protocol.js';
 
@@ -36,13 +36,13 @@ export interface ApiOptions {
   readonly index: Pick<IndexStore, 'get'>;
   readonly clock: Clock;
   /** Runs and records a request, as if it had come over the control socket of that pool. @throws OperatingError */
-  readonly control: (call: Call, pool: string | undefined) => Promise<unknown>;
+  readonly control: (call: OperationCall, pool: string | undefined) => Promise<unknown>;
 }
 
 /** The name under which the audit log records a refused request. */
 const REFUSED = 'AdminApi';
 
-const userOf = ({ name }: Token): string => TOKEN_USER + name;
+const userOf = ({ name }: AdminToken): string => TOKEN_USER + name;
 
 export class ApiServer {
   readonly #options: ApiOptions;
@@ -76,7 +76,7 @@ export class ApiServer {
 
     const operation = table.get(name);
     const secret = bearerToken(request);
-    const digest = secret && digestOf(secret);
+    const digest = secret && digestSecret(secret);
     const tokens = digest === undefined ? [] : await readTokens(index);
     const token = tokens.find(({ sha256 }) => sha256 === digest);
     const deny = (status: number, message: string, hint?: string): Promise<S3Response> => {
@@ -87,7 +87,7 @@ export class ApiServer {
         failed: true,
         denied,
       });
-      return refuse(request, status, message, hint);
+      return refuseRequest(request, status, message, hint);
     };
     if (token === undefined) {
       return deny(401, 'the request needs a valid bearer token', 'Create one with "ostraka token create".');
@@ -104,7 +104,7 @@ export class ApiServer {
     }
 
     const types = isRead(request)
-      ? queryTypes({ ...operation, request: { ...operation.request, ...reachFieldsOf(operation) } })
+      ? queryTypes({ ...operation, request: { ...operation.request, ...listReachFields(operation) } })
       : undefined;
     if (types === undefined && request.method !== 'POST') {
       return errorResponse(405, { code: 'EINVAL', message: `call "${name}" with POST` }, { allow: 'POST' });
@@ -117,7 +117,7 @@ export class ApiServer {
     return refusal === undefined ? this.#running.run(() => this.#run(request, token, parsed)) : deny(403, refusal);
   }
 
-  async #run({ headers, client }: SiteRequest, token: Token, first: Asked): Promise<S3Response> {
+  async #run({ headers, client }: SiteRequest, token: AdminToken, first: ParsedRequest): Promise<S3Response> {
     const { closesServers } = first.operation;
     const steps = stepsOf(first);
     const json = first.request.all_partitions === true ? undefined : first.operation.json;
@@ -128,7 +128,7 @@ export class ApiServer {
     try {
       const answer = await this.#connections.run(task, async (connection) => {
         begun = true;
-        const send = (call: Asked): Promise<unknown> =>
+        const send = (call: ParsedRequest): Promise<unknown> =>
           this.#options.control({ ...call, connection, caller }, headers.get(POOL_HEADER));
         return task === undefined ? this.#complete(first, send, connection) : send(first);
       });
@@ -143,7 +143,11 @@ export class ApiServer {
   }
 
   /** Takes all steps of long work, and joins their answers. */
-  async #complete(first: Asked, send: (call: Asked) => Promise<unknown>, connection: AbortSignal): Promise<unknown> {
+  async #complete(
+    first: ParsedRequest,
+    send: (call: ParsedRequest) => Promise<unknown>,
+    connection: AbortSignal,
+  ): Promise<unknown> {
     const steps = stepsOf(first);
     let total = await send(first);
     if (steps === undefined) return total;
@@ -160,18 +164,18 @@ export class ApiServer {
 }
 
 /** Returns the steps of a request, whose joined answer stays within a bound. */
-function stepsOf(call: Asked): Steps<Fields, unknown> | undefined {
+function stepsOf(call: ParsedRequest): Steps<RequestFields, unknown> | undefined {
   const own = call.operation.steps;
   const steps = own && { ...own, join: (total: unknown, step: unknown) => bounded(own.join(total, step), call) };
-  return call.request.all_partitions === true ? (partitionSteps(steps) as Steps<Fields, unknown>) : steps;
+  return call.request.all_partitions === true ? (partitionSteps(steps) as Steps<RequestFields, unknown>) : steps;
 }
 
 /** @throws OperatingError E2BIG */
-function bounded(answer: unknown, call: Asked): unknown {
+function bounded(answer: unknown, call: ParsedRequest): unknown {
   const overlong = overlongList(answer);
   if (overlong === undefined) return answer;
   // A change must not be abandoned for the length of its report.
-  if (isChange(call)) return { ...fieldsOf(answer), [overlong.name]: overlong.list.slice(0, GATHERED_ITEMS_MAX) };
+  if (isChange(call)) return { ...asFields(answer), [overlong.name]: overlong.list.slice(0, GATHERED_ITEMS_MAX) };
   throw new OperatingError('E2BIG', `the answer has more than ${GATHERED_ITEMS_MAX} items`, {
     hint: `Fetch it step by step, with the header ${TASK_HEADER}.`,
   });
@@ -179,24 +183,24 @@ function bounded(answer: unknown, call: Asked): unknown {
 
 /** Returns the first field of an answer that has too many items. */
 function overlongList(answer: unknown): { name: string; list: unknown[] } | undefined {
-  for (const [name, list] of Object.entries(fieldsOf(answer))) {
+  for (const [name, list] of Object.entries(asFields(answer))) {
     if (Array.isArray(list) && list.length > GATHERED_ITEMS_MAX) return { name, list };
   }
   return undefined;
 }
 
 /** A parameter that is silently ignored could turn a dry run into a real one. */
-async function bodyFields(request: SiteRequest, query: ReadonlyMap<string, string>): Promise<Fields> {
+async function bodyFields(request: SiteRequest, query: ReadonlyMap<string, string>): Promise<RequestFields> {
   if (query.size > 0) throw new OperatingError('EINVAL', 'a POST takes its fields in the body, and none in the URL');
-  const body = request.bodyBytes === 0 ? {} : await readJson(request, v.unknown(), JSON_BYTES_MAX);
-  if (body !== fieldsOf(body) || Array.isArray(body)) {
+  const body = request.bodyBytes === 0 ? {} : await readJsonBody(request, v.unknown(), JSON_BYTES_MAX);
+  if (body !== asFields(body) || Array.isArray(body)) {
     throw new OperatingError('EINVAL', 'the body must be a JSON object');
   }
-  return fieldsOf(body);
+  return asFields(body);
 }
 
 /** A text that does not have its field's type is left for the schema to refuse. */
-function queryFields(query: ReadonlyMap<string, string>, types: ReadonlyMap<string, unknown>): Fields {
+function queryFields(query: ReadonlyMap<string, string>, types: ReadonlyMap<string, unknown>): RequestFields {
   const fields = [...query].map(([name, value]) => {
     if (value.includes('\0')) throw new OperatingError('EINVAL', 'the request contains a NUL byte');
     const isValue = types.get(name) !== 'string' && /^(true|false|-?(0|[1-9]\d*)(\.\d+)?)$/i.test(value);

@@ -2,11 +2,11 @@
 import { toJsonSchema, type JsonSchema } from '@valibot/to-json-schema';
 import * as v from 'valibot';
 import { API_PATH } from '../../frontend/console/api/messages.js';
-import { reachFieldsOf } from '../api/reach.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
+import { listReachFields } from '../api/reach.js';
+import { asFields } from '../monitoring/audit/filter.js';
 import { uuid } from '../../base/data/schemas.js';
 import { errorSchema } from '../../pool/process/error-message.js';
-import { type Operation, ACCESS, isOverHttp } from '../api/operation.js';
+import { type AdminOperation, ACCESS, isOverHttp } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
 import { IMPLIED } from '../tokens/implied.js';
 import { POOL_HEADER, TASK_HEADER } from './protocol.js';
@@ -16,7 +16,7 @@ const SCALARS: readonly unknown[] = ['string', 'integer', 'number', 'boolean'];
 /** Without a format, many generators choose 32 bits for a number. */
 const FORMATS: Readonly<Partial<Record<string, string>>> = { integer: 'int64', number: 'double' };
 
-export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
+export function toApiJsonSchema(schema: v.GenericSchema): JsonSchema {
   const converted = toJsonSchema(schema, {
     target: 'draft-2020-12',
     ignoreActions: ['check'],
@@ -24,7 +24,7 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
       valibotSchema === uuid ? { type: 'string', pattern: '^[0-9a-f]{32}$' } : undefined,
   });
   return JSON.parse(JSON.stringify(converted), (name, value: unknown) => {
-    const { type, prefixItems, ...rest } = fieldsOf(value);
+    const { type, prefixItems, ...rest } = asFields(value);
     // Few generators know tuples. The items of each of ours have one type.
     if (Array.isArray(prefixItems)) {
       return { type, ...rest, items: prefixItems.at(-1) as unknown, maxItems: prefixItems.length };
@@ -33,7 +33,7 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
     if (typeof rest.const === 'boolean') return { ...rest, type: 'boolean', const: undefined };
     const format = FORMATS[String(type)];
     if (name === '$schema') return undefined;
-    return format === undefined ? value : { ...fieldsOf(value), format };
+    return format === undefined ? value : { ...asFields(value), format };
   }) as JsonSchema;
 }
 
@@ -41,16 +41,21 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
  * Returns the JSON types of an operation's fields if it is called with GET. That needs plain fields, and that nothing
  * changes.
  */
-export function queryTypes({ changes, request, steps, name }: Operation): ReadonlyMap<string, unknown> | undefined {
-  const { properties = {} } = jsonSchemaOf(v.object(request));
-  const types = new Map(Object.entries(properties).map(([field, schema]) => [field, fieldsOf(schema).type]));
+export function queryTypes({
+  changes,
+  request,
+  steps,
+  name,
+}: AdminOperation): ReadonlyMap<string, unknown> | undefined {
+  const { properties = {} } = toApiJsonSchema(v.object(request));
+  const types = new Map(Object.entries(properties).map(([field, schema]) => [field, asFields(schema).type]));
   const arePlain = [...types.values()].every((type) => SCALARS.includes(type));
   const isLaterStep = steps?.verb === name;
   return changes === false && arePlain && !isLaterStep ? types : undefined;
 }
 
 /** Says which tokens may call an operation, and how far it can reach. */
-export function accessText(operation: Operation): string {
+export function describeOperationAccess(operation: AdminOperation): string {
   const { name, access, changes, discloses, extraScope } = operation;
   const sentences: string[] = [];
   if (ACCESS[access].named) sentences.push(`The token's scope must name \`${name}\`.`);
@@ -63,7 +68,7 @@ export function accessText(operation: Operation): string {
   }
   if (changes === true || discloses === true) sentences.push('A read-only token is refused.');
   if (typeof changes === 'function') sentences.push('A read-only token may send only requests that change nothing.');
-  const reach = Object.keys(reachFieldsOf(operation));
+  const reach = Object.keys(listReachFields(operation));
   if (reach.length > 0) sentences.push(`In a cluster, it also takes \`${reach.join('` or `')}\`.`);
   return sentences.join(' ');
 }
@@ -79,13 +84,13 @@ const header = (name: string, description: string): object => ({
 });
 
 export function openApiDocument({ all }: OperationTable, version: string): object {
-  const schemas: Record<string, JsonSchema> = { Failure: jsonSchemaOf(v.object({ error: errorSchema })) };
+  const schemas: Record<string, JsonSchema> = { Failure: toApiJsonSchema(v.object({ error: errorSchema })) };
   const paths = all.filter(isOverHttp).map((operation) => {
     const { name, summary, steps, closesServers } = operation;
     const title = camelCase(`-${name}`);
-    const request = jsonSchemaOf(v.strictObject(operation.request));
+    const request = toApiJsonSchema(v.strictObject(operation.request));
     const isGet = queryTypes(operation) !== undefined;
-    schemas[`${title}Answer`] = jsonSchemaOf(operation.answer);
+    schemas[`${title}Answer`] = toApiJsonSchema(operation.answer);
     if (!isGet) schemas[`${title}Request`] = request;
 
     const query = Object.entries(isGet ? (request.properties ?? {}) : {});
@@ -93,7 +98,7 @@ export function openApiDocument({ all }: OperationTable, version: string): objec
     const described = {
       operationId: camelCase(name),
       summary,
-      description: accessText(operation) || undefined,
+      description: describeOperationAccess(operation) || undefined,
       parameters: [
         ...query.map(([field, schema]) => ({
           name: field,

@@ -12,7 +12,7 @@ import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
 import { hasScrubTimer } from '../../pool/config/units.js';
 import { nextScrub, scrubWaitSeconds } from '../../pool/jobs/scrub-schedule.js';
 import type { Pool } from '../../pool/pool.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { probeDisksNow } from '../api/members.js';
 import { nothing, operation, scoped } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
@@ -99,7 +99,7 @@ function scrubOptions(
 }
 
 async function startOptions(
-  { pool, clock }: Host,
+  { pool, clock }: OperationContext,
   kind: string,
   options: JobOptions | undefined,
 ): Promise<JobOptions | undefined> {

@@ -7,7 +7,7 @@ import {
   lifecycleReportSchema,
   cursorSchema,
 } from '../../pool/lifecycle/lifecycle-report.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { type Parsed, type Steps, ofBucket, operation } from '../api/operation.js';
 
 const change = {
@@ -40,7 +40,7 @@ const START = { prefix: 0, key: '', noncurrent: 0 };
 
 /** A pass over a split bucket visits its partitions in the order of their numbers. */
 async function takeStep(
-  { lifecycle, cluster }: Host,
+  { lifecycle, cluster }: OperationContext,
   { bucket, dryRun, next }: Pass & Pick<LifecycleStep, 'next'>,
 ): Promise<LifecycleStep> {
   const members = cluster?.ranges.membersOf(bucket).sort((a, b) => a - b) ?? [];

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { flag, about, text, type Infer, integer, count } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { NO_DIRECTORY, NO_END } from '../../metadata/index/schema/lock-rows.js';
-import { lockOf, protectionOf } from '../../engine/namespace/api/locks.js';
+import { inodeLock, explainProtection } from '../../engine/namespace/api/locks.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import { lockedBelowUntilMs } from '../../engine/namespace/transactions/locked-entries.js';
 import type { Pool } from '../../pool/pool.js';
@@ -38,9 +38,9 @@ async function report({ namespace }: Pool, ino: number): Promise<LockReport> {
   if (row === undefined) {
     throw new OperatingError('ENOENT', 'the file was removed, or is one of those in .ostraka, which have no locks');
   }
-  const { retention, legalHold, immutable, appendOnly } = lockOf(row);
+  const { retention, legalHold, immutable, appendOnly } = inodeLock(row);
   return {
-    locked: protectionOf(row, namespace.metadataStore.clockWatch.trustedMs) !== undefined,
+    locked: explainProtection(row, namespace.metadataStore.clockWatch.trustedMs) !== undefined,
     retention:
       retention === undefined ? null : { mode: retention.mode, until: new Date(retention.untilMs).toISOString() },
     legal_hold: legalHold,

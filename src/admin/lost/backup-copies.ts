@@ -11,14 +11,14 @@ import type { InodeRow } from '../../metadata/index/schema/inode-row.js';
 import { sameTime } from '../../engine/namespace/api/file-clock.js';
 import { FILE_RANGE_BYTES_MAX, type MissingFile } from '../../engine/namespace/api/missing-files.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import type { Span } from '../../engine/namespace/content/saved-ranges.js';
-import { piecesFrom } from '../../engine/history/mirrors/content-pieces.js';
-import { missingAt } from '../../engine/history/mirrors/missing-ranges.js';
+import type { OffsetSpan } from '../../engine/namespace/content/saved-ranges.js';
+import { readContentPieces } from '../../engine/history/mirrors/content-pieces.js';
+import { describeMissingRange } from '../../engine/history/mirrors/missing-ranges.js';
 import { SavedTree } from '../../engine/history/mirrors/saved-tree.js';
-import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { findPathRow } from '../../engine/history/mirrors/tree-states.js';
 import type { PointReport } from '../../copies/backup/common/results.js';
-import { type CopiedTree, type Site, stored } from '../../copies/backup/common/site.js';
-import type { Destination } from '../../copies/backup/destinations/destination.js';
+import { type CopiedTree, type BackupContext, stored } from '../../copies/backup/common/site.js';
+import type { BackupDestination } from '../../copies/backup/destinations/destination.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
 
@@ -29,7 +29,7 @@ import { matchesDigests } from './put-back.js';
 const POINTS_AT_EACH_END = 4;
 
 /** A place where the backup may have a file. With `tree`, the pool still has the point's state. */
-export interface Candidate {
+export interface BackupCopyCandidate {
   readonly point: PointReport;
   readonly name: MissingFile;
   readonly tree?: SavedTree;
@@ -41,7 +41,7 @@ export class BackupCopies {
 
   private constructor(
     private readonly pool: Pool,
-    private readonly destination: Destination,
+    private readonly destination: BackupDestination,
     private readonly top: number,
     private readonly points: readonly (PointReport & { readonly snapshot: Snapshot | undefined })[],
     private readonly unverified: boolean,
@@ -49,8 +49,8 @@ export class BackupCopies {
 
   static async open(
     pool: Pool,
-    site: Site,
-    destination: Destination,
+    site: BackupContext,
+    destination: BackupDestination,
     backup: CopiedTree,
     unverified: boolean,
   ): Promise<BackupCopies> {
@@ -59,7 +59,7 @@ export class BackupCopies {
     const states = new Map(kept.map(({ state, snapshot }) => [state.id as string, snapshot]));
     const listed = await destination.points();
     const points = listed.map((point) => ({ ...point, snapshot: states.get(point.state) }));
-    const top = await rowAt(pool.namespace.metadataStore, stored(path));
+    const top = await findPathRow(pool.namespace.metadataStore, stored(path));
     return new BackupCopies(pool, destination, top?.ino ?? 0, points, unverified);
   }
 
@@ -76,12 +76,12 @@ export class BackupCopies {
       });
     }
     if (place === undefined) return undefined;
-    const name = await missingAt(tree, place, { start: 0, end: row?.size ?? 0 });
+    const name = await describeMissingRange(tree, place, { start: 0, end: row?.size ?? 0 });
     return { name, tree };
   }
 
-  async candidatesFor({ inode, state }: LostFile): Promise<Candidate[]> {
-    const candidates: Candidate[] = [];
+  async candidatesFor({ inode, state }: LostFile): Promise<BackupCopyCandidate[]> {
+    const candidates: BackupCopyCandidate[] = [];
     for (const point of this.points.filter(({ snapshot }) => snapshot !== undefined).slice(-POINTS_AT_EACH_END)) {
       const found = point.snapshot && (await this.#nameIn(point.snapshot, inode.ino));
       if (found !== undefined) candidates.unshift({ point, ...found });
@@ -101,12 +101,12 @@ export class BackupCopies {
     return candidates;
   }
 
-  async #isUnchanged({ state, inode: row }: LostFile, tree: SavedTree, { start, end }: Span): Promise<boolean> {
+  async #isUnchanged({ state, inode: row }: LostFile, tree: SavedTree, { start, end }: OffsetSpan): Promise<boolean> {
     const { metadataStore } = this.pool.namespace;
     const base = { state: tree.state, row: await tree.row(row.ino) };
     for (let at = start; at < end;) {
       const { pieces } = await metadataStore.exclusively(() =>
-        piecesFrom(metadataStore.index, { state, row }, base, at),
+        readContentPieces(metadataStore.index, { state, row }, base, at),
       );
       const [first] = pieces;
       if (first?.kind !== 'keep' || first.offset !== at) return false;
@@ -117,8 +117,8 @@ export class BackupCopies {
 
   /** Returns the bytes of a range and the file's attributes, unless the point lacks some of them. */
   async #read(
-    { point, name }: Candidate,
-    { start, end }: Span,
+    { point, name }: BackupCopyCandidate,
+    { start, end }: OffsetSpan,
   ): Promise<(Pick<InodeRow, 'size' | 'mtime' | 'ctime'> & { data: Buffer }) | undefined> {
     const pieces: Buffer[] = [];
     for (let at = start; ; at += FILE_RANGE_BYTES_MAX) {
@@ -135,7 +135,7 @@ export class BackupCopies {
   /**
    * Returns all bytes of an extent. Those that can be read come from the pool, and the backup must not contradict them.
    */
-  async fetch(file: LostFile, lost: LostExtent, candidate: Candidate): Promise<Buffer | undefined> {
+  async fetch(file: LostFile, lost: LostExtent, candidate: BackupCopyCandidate): Promise<Buffer | undefined> {
     const { inode } = file;
     const { offset, bytes } = lost.extent;
     const parts: Buffer[] = [];

@@ -2,29 +2,36 @@
 import type { Buffer } from 'node:buffer';
 import { checkDisks, type LostExtent, type LostFile } from '../../engine/durability/recover/lost-file.js';
 import { asOperatingError } from '../../base/errors.js';
-import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import { toText } from '../../engine/objects/keys.js';
-import type { Work } from '../../copies/backup/common/site.js';
+import type { BackupWork } from '../../copies/backup/common/site.js';
 import type { PutBackResult } from '../../copies/backup/common/results.js';
-import type { Host } from '../api/host.js';
-import { BackupCopies, type Candidate } from './backup-copies.js';
-import { changing, filesWith, list, repairSharers, unreadableExtents, type ExtentFilter } from './lost-files.js';
+import type { OperationContext } from '../api/host.js';
+import { BackupCopies, type BackupCopyCandidate } from './backup-copies.js';
+import {
+  changeLostFiles,
+  findFilesByExtent,
+  list,
+  repairSharers,
+  unreadableExtents,
+  type ExtentFilter,
+} from './lost-files.js';
 import { SharedRepairs } from './shared-repairs.js';
 
 /** With these errors, the file has changed or gone meanwhile. What is left of it is listed at the end. */
 const LOCAL_FAILURES: readonly string[] = ['EBUSY', 'ENOENT', 'EAGAIN'];
 
-export async function putBackFrom(
-  { pool, backups }: Pick<Host, 'pool' | 'backups'>,
+export async function putBackFromBackup(
+  { pool, backups }: Pick<OperationContext, 'pool' | 'backups'>,
   name: string,
   unverified: boolean,
-  work: Work,
+  work: BackupWork,
 ): Promise<PutBackResult> {
   const backup = await backups.definitions.get(name);
   const lostNow = (): Promise<ExtentFilter | undefined> => unreadableExtents(pool, { withGivenUp: true });
   const measure = async (): Promise<{ count: number; bytes: number }> => {
     const sum = { count: 0, bytes: 0 };
-    for await (const { bytes } of filesWith(pool, await lostNow())) {
+    for await (const { bytes } of findFilesByExtent(pool, await lostNow())) {
       sum.count++;
       sum.bytes += bytes;
     }
@@ -34,12 +41,12 @@ export async function putBackFrom(
   const repairs = new SharedRepairs(pool);
   if (before.count > 0) checkDisks(pool.diskSet);
 
-  const { hasUnverified } = await changing(pool, (open) =>
+  const { hasUnverified } = await changeLostFiles(pool, (open) =>
     backups.readFrom(backup.target, backup.limit, work, async (destination) => {
       const copies = await BackupCopies.open(pool, backups.site, destination, backup, unverified);
       work.gauge.begin('receiving');
       work.gauge.expect({ count: 0, bytes: before.bytes });
-      for await (const id of filesWith(pool, await lostNow())) {
+      for await (const id of findFilesByExtent(pool, await lostNow())) {
         await open(id)
           .then((file) => repairFile(file, { copies, repairs, work, blobBytes: pool.storage.blobBytesMax }))
           .catch((thrown: unknown) => {
@@ -65,12 +72,12 @@ export async function putBackFrom(
 interface Dependencies {
   readonly copies: BackupCopies;
   readonly repairs: SharedRepairs;
-  readonly work: Work;
+  readonly work: BackupWork;
   readonly blobBytes: number;
 }
 
 async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: Dependencies): Promise<void> {
-  let candidates: Candidate[] | undefined;
+  let candidates: BackupCopyCandidate[] | undefined;
   const findCopy = async (lost: LostExtent): Promise<Buffer | undefined> => {
     candidates ??= await copies.candidatesFor(file);
     for (const candidate of candidates) {
@@ -95,7 +102,7 @@ async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: 
         rest.length === 0 ? lost : { ...lost, extent: { ...lost.extent, bytes }, pieces: [{ bytes, data: undefined }] },
       );
       if (data === undefined) continue;
-      await repairs.replace(lost, [{ bytes, data }, ...rest], classOf(file.inode));
+      await repairs.replace(lost, [{ bytes, data }, ...rest], inodeStorageClass(file.inode));
       if (rest.length === 0) continue;
       from = lost.extent.offset + bytes;
       break;

@@ -3,14 +3,14 @@ import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
-import { LostFile, lostBytesOf, type FileId } from '../../engine/durability/recover/lost-file.js';
+import { LostFile, countLostBytes, type LostFileId } from '../../engine/durability/recover/lost-file.js';
 import { extents } from '../../engine/durability/survey/rows.js';
-import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import { GIVEN_UP } from '../../metadata/index/schema/extent-row.js';
 import { SAVED_GENERATION } from '../../metadata/index/schema/snapshot-rows.js';
 import { rescueReadable } from '../../engine/durability/repair/rescue.js';
-import type { BlobRange, Unreadable } from '../../engine/namespace/read/unreadable-data.js';
-import type { Piece } from '../../engine/namespace/content/lost-extents.js';
+import type { BlobRange, UnreadableCause } from '../../engine/namespace/read/unreadable-data.js';
+import type { SalvagedPiece } from '../../engine/namespace/content/lost-extents.js';
 import { pathInSnapshot } from '../../pool/jobs/blob-paths.js';
 import { pathsByInode } from '../../pool/jobs/inode-paths.js';
 import type { Pool } from '../../pool/pool.js';
@@ -19,13 +19,18 @@ import { putBack } from './put-back.js';
 import type { LostList, PutBack, ListedLoss } from './reports.js';
 import { SharedRepairs } from './shared-repairs.js';
 
-export async function listLost(pool: Pool, givenUp: boolean, after?: FileId, clock = systemClock): Promise<LostList> {
+export async function listLost(
+  pool: Pool,
+  givenUp: boolean,
+  after?: LostFileId,
+  clock = systemClock,
+): Promise<LostList> {
   const filter = givenUp ? extentsIn(new Set([GIVEN_UP])) : await unreadableExtents(pool);
   return list(pool, filter, after, clock);
 }
 
-export function putBackFile(pool: Pool, id: FileId, copy: string, unverified: boolean): Promise<PutBack> {
-  return changing(pool, async (open) => {
+export function putBackFile(pool: Pool, id: LostFileId, copy: string, unverified: boolean): Promise<PutBack> {
+  return changeLostFiles(pool, async (open) => {
     const repairs = new SharedRepairs(pool);
     const result = await putBack(pool, await open(id), copy, unverified, repairs);
     // Bytes that only the operator vouches for go into no other file than the one that was named.
@@ -38,15 +43,15 @@ export function putBackFile(pool: Pool, id: FileId, copy: string, unverified: bo
  * Repairs the files that share ranges which were put back. One that changes meanwhile stays in the list of lost files.
  */
 export async function repairSharers(pool: Pool, repairs: SharedRepairs): Promise<void> {
-  const repair = async (id: FileId): Promise<void> => {
+  const repair = async (id: LostFileId): Promise<void> => {
     const file = await LostFile.open({ ...pool, clock: systemClock }, id);
     for await (const lost of file.lostExtents()) await repairs.share(lost);
   };
-  for await (const id of filesWith(pool, extentsIn(repairs.blobs))) await repair(id).catch(ignoreFailure);
+  for await (const id of findFilesByExtent(pool, extentsIn(repairs.blobs))) await repair(id).catch(ignoreFailure);
 }
 
-export function giveUpFiles(pool: Pool, ids: readonly FileId[]): Promise<{ readonly bytes: number }> {
-  return changing(pool, async (open) => {
+export function giveUpFiles(pool: Pool, ids: readonly LostFileId[]): Promise<{ readonly bytes: number }> {
+  return changeLostFiles(pool, async (open) => {
     await awaitSearch(pool);
     const total = { extents: 0, bytes: 0 };
     for (const id of ids) await giveUp(pool, await open(id), total);
@@ -62,9 +67,9 @@ async function awaitSearch({ services }: Pool): Promise<void> {
   });
 }
 
-export async function changing<T>(
+export async function changeLostFiles<T>(
   pool: Pool,
-  work: (open: (id: FileId) => Promise<LostFile>) => Promise<T>,
+  work: (open: (id: LostFileId) => Promise<LostFile>) => Promise<T>,
 ): Promise<T> {
   const { services } = pool;
   if (services === undefined) throw new OperatingError('EROFS', 'the pool is read-only', { hint: pool.readOnlyReason });
@@ -79,7 +84,7 @@ export async function changing<T>(
 }
 
 /** Chooses extents, and says which disks their data waits for. */
-export type ExtentFilter = (extent: BlobRange) => Promise<Pick<Unreadable, 'waitsFor'> | undefined>;
+export type ExtentFilter = (extent: BlobRange) => Promise<Pick<UnreadableCause, 'waitsFor'> | undefined>;
 
 function extentsIn(blobs: ReadonlySet<BlobId>): ExtentFilter | undefined {
   return blobs.size === 0 ? undefined : async ({ blob }) => (blobs.has(blob) ? { waitsFor: [] } : undefined);
@@ -103,7 +108,7 @@ export async function unreadableExtents(
 }
 
 /** Yields the files that have such extents, in the order of their ids. */
-export async function* filesWith(
+export async function* findFilesByExtent(
   { index, namespace }: Pool,
   filter: ExtentFilter | undefined,
   firstIno = 0,
@@ -132,12 +137,12 @@ export async function* filesWith(
 export async function list(
   pool: Pool,
   filter: ExtentFilter | undefined,
-  after: FileId = { ino: 0 },
+  after: LostFileId = { ino: 0 },
   clock = systemClock,
 ): Promise<LostList> {
   const { index } = pool;
   const found: Omit<ListedLoss, 'path'>[] = [];
-  for await (const file of filesWith(pool, filter, after.ino, clock)) {
+  for await (const file of findFilesByExtent(pool, filter, after.ino, clock)) {
     const comesLater = file.ino === after.ino ? (file.snapshot ?? 0) > (after.snapshot ?? 0) : file.ino > after.ino;
     if (comesLater) found.push(file);
     if (found.length > LOST_FILES_MAX) break;
@@ -158,15 +163,15 @@ export async function list(
 async function giveUp({ namespace }: Pool, file: LostFile, total: { extents: number; bytes: number }): Promise<void> {
   for await (const { row, location, pieces } of file.lostExtents()) {
     if (location === undefined) continue;
-    await namespace.lostExtents.replace(row, joined(pieces), classOf(file.inode));
+    await namespace.lostExtents.replace(row, joined(pieces), inodeStorageClass(file.inode));
     total.extents++;
-    total.bytes += lostBytesOf(pieces);
+    total.bytes += countLostBytes(pieces);
   }
 }
 
 /** Joins neighbours that are both lost or both readable. */
-function joined(pieces: readonly Piece[]): Piece[] {
-  const runs: Piece[][] = [];
+function joined(pieces: readonly SalvagedPiece[]): SalvagedPiece[] {
+  const runs: SalvagedPiece[][] = [];
   for (const piece of pieces) {
     const run = runs.at(-1);
     if (run !== undefined && (run[0]?.data === undefined) === (piece.data === undefined)) run.push(piece);

@@ -48,9 +48,9 @@ export const lostOperations = [
     ...transfer,
     audit: { fields: ['name', 'unverified'], answer: ['outcome'] },
     async run(host, { name, unverified }, { connection }) {
-      const { putBackFrom } = await import('./from-backup.js');
+      const { putBackFromBackup } = await import('./from-backup.js');
       return TransferTask.begin(host, connection, async (work) => ({
-        put_back: await putBackFrom(host, name, unverified, work),
+        put_back: await putBackFromBackup(host, name, unverified, work),
       }));
     },
   }),

@@ -8,10 +8,10 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import { lostBytesOf, type LostExtent, type LostFile } from '../../engine/durability/recover/lost-file.js';
+import { countLostBytes, type LostExtent, type LostFile } from '../../engine/durability/recover/lost-file.js';
 import { CHECKSUM_ALGORITHMS } from '../../frontend/s3/api/exchange.js';
 import { DigestSet, hexToBase64, prepare, type Algorithm } from '../../frontend/s3/hashing/digest-set.js';
-import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import {
   decodeObject,
   decodeObjectParts,
@@ -20,7 +20,7 @@ import {
   objectPartsKey,
 } from '../../metadata/index/schema/object-rows.js';
 import type { Pool } from '../../pool/pool.js';
-import { geometryOf, recordSeed } from '../../data/storage/format/record.js';
+import { stripeGeometry, recordSeed } from '../../data/storage/format/record.js';
 import type { PutBack } from './reports.js';
 import type { SharedRepairs } from './shared-repairs.js';
 
@@ -88,8 +88,10 @@ export async function putBack(
     if (Number(size) !== file.inode.size) differs(`it has ${size} bytes instead of ${file.inode.size}`);
     for await (const lost of file.lostExtents()) {
       extents++;
-      bytes += lostBytesOf(lost.pieces);
-      if (await matchesDigests(pool.diskSet.membership.poolId, lost, copy)) digestedBytes += lostBytesOf(lost.pieces);
+      bytes += countLostBytes(lost.pieces);
+      if (await matchesDigests(pool.diskSet.membership.poolId, lost, copy)) {
+        digestedBytes += countLostBytes(lost.pieces);
+      }
     }
     if (extents === 0) refuse('EALREADY', 'the file has no lost data');
     await compareReadable(file, copy);
@@ -106,7 +108,7 @@ export async function putBack(
 
     for await (const lost of file.lostExtents()) {
       const whole = { bytes: lost.extent.bytes, data: await copy.read(lost.extent.offset, lost.extent.bytes) };
-      await repairs.replace(lost, [whole], classOf(file.inode));
+      await repairs.replace(lost, [whole], inodeStorageClass(file.inode));
     }
     return { bytes, verified_by: proofs };
   } finally {
@@ -131,7 +133,7 @@ export async function matchesDigests(
   copy: Pick<Copy, 'read'>,
 ): Promise<boolean> {
   if (location?.digests === undefined || location.codec !== 0) return false;
-  const { shardBytes } = geometryOf(location);
+  const { shardBytes } = stripeGeometry(location);
   for (let shard = 0; shard * shardBytes < location.bytes; shard++) {
     const start = shard * shardBytes;
     const end = Math.min(location.bytes, (shard + 1) * shardBytes);

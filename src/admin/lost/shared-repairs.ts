@@ -6,7 +6,7 @@ import { LRUCache } from 'lru-cache';
 import type { BlobId } from '../../base/data/ids.js';
 import { GIVEN_UP } from '../../metadata/index/schema/extent-row.js';
 import type { LostExtent } from '../../engine/durability/recover/lost-file.js';
-import type { Piece, SharedPiece } from '../../engine/namespace/content/lost-extents.js';
+import type { SalvagedPiece, SharedPiece } from '../../engine/namespace/content/lost-extents.js';
 import type { Pool } from '../../pool/pool.js';
 
 /** The remembered ranges, which take about 30 MiB. */
@@ -34,7 +34,7 @@ export class SharedRepairs {
   }
 
   /** Stores the data of an extent. Only a given-up extent may have pieces without data. */
-  async replace({ row, extent }: Lost, pieces: readonly Piece[], storageClass: number): Promise<void> {
+  async replace({ row, extent }: Lost, pieces: readonly SalvagedPiece[], storageClass: number): Promise<void> {
     const blob = await this.pool.namespace.lostExtents.replace(row, pieces, storageClass);
     if (blob === undefined || extent.blob === GIVEN_UP) return;
     const replacement = { start: extent.blobOffset, end: extent.blobOffset + extent.bytes, blob };

@@ -15,7 +15,7 @@ import {
 } from '../../copies/migration/reports.js';
 import { defaultOwner } from '../accounts/users.js';
 import { always, operation } from '../api/operation.js';
-import { pageFields, pageOf, pageSchema, type Page } from '../api/page.js';
+import { pageFields, buildPage, pageSchema, type ListPage } from '../api/page.js';
 
 /** Even with the longest keys and reasons, this many fit in one answer. */
 const PROBLEMS_AT_A_TIME = 50;
@@ -42,8 +42,8 @@ const sourceFields = {
   ca: about('The certificates of the authorities that the source is checked against, in PEM.', v.optional(text)),
 };
 
-const pageOfRuns = (runs: readonly Migration[], after: string): Page<Migration> =>
-  pageOf(
+const pageOfRuns = (runs: readonly Migration[], after: string): ListPage<Migration> =>
+  buildPage(
     runs,
     ({ bucket }) => bucket,
     after,

@@ -11,8 +11,8 @@ import { allSettled, asOperatingError, isErrno, OperatingError } from '../../bas
 import { LOCK_FILE } from '../../data/disk/device/native-disk.js';
 import { readSuperblock, RETIRED_FILE } from '../../data/disk/identity/superblock-file.js';
 import { SUPERBLOCK_FILE, type Superblock } from '../../data/disk/identity/superblock.js';
-import { DISK_LAYOUT, listOwn, removeOwn, removeRegular, type Listing } from '../../pool/offline/own-files.js';
-import { openPlace, pathIn, type OpenPlace } from '../../data/disk/places.js';
+import { DISK_LAYOUT, listOwn, removeOwn, removeRegular, type OwnFileListing } from '../../pool/offline/own-files.js';
+import { openPlace, describeDiskPath, type OpenDiskDirectory } from '../../data/disk/places.js';
 
 /**
  * The names that are not reported as other files on a disk. They are neither a user's files nor part of `DISK_LAYOUT`.
@@ -21,13 +21,13 @@ const NOT_REPORTED: ReadonlySet<string> = new Set([SUPERBLOCK_FILE, RETIRED_FILE
 
 /** A disk that has been identified and locked. */
 export interface DoomedDisk {
-  readonly opened: OpenPlace;
+  readonly opened: OpenDiskDirectory;
   readonly superblock: Superblock;
   readonly retired: boolean;
-  readonly listing: Listing;
+  readonly listing: OwnFileListing;
 }
 
-async function identify(opened: OpenPlace): Promise<Pick<DoomedDisk, 'superblock' | 'retired'>> {
+async function identify(opened: OpenDiskDirectory): Promise<Pick<DoomedDisk, 'superblock' | 'retired'>> {
   const names = await opened.list('');
   if (names.includes(SUPERBLOCK_FILE)) return { superblock: await readSuperblock(opened), retired: false };
   if (!names.includes(RETIRED_FILE)) {
@@ -80,7 +80,9 @@ export function fileCount({ listing }: DoomedDisk): number {
  * @throws OperatingError the first failure, once the other disks have finished that step
  */
 export async function destroyDisks(disks: readonly DoomedDisk[], onFile: () => void): Promise<string[]> {
-  const kept = disks.flatMap(({ opened, listing }) => listing.others.map((path) => pathIn(opened.directory, path)));
+  const kept = disks.flatMap(({ opened, listing }) =>
+    listing.others.map((path) => describeDiskPath(opened.directory, path)),
+  );
   await onAll(disks, async ({ opened, retired }) => {
     if (!retired) await opened.rename(SUPERBLOCK_FILE, RETIRED_FILE);
     // An earlier run may have been killed between its rename and its sync.
@@ -88,7 +90,7 @@ export async function destroyDisks(disks: readonly DoomedDisk[], onFile: () => v
   });
   await onAll(disks, async ({ opened, listing }) => {
     await removeOwn(opened, listing, (path, removed) => {
-      if (!removed) kept.push(pathIn(opened.directory, path));
+      if (!removed) kept.push(describeDiskPath(opened.directory, path));
       onFile();
     });
     for (const name of [LOCK_FILE, RETIRED_FILE]) {

@@ -23,7 +23,7 @@ import { AUDIT_FILE_NAME } from '../monitoring/audit/line.js';
 import { EVENT_FILE_NAME, eventFolder } from '../monitoring/events/event-store.js';
 import { outagesPath } from '../../pool/members/planned-outages.js';
 import { removeMemoryReplica } from '../../pool/memory-replica.js';
-import { listOwn, removeOwn, type Layout } from '../../pool/offline/own-files.js';
+import { listOwn, removeOwn, type OwnFileLayout } from '../../pool/offline/own-files.js';
 import { removeMountState } from '../../pool/process/takeover.js';
 
 /** A pool's name may contain dots, but no other character that is special in a pattern. */
@@ -35,7 +35,7 @@ function oneOf(...patterns: readonly string[]): RegExp {
   return new RegExp(`^(${patterns.join('|')})$`);
 }
 
-async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout> {
+async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<OwnFileLayout> {
   const name = literal(pool.name);
   const temporary = '(\\.\\d+\\.new)?';
   // The pools "a" and "a-begun" both use recover-a-begun.ostraka, and it may be the other's only index.
@@ -62,7 +62,7 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
 }
 
 /** @param root may be a symbolic link, because it is a directory that the operator chose */
-async function removeBelow(root: string, layout: Layout): Promise<void> {
+async function removeBelow(root: string, layout: OwnFileLayout): Promise<void> {
   const opened = await openNativeDirectory(root).catch(ignoreCodes('ENOENT'));
   if (opened === undefined) return;
   try {
@@ -99,7 +99,7 @@ export async function destroyLocal(
     }
 
     await unlinkSocket(folders, pool);
-    const replicas: Layout = {
+    const replicas: OwnFileLayout = {
       directories: [[oneOf(poolId), { files: /^working-[\w-]+\.sqlite(\.new)?(-journal|-wal|-shm)?$/ }]],
     };
     await removeBelow(dirname(own.working), { directories: [[oneOf(literal(name)), replicas]] });

@@ -3,8 +3,8 @@ import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
 import { findPools } from '../../data/disk/identity/find-pools.js';
-import type { Member, Membership } from '../../data/disk/identity/membership.js';
-import { isEncrypted, type Superblock } from '../../data/disk/identity/superblock.js';
+import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
+import { isEncryptedPool, type Superblock } from '../../data/disk/identity/superblock.js';
 import { placeOpener, resolvePlace } from '../../data/disk/places.js';
 import { areAllMarked } from '../../data/disk/identity/unfinished.js';
 import type { Folders } from '../../pool/config/folders.js';
@@ -19,7 +19,7 @@ import { findForeignDisks } from '../../pool/pool-disks.js';
 import { refuseMountedPool } from '../client/pool-status.js';
 import { notEncrypted } from '../../pool/key-check.js';
 
-export interface ImportOptions {
+export interface PoolImportOptions {
   readonly folders: Folders;
   readonly directories: readonly string[];
   /** The pool's name on this machine. If undefined, the name stored on its disks is used. */
@@ -47,7 +47,7 @@ export interface Imported {
  * EIO if there are too few; EEXIST if another pool has the name; EBUSY if the pool is mounted; ESTALE if a disk is from
  * another history of the pool
  */
-export async function importPool(options: ImportOptions): Promise<Imported> {
+export async function importPool(options: PoolImportOptions): Promise<Imported> {
   const { folders, directories, name: chosen, staysOpen = false } = options;
   const wanted = [...new Set(directories.map(resolvePlace))];
   const { pools, failures } = await findPools(placeOpener(), wanted);
@@ -77,7 +77,7 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
     );
   }
 
-  const encrypted = superblocks.some(isEncrypted);
+  const encrypted = superblocks.some(isEncryptedPool);
   if (options.force !== true) checkEnough(membership, missing);
   await checkFinished(membership, [...pool.found.values()]);
   const name = chosen ?? membership.poolName;
@@ -144,7 +144,7 @@ async function checkFinished({ poolName }: Membership, directories: readonly str
 }
 
 /** At most m data disks may be missing, so that every blob can be read. Missing voters only make the pool read-only. */
-function checkEnough(membership: Membership, missing: readonly Member[]): void {
+function checkEnough(membership: Membership, missing: readonly PoolMember[]): void {
   const absent = missing.filter(({ role }) => role === 'data');
   if (absent.length <= membership.m) return;
   const subject = plural(absent.length, 'of its disks was', 'of its disks were');

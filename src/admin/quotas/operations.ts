@@ -4,13 +4,13 @@ import { about, text, count, type Infer, integer } from '../../base/data/schemas
 import { OperatingError, refuse } from '../../base/errors.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { usageFields } from '../monitoring/api/quota-report.js';
-import { figuresOf } from '../monitoring/status/quota-usage.js';
+import { quotaFigures } from '../monitoring/status/quota-usage.js';
 import { toText } from '../../engine/objects/keys.js';
 import type { Quota } from '../../engine/namespace/transactions/quotas.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { placeFields, findPlace } from '../api/paths.js';
 import { limitField, ownerQuotaOperations } from './owners.js';
@@ -50,7 +50,7 @@ async function clear({ namespace }: Pool, ino: number, bucket: string | undefine
   }
 }
 
-async function list(host: Host, from: number): Promise<QuotaAnswer> {
+async function list(host: OperationContext, from: number): Promise<QuotaAnswer> {
   const { quotas } = host.pool.namespace.metadataStore;
   const behind = quotas
     .all()
@@ -60,7 +60,10 @@ async function list(host: Host, from: number): Promise<QuotaAnswer> {
   return { quotas: await reports(host, page), next: behind[PAGE_QUOTAS]?.[0] ?? null };
 }
 
-async function reports({ pool, mount, clock }: Host, rows: readonly [number, Quota][]): Promise<QuotaReport[]> {
+async function reports(
+  { pool, mount, clock }: OperationContext,
+  rows: readonly [number, Quota][],
+): Promise<QuotaReport[]> {
   const mountpoint = mount?.mountpoint;
   const directories = rows.map(([quota]) => quota);
   const paths = await directoryPaths(pool.index, clock, directories);
@@ -72,13 +75,13 @@ async function reports({ pool, mount, clock }: Host, rows: readonly [number, Quo
       path: below === '' ? (mountpoint ?? '/') : `${mountpoint ?? ''}/${below}`,
       directory: quota,
       state: row.state === 'active' ? 'active' : 'counting',
-      ...figuresOf(row, pool.namespace.metadataStore.quotas.totalUsage(quota, row)),
+      ...quotaFigures(row, pool.namespace.metadataStore.quotas.totalUsage(quota, row)),
     };
     return bucket === undefined ? report : { ...report, bucket: bucket.name };
   });
 }
 
-async function around(host: Host, ino: number): Promise<QuotaAnswer> {
+async function around(host: OperationContext, ino: number): Promise<QuotaAnswer> {
   const quotas = await host.pool.namespace.quotasAround(ino);
   return { quotas: await reports(host, quotas), next: null };
 }
@@ -87,7 +90,7 @@ const holderFields = { ...placeFields, bucket: about('A bucket, in place of `pat
 type Holder = Parsed<typeof holderFields>;
 const route = { bucket: ({ bucket }: Holder): string | undefined => bucket, otherwise: 'each' } as const;
 
-async function inodeOf({ pool, store }: Host, { bucket, ...place }: Holder): Promise<number> {
+async function inodeOf({ pool, store }: OperationContext, { bucket, ...place }: Holder): Promise<number> {
   if (bucket === undefined) return (await findPlace(pool, place)).ino;
   if (place.path !== undefined || place.ino !== undefined) {
     refuse('EINVAL', 'the request has both a bucket and a directory');
@@ -96,7 +99,7 @@ async function inodeOf({ pool, store }: Host, { bucket, ...place }: Holder): Pro
 }
 
 /** The other partitions of a split bucket copy the quota of its primary. */
-async function changeable(host: Host, holder: Holder): Promise<number> {
+async function changeable(host: OperationContext, holder: Holder): Promise<number> {
   const ino = await inodeOf(host, holder);
   const layout = host.pool.namespace.metadataStore.splitBuckets.get(ino);
   if (layout === undefined || layout.primary === host.cluster?.partition) return ino;

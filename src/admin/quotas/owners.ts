@@ -5,14 +5,14 @@
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { parseOwnerId, type OwnerId } from '../../metadata/index/schema/quota-row.js';
+import { parseQuotaOwner, type OwnerId } from '../../metadata/index/schema/quota-row.js';
 import { QUOTA_KINDS, quotaUsageSchema, type QuotaUsage } from '../monitoring/api/quota-report.js';
 import { isNearlyFull } from '../monitoring/api/quota-share.js';
 import { quotaUsage } from '../monitoring/status/quota-usage.js';
 import { userNamed } from '../../engine/objects/accounts/references.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { nothing, operation, type Parsed } from '../api/operation.js';
-import { pageFields, pageOf, pageSchema, type Page } from '../api/page.js';
+import { pageFields, buildPage, pageSchema, type ListPage } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
 
 export const limitField = about(
@@ -54,11 +54,11 @@ function total(first: QuotaUsage, shares: readonly QuotaUsage[], partitions: num
   return { ...quota, state, nearly_full: isNearlyFull(quota) };
 }
 
-function mergePages(pages: readonly Page<QuotaUsage>[], after: string): Page<QuotaUsage> {
+function mergePages(pages: readonly ListPage<QuotaUsage>[], after: string): ListPage<QuotaUsage> {
   const all = pages.flatMap((page) => page.items);
   const distinct = new Map(all.toReversed().map((quota) => [keyOf(quota), quota]));
   const sharesOf = (key: string): QuotaUsage[] => all.filter((quota) => keyOf(quota) === key);
-  const { items, next } = pageOf([...distinct.values()], keyOf, after, (quota) =>
+  const { items, next } = buildPage([...distinct.values()], keyOf, after, (quota) =>
     total(quota, sharesOf(keyOf(quota)), pages.length),
   );
   const last = items.at(-1);
@@ -69,8 +69,8 @@ function mergePages(pages: readonly Page<QuotaUsage>[], after: string): Page<Quo
 /**
  * The quota of a deleted user stays, and can still be changed. A user who signs in through a provider has no account.
  */
-function checkUser({ pool, store }: Host, owner: OwnerId): void {
-  const { kind, name } = parseOwnerId(owner);
+function checkUser({ pool, store }: OperationContext, owner: OwnerId): void {
+  const { kind, name } = parseQuotaOwner(owner);
   if (kind === 'user' && !name.startsWith('sso:') && !pool.namespace.metadataStore.ownerQuotas.rows.has(owner)) {
     userNamed(store.accounts, name);
   }
@@ -120,7 +120,7 @@ export const ownerQuotaOperations = [
       const isWanted = (quota: QuotaUsage): boolean =>
         quota.kind !== 'directory' && quota.kind === (kind ?? quota.kind) && quota.name === (name ?? quota.name);
       const wanted = quotaUsage(pool.namespace.metadataStore, 'localUsage').filter(isWanted);
-      return pageOf(wanted, keyOf, after, (quota) => quota);
+      return buildPage(wanted, keyOf, after, (quota) => quota);
     },
   }),
 ];

@@ -3,16 +3,22 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { about, integer } from '../../base/data/schemas.js';
 import { must } from '../../base/assert.js';
-import { adding, formatFor, newReceiverFields, receiverReport, removing } from '../monitoring/alerts/receivers.js';
+import {
+  adding,
+  guessWebhookFormat,
+  newReceiverFields,
+  receiverReport,
+  removing,
+} from '../monitoring/alerts/receivers.js';
 import { deliveryReportSchema, receiverReportSchema, SEVERITIES } from '../monitoring/api/event-report.js';
-import type { ReceiverStore, Service } from '../api/host.js';
+import type { ReceiverStore, ControlService } from '../api/host.js';
 import { declaring } from '../api/operation.js';
 
-const alertOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({
+const alertOperation = declaring<ControlService, { readonly on: 'service'; readonly anyNode: true }>({
   on: 'service',
   anyNode: true,
 });
-const storeOf = ({ whole, alerts }: Service): ReceiverStore =>
+const storeOf = ({ whole, alerts }: ControlService): ReceiverStore =>
   must(whole ?? alerts, 'a process has one list of receivers');
 
 export const alertOperations = [
@@ -43,7 +49,7 @@ export const alertOperations = [
     answer: receiverReportSchema,
     audit: { fields: ['type', 'level'], answer: ['id', 'receiver'] },
     async run(service, { type, target, format, level, smtp }) {
-      const form = type === 'webhook' && URL.canParse(target) ? (format ?? formatFor(target)) : undefined;
+      const form = type === 'webhook' && URL.canParse(target) ? (format ?? guessWebhookFormat(target)) : undefined;
       const edit = adding({ type, target, format: form, level, smtp, addedAt: systemClock.now().seconds });
       return receiverReport(await storeOf(service).changeReceivers(edit));
     },

@@ -7,14 +7,14 @@ import { about, decimal, text, integer } from '../../base/data/schemas.js';
 import { auditSearchFields, auditPageSchema } from '../monitoring/api/audit-page.js';
 import { EVENT_PAGE_MAX, eventReportSchema, alertTestSchema } from '../monitoring/api/event-report.js';
 import { type TrafficSample, trafficSampleSchema, trafficHistorySchema } from '../monitoring/api/traffic-report.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { operation } from '../api/operation.js';
 
 /** A daemon opens one pool once. Its pid does not identify it, because a restart keeps the pid. */
 const session = newUuid(systemRandom);
 
 /** Returns a sample of the traffic of the mount and the disks. It only reads counters, and causes no I/O itself. */
-function sampleTraffic({ pool: { diskSet, traffic }, mount }: Host): TrafficSample {
+function sampleTraffic({ pool: { diskSet, traffic }, mount }: OperationContext): TrafficSample {
   return {
     session,
     elapsed_ms: traffic.elapsedMs,

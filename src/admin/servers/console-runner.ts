@@ -16,13 +16,13 @@ import { ServerRunner } from '../../pool/process/server-runner.js';
 /**
  * Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on.
  */
-export function hostNamesOf({ host, domains = [] }: ConsoleSettings): string[] {
+export function listConsoleHostNames({ host, domains = [] }: ConsoleSettings): string[] {
   const listensEverywhere = host === '0.0.0.0' || host === '::';
   return listensEverywhere ? [...domains, hostname().toLowerCase()] : [...domains];
 }
 
 function loginUrl(settings: ConsoleSettings, serverUrl: string, secret: string): string {
-  const [host] = hostNamesOf(settings);
+  const [host] = listConsoleHostNames(settings);
   const origin = host === undefined ? serverUrl : serverUrl.replace(/\/\/.*:/, () => `//${host}:`);
   // A browser does not send the fragment, so the secret reaches no proxy's log.
   return `${origin}/#login=${secret}`;

@@ -3,10 +3,10 @@ import * as v from 'valibot';
 import { about, text, texts, flag } from '../../base/data/schemas.js';
 import { refuse, ignoreFailure } from '../../base/errors.js';
 import { serverOptionsSchema } from '../../pool/config/server-settings.js';
-import type { Service, ServerControl } from '../api/host.js';
+import type { ControlService, ServerControl } from '../api/host.js';
 import { nothing, operation, serviceOperation } from '../api/operation.js';
 
-const serverOf = ({ server }: Service): ServerControl =>
+const serverOf = ({ server }: ControlService): ServerControl =>
   server ?? refuse('EINVAL', 'a node of a cluster is started with "ostraka serve"');
 
 export const serverOperations = [

@@ -17,16 +17,16 @@ import {
 import { clusterStatusSchema, missingSchema } from '../monitoring/api/whole-cluster.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
-import type { Service, WholeCluster } from '../api/host.js';
+import type { ControlService, WholeCluster } from '../api/host.js';
 import { declaring } from '../api/operation.js';
 import { SCOPES } from '../../pool/config/cluster-settings.js';
-import { changing, receiverChangeSchema } from '../monitoring/alerts/receiver-change.js';
+import { receiverChangeEdit, receiverChangeSchema } from '../monitoring/alerts/receiver-change.js';
 
-const clusterOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({
+const clusterOperation = declaring<ControlService, { readonly on: 'service'; readonly anyNode: true }>({
   on: 'service',
   anyNode: true,
 });
-const clusterOf = ({ whole }: Service): WholeCluster => whole ?? refuse('EINVAL', 'the pool is not a cluster');
+const clusterOf = ({ whole }: ControlService): WholeCluster => whole ?? refuse('EINVAL', 'the pool is not a cluster');
 
 const scope = about('The name stands for `all` partitions, or for `one`, which is partition 0.', v.picklist(SCOPES));
 const scopeSchema = v.object({
@@ -116,7 +116,8 @@ export const wholeClusterOperations = [
     request: { id: integer(1), ...receiverChangeSchema.entries },
     answer: receiverReportSchema,
     audit: { fields: ['id', 'level'], answer: ['receiver'] },
-    run: (service, { id, ...change }) => clusterOf(service).changeReceivers(changing(id, change)).then(receiverReport),
+    run: (service, { id, ...change }) =>
+      clusterOf(service).changeReceivers(receiverChangeEdit(id, change)).then(receiverReport),
   }),
   clusterOperation({
     name: 'alert-remove-all',

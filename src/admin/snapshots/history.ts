@@ -6,13 +6,13 @@ import { nameFromStored, storedName, unescapeName } from '../../base/printable.j
 import { SUBCODES } from '../../base/subcodes.js';
 import { respell } from '../../base/values/spellings.js';
 import type { EntrySpace, FileVersion, FoundPath, SpaceSums } from '../../engine/namespace/api/path-history.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { always, operation, type Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { FOUND_PATHS_MAX, HISTORY_PATH_DEPTH_MAX, SPACE_LIST_MAX } from '../limits.js';
 import { fileTypeSchema, restoreFields } from './reports.js';
 import { steps, taskPageSchema } from './task-pages.js';
-import { shownPath, typeName } from './tasks.js';
+import { formatSnapshotPath, typeName } from './tasks.js';
 
 export const pathFields = {
   path: about('The names from the root of the pool.', v.pipe(texts, v.maxLength(HISTORY_PATH_DEPTH_MAX))),
@@ -20,7 +20,10 @@ export const pathFields = {
 };
 
 /** Returns the stored names of a path. A typed one gets the spelling with which the pool or a snapshot has it. */
-export async function storedPath({ pool }: Host, { path, escaped }: Parsed<typeof pathFields>): Promise<string[]> {
+export async function storedPath(
+  { pool }: OperationContext,
+  { path, escaped }: Parsed<typeof pathFields>,
+): Promise<string[]> {
   if (escaped === true) return path.map(unescapeName);
   const spelled = await respell(path, async (names) => {
     const { snapshots, isPresent } = await pool.namespace.purges.holders(names.map(storedName));
@@ -31,7 +34,7 @@ export async function storedPath({ pool }: Host, { path, escaped }: Parsed<typeo
 
 /** Runs work on a path, and names the path in its error. In a cluster, another partition may have it. */
 export async function onPath<T>(
-  host: Host,
+  host: OperationContext,
   request: Parsed<typeof pathFields>,
   work: (path: string[]) => Promise<T>,
 ): Promise<T> {
@@ -40,7 +43,7 @@ export async function onPath<T>(
     const error = asOperatingError(thrown);
     if (!['ENOENT', 'ENOTDIR', 'EISDIR'].includes(error.code)) throw error;
     throw new OperatingError(error.code, error.message, {
-      path: shownPath(path),
+      path: formatSnapshotPath(path),
       hint: error.hint ?? (error.code === 'ENOENT' ? "That is the path from the pool's root." : undefined),
       subcode: error.code === 'ENOENT' ? SUBCODES.notHere : undefined,
     });
@@ -57,7 +60,7 @@ const spaceFields = {
   version_bytes: about('The older versions of S3 objects.', count),
 };
 const spaceSchema = v.object(spaceFields);
-export type SpaceReport = Infer<typeof spaceSchema>;
+export type PathSpaceReport = Infer<typeof spaceSchema>;
 
 const entrySpaceSchema = v.object({
   name: text,
@@ -77,11 +80,11 @@ const spaceTotalsSchema = v.object({
     v.nullable(spaceSchema),
   ),
 });
-export type SpaceTotals = Infer<typeof spaceTotalsSchema>;
+export type PathSpaceTotals = Infer<typeof spaceTotalsSchema>;
 
 const spaceStateSchema = v.object({ examined, result: about('Null until the end.', v.nullable(spaceTotalsSchema)) });
 
-function spaceReport({ files, liveBytes, snapshotBytes, versionBytes }: SpaceSums): SpaceReport {
+function spaceReport({ files, liveBytes, snapshotBytes, versionBytes }: SpaceSums): PathSpaceReport {
   return {
     files,
     live_bytes: liveBytes,
@@ -109,7 +112,7 @@ async function addAll<Item>(task: Pick<PagedTask<Item, unknown>, 'add' | 'pace'>
 }
 
 function spaceTask(
-  host: Host,
+  host: OperationContext,
   request: Parsed<typeof pathFields> & { readonly limit: number },
 ): PagedTask<EntrySpaceReport, Infer<typeof spaceStateSchema>> {
   const start: Infer<typeof spaceStateSchema> = { examined: 0, result: null };
@@ -124,7 +127,7 @@ function spaceTask(
       const liveBytes = total.liveBytes + (unnamed?.liveBytes ?? 0);
       const snapshotBytes = total.snapshotBytes + (unnamed?.snapshotBytes ?? 0);
       const result = {
-        path: shownPath(path),
+        path: formatSnapshotPath(path),
         total: spaceReport({ ...total, liveBytes, snapshotBytes }),
         rest: { entries: rest.entries, ...spaceReport(rest) },
         unnamed: unnamed === undefined ? null : spaceReport({ ...unnamed, files: 0, versionBytes: 0 }),
@@ -193,7 +196,7 @@ function nameTest(wanted: string): (stored: string) => boolean {
 }
 
 function findTask(
-  host: Host,
+  host: OperationContext,
   request: Parsed<typeof pathFields> & { readonly name: string; readonly limit: number },
 ): PagedTask<FoundPathReport, Infer<typeof findStateSchema>> {
   const start: Infer<typeof findStateSchema> = { examined: 0, is_cut: false };
@@ -206,7 +209,7 @@ function findTask(
       });
       task.state = { ...task.state, is_cut: found.length > limit };
       const reports = found.slice(0, limit).map(({ path, type, isPresent, snapshot }) => ({
-        path: shownPath(path),
+        path: formatSnapshotPath(path),
         type: typeName(type),
         is_present: isPresent,
         last: nameAndTime(snapshot),
@@ -282,7 +285,7 @@ export const historyOperations = [
     run: (host, request) =>
       onPath(host, request, async (path) => {
         const changed = await host.pool.namespace.snapshots.exclusions.set(path, request.excluded);
-        return { path: shownPath(path), changed };
+        return { path: formatSnapshotPath(path), changed };
       }),
   }),
   operation({
@@ -297,7 +300,10 @@ export const historyOperations = [
     run(host, _, { connection }) {
       const task = new PagedTask<ExcludedReport, null>(host.clock, null, async (own) => {
         const listed = await host.pool.namespace.snapshots.exclusions.list();
-        const reports = listed.map(({ path, obstacle }) => ({ path: shownPath(path), obstacle: obstacle ?? null }));
+        const reports = listed.map(({ path, obstacle }) => ({
+          path: formatSnapshotPath(path),
+          obstacle: obstacle ?? null,
+        }));
         await addAll(own, reports);
       });
       return host.tasks.begin(connection, 'list', task);

@@ -4,12 +4,12 @@ import * as v from 'valibot';
 import { about, count, flag, integer, text, texts, uuid } from '../../base/data/schemas.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import { timeName, scheduledAt } from '../../pool/jobs/snapshot-schedule.js';
-import type { Host } from '../api/host.js';
+import { timeName, findScheduledSnapshot } from '../../pool/jobs/snapshot-schedule.js';
+import type { OperationContext } from '../api/host.js';
 import { operation, always } from '../api/operation.js';
 import {
   holdsWhole,
-  partOf,
+  createSnapshotPart,
   planCreation,
   planDeletion,
   planDiff,
@@ -38,7 +38,7 @@ import {
 } from './rollback.js';
 import { scheduleOperation } from './schedule.js';
 import { steps, taskPageSchema } from './task-pages.js';
-import { deleteTask, diffTask, gapsOf, listTask, restoreTask, snapshotNamed, storedPaths } from './tasks.js';
+import { deleteTask, diffTask, listSnapshotGaps, listTask, restoreTask, snapshotNamed, storedPaths } from './tasks.js';
 
 const identityField = about('In a cluster, a node gives all parts of the new snapshot the same one.', v.optional(uuid));
 
@@ -46,12 +46,12 @@ const identityField = about('In a cluster, a node gives all parts of the new sna
 const naming = new Set<string>();
 
 async function create(
-  { pool: { namespace }, clock, cluster }: Host,
+  { pool: { namespace }, clock, cluster }: OperationContext,
   given: string | undefined,
   identity: string | undefined,
   needsFull: boolean | undefined,
 ): Promise<Snapshot> {
-  const part = cluster && (await partOf(cluster, identity));
+  const part = cluster && (await createSnapshotPart(cluster, identity));
   const take = (name: string): Promise<Snapshot> => namespace.snapshots.create(name, { part, needsFull });
   if (given !== undefined) return take(given);
   const name = timeName(clock.now().seconds, (each) => namespace.snapshots.get(each) !== undefined || naming.has(each));
@@ -76,7 +76,7 @@ export const snapshotOperations = [
     audit: { fields: ['name'], answer: ['name'] },
     async run(host, { name, identity, complete }) {
       const snapshot = await create(host, name, identity, complete);
-      return { ...snapshotReport(snapshot, host.pool), ...(await gapsOf(host.pool, snapshot)) };
+      return { ...snapshotReport(snapshot, host.pool), ...(await listSnapshotGaps(host.pool, snapshot)) };
     },
   }),
   operation({
@@ -103,7 +103,7 @@ export const snapshotOperations = [
     }),
     async run({ pool }, { time }) {
       const { btime } = await pool.namespace.getattr(ROOT_INO);
-      const found = scheduledAt(pool.namespace.snapshots.all(), time);
+      const found = findScheduledSnapshot(pool.namespace.snapshots.all(), time);
       return {
         scheduled: found === undefined ? null : snapshotReport(found, pool),
         existed: (btime?.seconds ?? 0) <= time,

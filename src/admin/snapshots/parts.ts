@@ -4,22 +4,22 @@ import { newUuid } from '../../base/data/ids.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { findPathRow } from '../../engine/history/mirrors/tree-states.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { ClusterPart } from '../../metadata/index/schema/snapshot-rows.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
-import { type Coverage, fanOut, numbersBelow } from '../api/fan-out.js';
-import type { Host, RestOfCluster } from '../api/host.js';
+import { type PartitionCoverage, fanOut, numbersBelow } from '../api/fan-out.js';
+import type { OperationContext, RestOfCluster } from '../api/host.js';
 import { type AnyRequest, never, type Partitions, type Plan } from '../api/operation.js';
 import type { TaskPage } from '../api/paged-task.js';
 import { SNAPSHOT_GAP_MS } from '../limits.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
-import { identityOf, partFinder } from './identity.js';
+import { asFields } from '../monitoring/audit/filter.js';
+import { snapshotIdentity, partFinder } from './identity.js';
 import type { SnapshotReport } from './reports.js';
 
-export async function partOf(
+export async function createSnapshotPart(
   cluster: Pick<RestOfCluster, 'partitions' | 'mapRevision'>,
   identity: string = newUuid(systemRandom),
 ): Promise<Omit<ClusterPart, 'hadSplitBuckets'>> {
@@ -27,12 +27,16 @@ export async function partOf(
 }
 
 /** Whether no other partition had anything at this path: it was a file, or lay in a bucket that was whole. */
-export async function holdsWhole({ pool, clock }: Host, snapshot: Snapshot, path: readonly string[]): Promise<boolean> {
+export async function holdsWhole(
+  { pool, clock }: OperationContext,
+  snapshot: Snapshot,
+  path: readonly string[],
+): Promise<boolean> {
   const state = new SavedState(pool.index, snapshot, clock);
-  const row = await rowAt(state, path).catch(ignoreCodes('ENOTDIR'));
+  const row = await findPathRow(state, path).catch(ignoreCodes('ENOTDIR'));
   if (row === undefined || path.length === 0) return false;
   if (!isDirectory(row.mode)) return true;
-  const top = await rowAt(state, path.slice(0, 1));
+  const top = await findPathRow(state, path.slice(0, 1));
   const isBucket = top !== undefined && pool.namespace.metadataStore.buckets.get(top.ino) !== undefined;
   return isBucket && snapshot.part?.hadSplitBuckets === false;
 }
@@ -49,7 +53,7 @@ export function planCreation({ name }: { readonly name?: string | undefined }, p
   return Promise.resolve({ fieldsFor: () => fields });
 }
 
-function listEverywhere({ count, ask }: Partitions): Promise<Coverage<SnapshotReport[]>> {
+function listEverywhere({ count, ask }: Partitions): Promise<PartitionCoverage<SnapshotReport[]>> {
   return fanOut({ partitions: () => numbersBelow(count()), order: 'together' }, async (partition) => {
     const all: SnapshotReport[] = [];
     for (let request: AnyRequest = { verb: 'snapshot-list', sizes: false }; ; request = { verb: 'snapshot-more' }) {
@@ -61,7 +65,7 @@ function listEverywhere({ count, ask }: Partitions): Promise<Coverage<SnapshotRe
 }
 
 /** Returns the parts by their partitions. */
-function partsNamed({ covered }: Coverage<SnapshotReport[]>, name: string): Map<number, SnapshotReport> {
+function partsNamed({ covered }: PartitionCoverage<SnapshotReport[]>, name: string): Map<number, SnapshotReport> {
   const named = [...covered.values()].flat().find((each) => each.name === name);
   const parts = new Map<number, SnapshotReport>();
   for (const [partition, all] of covered) {
@@ -97,7 +101,7 @@ function gapsBetween(parts: readonly SnapshotReport[], name: string): string[] {
   const seconds = Math.max(...times) - Math.min(...times);
   if (seconds * 1000 <= SNAPSHOT_GAP_MS) return [];
   // The command of an earlier release gives each part its own identity too, but takes them together.
-  if (new Set(parts.map(identityOf)).size > 1) {
+  if (new Set(parts.map(snapshotIdentity)).size > 1) {
     return [`separate commands took the parts of "${name}", ${seconds} s apart, so they show different states.`];
   }
   const maps = new Set(parts.map(({ cluster }) => cluster?.bucket_map));
@@ -123,7 +127,7 @@ async function isInOnePart(
   const holds = (partition: number): Promise<unknown> =>
     ask(partition, { verb: 'snapshot-holds', name: parts.get(partition)?.name, path, escaped });
   const { covered } = await fanOut({ partitions: () => [...parts.keys()], order: 'together' }, holds);
-  return [...covered.values()].some((answer) => fieldsOf(answer).whole === true);
+  return [...covered.values()].some((answer) => asFields(answer).whole === true);
 }
 
 /** Whether a partition is older than the snapshot. One of an earlier release does not say how many there were. */
@@ -134,7 +138,7 @@ async function existedAt(
 ): Promise<boolean> {
   if (cluster !== undefined) return partition < cluster.partitions;
   const answer = await ask(partition, { verb: 'snapshot-at', time }).catch(ignoreFailure);
-  return fieldsOf(answer).existed !== false;
+  return asFields(answer).existed !== false;
 }
 
 interface ReadingPlan extends Plan {

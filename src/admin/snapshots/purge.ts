@@ -4,20 +4,20 @@ import { about, count, flag, type Infer, text } from '../../base/data/schemas.js
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { storedName } from '../../base/printable.js';
-import { type Backup, isHeldBy } from '../../copies/backup/common/definitions.js';
+import { type Backup, isHeldByGuard } from '../../copies/backup/common/definitions.js';
 import { sentBases } from '../../copies/backup/common/sent-bases.js';
-import { kindOf } from '../../copies/backup/destinations/kinds.js';
-import { startsWith } from '../../engine/history/snapshots/restore-run.js';
+import { destinationKind } from '../../copies/backup/destinations/kinds.js';
+import { hasPathPrefix } from '../../engine/history/snapshots/restore-run.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { PurgeSurvey } from '../../engine/namespace/api/path-history.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { onPath, pathFields } from './history.js';
 import { snapshotReport } from './reports.js';
 import { steps, taskPageSchema } from './task-pages.js';
-import { shownPath } from './tasks.js';
+import { formatSnapshotPath } from './tasks.js';
 
 /** How often a purge reports its progress. */
 const POLL_MS = 200;
@@ -81,7 +81,7 @@ const isBaseOf = (backup: Backup, { id }: Snapshot): boolean => backup.snapshots
 
 function covers(backup: Backup, path: readonly string[]): boolean {
   const tops = chosenPaths(backup).map((names) => names.map(storedName));
-  return tops.some((top) => startsWith(path, top) || startsWith(top, path));
+  return tops.some((top) => hasPathPrefix(path, top) || hasPathPrefix(top, path));
 }
 
 function copyReport(backup: Backup, holders: readonly Snapshot[], purged: readonly Snapshot[]): PurgedCopy {
@@ -89,7 +89,7 @@ function copyReport(backup: Backup, holders: readonly Snapshot[], purged: readon
   const hasPatterns = backup.exclude !== undefined || backup.excludesCaches === true;
   return {
     backup: backup.name,
-    kind: kindOf(backup.target.address).name,
+    kind: destinationKind(backup.target.address).name,
     has_path: isInLastCopy && !hasPatterns ? 'yes' : 'perhaps',
     starts_over: purged.some((each) => isBaseOf(backup, each)),
   };
@@ -115,7 +115,11 @@ function refuseSkipped(reports: readonly PurgedSnapshot[]): never {
 }
 
 /** @throws OperatingError ENOENT; EPERM if a held snapshot has the path */
-async function choose(host: Host, path: readonly string[], { skipHeld, skipBases }: PurgeRequest): Promise<Choice> {
+async function choose(
+  host: OperationContext,
+  path: readonly string[],
+  { skipHeld, skipBases }: PurgeRequest,
+): Promise<Choice> {
   const { pool } = host;
   if (path.length === 0) refuse('EINVAL', "the pool's root cannot be purged", 'Delete the snapshots instead.');
   const { snapshots: holders, isPresent } = await pool.namespace.purges.holders(path);
@@ -126,7 +130,7 @@ async function choose(host: Host, path: readonly string[], { skipHeld, skipBases
     refuse('ENOENT', 'no snapshot has this path', hint);
   }
   const sent = await sentBases(pool.index);
-  const guardOf = (snapshot: Snapshot): Backup | undefined => backups.find((backup) => isHeldBy(backup, snapshot));
+  const guardOf = (snapshot: Snapshot): Backup | undefined => backups.find((backup) => isHeldByGuard(backup, snapshot));
   const isHeld = (each: Snapshot): boolean =>
     snapshotReport(each, pool).held_until !== null || guardOf(each) !== undefined;
   const held = holders.filter(isHeld);
@@ -137,7 +141,7 @@ async function choose(host: Host, path: readonly string[], { skipHeld, skipBases
     if (held.includes(snapshot)) return { name, kept: 'held' };
     const backup = covering.find((each) => isBaseOf(each, snapshot));
     // Without its base, an unattended run would send a mirror a second copy of everything, which may not fit.
-    if (backup !== undefined && kindOf(backup.target.address).name === 'mirror') {
+    if (backup !== undefined && destinationKind(backup.target.address).name === 'mirror') {
       return { name, kept: 'mirror', backup: backup.name };
     }
     const isBase = backup !== undefined || sent.has(snapshot.id);
@@ -151,7 +155,7 @@ async function choose(host: Host, path: readonly string[], { skipHeld, skipBases
     purged,
     reports,
     outcome: {
-      path: shownPath(path),
+      path: formatSnapshotPath(path),
       is_present: isPresent,
       copies: withCopies.map((backup) => copyReport(backup, holders, purged)),
       changes_sent: purged.some(({ id }) => sent.has(id)),
@@ -162,7 +166,7 @@ async function choose(host: Host, path: readonly string[], { skipHeld, skipBases
 type PurgeTask = PagedTask<PurgedSnapshot, PurgeState>;
 
 async function run(
-  host: Host,
+  host: OperationContext,
   task: PurgeTask,
   path: readonly string[],
   choice: Choice,
@@ -185,7 +189,10 @@ async function run(
 
   const purge = await purges.begin(path, choice.purged, { onExamined, onSurveyed });
   task.state = { ...task.state, is_recorded: true };
-  host.log('info', 'a path is being purged from snapshots', { path: shownPath(path), snapshots: choice.purged.length });
+  host.log('info', 'a path is being purged from snapshots', {
+    path: formatSnapshotPath(path),
+    snapshots: choice.purged.length,
+  });
   const ended = purges.ended(purge).then(() => true);
   ended.catch(ignoreFailure);
   for (let hasEnded = false; !hasEnded;) {
@@ -196,7 +203,7 @@ async function run(
   await Promise.race([space.reclaim(), task.cancelled]);
 }
 
-function purgeTask(host: Host, request: PurgeRequest, isDry: boolean): PurgeTask {
+function purgeTask(host: OperationContext, request: PurgeRequest, isDry: boolean): PurgeTask {
   const start: PurgeState = { examined: 0, removed: 0, is_recorded: false, outcome: null };
   return new PagedTask(host.clock, start, (task: PurgeTask) =>
     onPath(host, request, async (path) => run(host, task, path, await choose(host, path, request), isDry)),

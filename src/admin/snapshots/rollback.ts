@@ -2,15 +2,15 @@
 import * as v from 'valibot';
 import { about, count, decimal, text, texts, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { startsWith } from '../../engine/history/snapshots/restore-run.js';
+import { hasPathPrefix } from '../../engine/history/snapshots/restore-run.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
-import { partOf } from './parts.js';
+import { createSnapshotPart } from './parts.js';
 import { restoreFields } from './reports.js';
-import { shownPath, snapshotNamed, storedPaths } from './tasks.js';
+import { formatSnapshotPath, snapshotNamed, storedPaths } from './tasks.js';
 
 export const rollbackFields = {
   name: text,
@@ -49,18 +49,25 @@ export const rollbackItemSchema = v.object({
 export type RollbackItem = Infer<typeof rollbackItemSchema>;
 
 /** A rollback of either spelling would leave two directories whose names look the same, or none. */
-async function topOf(host: Host, snapshot: Snapshot, request: Parsed<typeof rollbackFields>): Promise<string[]> {
+async function topOf(
+  host: OperationContext,
+  snapshot: Snapshot,
+  request: Parsed<typeof rollbackFields>,
+): Promise<string[]> {
   const { saved, present } = await storedPaths(host, snapshot, request.path, request.escaped);
   const respelled = saved.findIndex((name, depth) => name !== present[depth]);
   if (respelled < 0) return saved;
   refuse(
     'EINVAL',
-    `the name of ${shownPath(present.slice(0, respelled + 1))} has other bytes in the snapshot, although it looks the same`,
-    `Roll back ${shownPath(present.slice(0, respelled))}, or get the files with "ostraka snapshot restore".`,
+    `the name of ${formatSnapshotPath(present.slice(0, respelled + 1))} has other bytes in the snapshot, although it looks the same`,
+    `Roll back ${formatSnapshotPath(present.slice(0, respelled))}, or get the files with "ostraka snapshot restore".`,
   );
 }
 
-export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<never, RollbackSummary> {
+export function summaryTask(
+  host: OperationContext,
+  request: Parsed<typeof rollbackFields>,
+): PagedTask<never, RollbackSummary> {
   const { rollbacks, snapshots, purges } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
   const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
@@ -69,7 +76,7 @@ export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>):
     const marked = await snapshots.exclusions.list();
     const spared = [...marked, ...purges.of(snapshot)].map(({ path }) => path).filter((path) => path.length > 0);
     const isInside = (path: readonly string[] | undefined): boolean =>
-      path !== undefined && startsWith(path, top) && !spared.some((each) => startsWith(path, each));
+      path !== undefined && hasPathPrefix(path, top) && !spared.some((each) => hasPathPrefix(path, each));
     await rollbacks.check(snapshot, top);
     for await (const { change, path, from } of snapshots.diff(snapshot, undefined)) {
       // What came in from outside is removed, and what has left is copied back.
@@ -82,7 +89,7 @@ export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>):
 }
 
 export function rollbackTask(
-  host: Host,
+  host: OperationContext,
   request: Parsed<typeof rollbackFields> & { readonly identity?: string | undefined },
 ): PagedTask<RollbackItem, RollbackState> {
   const { rollbacks, snapshots } = host.pool.namespace;
@@ -95,19 +102,23 @@ export function rollbackTask(
     try {
       const totals = await rollbacks.run(snapshot, top, {
         presentName,
-        presentPart: host.cluster && (await partOf(host.cluster, request.identity)),
+        presentPart: host.cluster && (await createSnapshotPart(host.cluster, request.identity)),
         moved: host.cluster?.movedBuckets(),
         onPresent: ({ name }) => (task.state = { ...task.state, present: name }),
         onProgress: (progress) => {
           task.state = { ...task.state, ...progress };
           return task.pace();
         },
-        onOmission: (omission) => task.add({ ...omission, path: shownPath(omission.path) }),
-        onFailure: (path, reason) => task.add({ path: shownPath(path), reason }),
+        onOmission: (omission) => task.add({ ...omission, path: formatSnapshotPath(omission.path) }),
+        onFailure: (path, reason) => task.add({ path: formatSnapshotPath(path), reason }),
       });
       task.state = { ...task.state, ...totals };
     } finally {
-      host.log('info', 'a rollback has ended', { snapshot: snapshot.name, path: shownPath(top), ...task.state });
+      host.log('info', 'a rollback has ended', {
+        snapshot: snapshot.name,
+        path: formatSnapshotPath(top),
+        ...task.state,
+      });
     }
   });
 }

@@ -5,7 +5,7 @@ import { decodeName, unescapeName, storedName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../engine/namespace/api/modes.js';
 import type { Difference, RestoreProgress, Snapshot } from '../../engine/namespace/api/snapshots.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { spelledInBoth } from '../api/spelled-paths.js';
@@ -30,11 +30,12 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
 
 export const typeName = (type: number): DifferenceReport['type'] => TYPES[type] ?? 'special';
 
-export const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
+export const formatSnapshotPath = (names: readonly string[]): string =>
+  `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
 
 /** @param escaped the names come from a listing, and are exact. Otherwise a person has typed them. */
 export async function storedPaths(
-  { pool }: Host,
+  { pool }: OperationContext,
   snapshot: Snapshot,
   names: readonly string[],
   escaped = false,
@@ -48,13 +49,13 @@ function differenceReport({ change, type, path, from }: Difference): DifferenceR
   return {
     change,
     type: typeName(type),
-    path: shownPath(path),
-    from: from === undefined ? null : shownPath(from),
+    path: formatSnapshotPath(path),
+    from: from === undefined ? null : formatSnapshotPath(from),
   };
 }
 
 /** @throws OperatingError ENOENT */
-export function snapshotNamed({ pool }: Host, name: string): Snapshot {
+export function snapshotNamed({ pool }: OperationContext, name: string): Snapshot {
   const snapshot = pool.namespace.snapshots.get(name);
   if (snapshot !== undefined) return snapshot;
   throw new OperatingError('ENOENT', `there is no snapshot "${name}"`, {
@@ -63,21 +64,27 @@ export function snapshotNamed({ pool }: Host, name: string): Snapshot {
 }
 
 /** Returns what a snapshot lacks on purpose. Damage must not hide the rest of a list, so it only hides a path. */
-export async function gapsOf(
-  { namespace }: Host['pool'],
+export async function listSnapshotGaps(
+  { namespace }: OperationContext['pool'],
   snapshot: Snapshot,
 ): Promise<Pick<ListedSnapshot, 'excluded' | 'purges'>> {
   const excluded = await namespace.snapshots.exclusions.of(snapshot).catch(orElse([]));
   const purges = namespace.purges.of(snapshot).map(({ path, atSeconds, phase }) => ({
-    path: path.length === 0 ? null : shownPath(path),
+    path: path.length === 0 ? null : formatSnapshotPath(path),
     at: atSeconds,
     state: phase,
   }));
-  return { ...(excluded.length > 0 && { excluded: excluded.map(shownPath) }), ...(purges.length > 0 && { purges }) };
+  return {
+    ...(excluded.length > 0 && { excluded: excluded.map(formatSnapshotPath) }),
+    ...(purges.length > 0 && { purges }),
+  };
 }
 
 /** The state is the number of snapshots. */
-export function listTask({ pool, clock, backups }: Host, sizes: boolean): PagedTask<ListedSnapshot, number> {
+export function listTask(
+  { pool, clock, backups }: OperationContext,
+  sizes: boolean,
+): PagedTask<ListedSnapshot, number> {
   const store = pool.namespace.snapshots;
   const all = [...store.all()];
   return new PagedTask(clock, all.length, async (task) => {
@@ -85,7 +92,7 @@ export function listTask({ pool, clock, backups }: Host, sizes: boolean): PagedT
     for (const snapshot of all) {
       // Damage must not hide the names, which are needed to restore and delete.
       const freed = sizes ? await store.freedBytes(snapshot).catch(orElse(null)) : null;
-      const gaps = await gapsOf(pool, snapshot);
+      const gaps = await listSnapshotGaps(pool, snapshot);
       if (store.get(snapshot.name)?.id === snapshot.id) {
         task.add({ ...snapshotReport(snapshot, pool), ...gaps, base_of: bases.get(snapshot.id), freed_bytes: freed });
       }
@@ -95,12 +102,12 @@ export function listTask({ pool, clock, backups }: Host, sizes: boolean): PagedT
 }
 
 export function diffTask(
-  { pool, clock }: Host,
+  { pool, clock }: OperationContext,
   from: Snapshot,
   to: Snapshot | undefined,
 ): PagedTask<DifferenceReport, { excluded: string[] } | null> {
   return new PagedTask<DifferenceReport, { excluded: string[] } | null>(clock, null, async (task) => {
-    const gaps = await Promise.all([from, to ?? from].map((snapshot) => gapsOf(pool, snapshot)));
+    const gaps = await Promise.all([from, to ?? from].map((snapshot) => listSnapshotGaps(pool, snapshot)));
     const excluded = new Set(gaps.flatMap((each) => each.excluded ?? []));
     if (excluded.size > 0) task.state = { excluded: [...excluded] };
     for await (const difference of pool.namespace.snapshots.diff(from, to)) {
@@ -111,7 +118,7 @@ export function diffTask(
 }
 
 export function restoreTask(
-  host: Host,
+  host: OperationContext,
   request: Parsed<typeof restoreFields>,
 ): PagedTask<RestoreFailure | RestoreOmission, RestoreProgress> {
   const { path, to, escaped = false, oldPermissions, omissions } = request;
@@ -129,9 +136,9 @@ export function restoreTask(
         oldPermissions,
         moved: host.cluster?.movedBuckets(),
         onOmission: (omission) => {
-          if (omissions === true) task.add({ ...omission, path: shownPath(omission.path) });
+          if (omissions === true) task.add({ ...omission, path: formatSnapshotPath(omission.path) });
         },
-        onFailure: (failed, reason) => task.add({ path: shownPath(failed), reason }),
+        onFailure: (failed, reason) => task.add({ path: formatSnapshotPath(failed), reason }),
       });
     } finally {
       host.log('info', 'a restore has ended', { snapshot: snapshot.name, to: `/${to.join('/')}`, ...task.state });
@@ -139,7 +146,7 @@ export function restoreTask(
   });
 }
 
-export function deleteTask(host: Host, name: string): PagedTask<never, DeletionState> {
+export function deleteTask(host: OperationContext, name: string): PagedTask<never, DeletionState> {
   const { pool, clock, log } = host;
   const store = pool.namespace.snapshots;
   const snapshot = snapshotNamed(host, name);

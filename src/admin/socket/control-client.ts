@@ -8,12 +8,12 @@ import { limitWait, systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
-import { ownCaller, type Caller } from '../monitoring/audit/caller.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
-import { errorSchema, errorFrom } from '../../pool/process/error-message.js';
+import { ownCaller, type AuditCaller } from '../monitoring/audit/caller.js';
+import { asFields } from '../monitoring/audit/filter.js';
+import { errorSchema, reviveErrorMessage } from '../../pool/process/error-message.js';
 import type { AnyRequest } from '../api/operation.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
-import type { ControlRequest, AnswerOf, Client } from '../operations.js';
+import type { ControlRequest, AnswerOf, DaemonClient } from '../operations.js';
 import { joinPayload, splitPayload } from './payload.js';
 
 /** A responsive daemon answers `stop-progress` at once, however busy it is. */
@@ -21,11 +21,11 @@ const SIGN_OF_LIFE_MS = 5000;
 
 const answerSchema = v.union([v.object({ ok: v.unknown() }), v.object({ error: errorSchema })]);
 
-export class ControlClient implements Client {
+export class ControlClient implements DaemonClient {
   path: string | undefined;
   /** The command for which a node relays requests. By default this process introduces itself. */
-  caller: Caller | undefined;
-  #introduced: Caller | undefined;
+  caller: AuditCaller | undefined;
+  #introduced: AuditCaller | undefined;
   readonly #socket: Socket;
   readonly #messages: MessageStream;
   readonly #waiting: { resolve: (ok: unknown) => void; reject: (error: OperatingError) => void }[] = [];
@@ -103,7 +103,7 @@ export class ControlClient implements Client {
     const ok = success && 'ok' in output ? await joinPayload(output.ok, this.#messages) : undefined;
     const waiting = this.#waiting.shift();
     if (!success) waiting?.reject(new OperatingError('EPROTO', 'the daemon sent an invalid answer'));
-    else if ('error' in output) waiting?.reject(errorFrom(output.error));
+    else if ('error' in output) waiting?.reject(reviveErrorMessage(output.error));
     else waiting?.resolve(ok);
   }
 
@@ -138,7 +138,7 @@ export class ControlClient implements Client {
       }
       this.#waiting.push({ resolve, reject });
       const { line, payload } = splitPayload(message);
-      void this.#messages.writeLine(fieldsOf(line), ...payload);
+      void this.#messages.writeLine(asFields(line), ...payload);
     });
   }
 

@@ -9,16 +9,16 @@ import { chmod, lstat, rm } from 'node:fs/promises';
 import { createServer, type Server, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
-import { Condition } from '../../base/async/waiting.js';
+import { ConditionVariable } from '../../base/async/waiting.js';
 import { systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { ensureFolder } from '../../pool/config/folders.js';
-import { callerSchema, type Caller } from '../monitoring/audit/caller.js';
+import { callerSchema, type AuditCaller } from '../monitoring/audit/caller.js';
 import { type ErrorMessage, errorMessage } from '../../pool/process/error-message.js';
 import type { Origin } from '../api/host.js';
-import type { Operation, Call, Asked } from '../api/operation.js';
-import type { OperationTable, Listed } from '../api/table.js';
+import type { AdminOperation, OperationCall, ParsedRequest } from '../api/operation.js';
+import type { OperationTable, TableOperation } from '../api/table.js';
 import { CONTROL_LINE_BYTES_MAX, CONTROL_CONNECTIONS_MAX } from '../limits.js';
 import { joinPayload, splitPayload } from './payload.js';
 
@@ -28,11 +28,11 @@ const LAST_ANSWERS_MS = 1000;
 const SOCKET_PATH_BYTES_MAX = 107;
 
 /** Carries out a request, and returns the answer. */
-export type ControlHandler<Op = Operation> = (call: Call<Op>) => unknown;
+export type ControlHandler<Op = AdminOperation> = (call: OperationCall<Op>) => unknown;
 
 interface Peer {
   readonly closed: AbortSignal;
-  caller?: Caller;
+  caller?: AuditCaller;
 }
 
 export class ControlServer {
@@ -43,7 +43,7 @@ export class ControlServer {
   /** The requests in progress. */
   readonly #answering = new Set<Promise<void>>();
   readonly #run: (message: unknown, origin: Origin) => unknown;
-  readonly #idle = new Condition();
+  readonly #idle = new ConditionVariable();
 
   private constructor(path: string, run: (message: unknown, origin: Origin) => unknown) {
     this.#path = path;
@@ -62,7 +62,7 @@ export class ControlServer {
   }
 
   /** @throws OperatingError ENAMETOOLONG, or the error that kept the socket from being created */
-  static async open<Op extends Listed>(
+  static async open<Op extends TableOperation>(
     path: string,
     table: OperationTable<Op>,
     handler: ControlHandler<Op>,
@@ -199,7 +199,7 @@ function endConnection(socket: Socket): Promise<void> {
   });
 }
 
-function parseRequest<Op extends Listed>(table: OperationTable<Op>, message: unknown): Asked<Op> {
+function parseRequest<Op extends TableOperation>(table: OperationTable<Op>, message: unknown): ParsedRequest<Op> {
   try {
     return table.parse(message);
   } catch (error) {

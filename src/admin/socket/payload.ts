@@ -4,22 +4,22 @@
  */
 import type { Buffer } from 'node:buffer';
 import type { MessageStream } from '../../base/async/message-stream.js';
-import { lengthOf } from '../../base/data/bytes.js';
+import { totalLength } from '../../base/data/bytes.js';
 import { refuse } from '../../base/errors.js';
-import { fieldsOf } from '../monitoring/audit/filter.js';
+import { asFields } from '../monitoring/audit/filter.js';
 import { isPieces } from '../../copies/backup/transfer/byte-pipe.js';
 
 /** Returns the message for the line, and the bytes that follow it. */
 export function splitPayload(message: unknown): { line: unknown; payload: Buffer[] } {
-  const { data } = fieldsOf(message);
+  const { data } = asFields(message);
   if (!isPieces(data) || data.length === 0) return { line: message, payload: [] };
-  return { line: { ...fieldsOf(message), data: undefined, payload: lengthOf(data) }, payload: data };
+  return { line: { ...asFields(message), data: undefined, payload: totalLength(data) }, payload: data };
 }
 
 /** Reads the bytes that follow a line, and returns the whole message. @throws OperatingError */
 export async function joinPayload(line: unknown, messages: MessageStream): Promise<unknown> {
-  if (fieldsOf(line).payload === undefined) return line;
-  const { payload, ...rest } = fieldsOf(line);
+  if (asFields(line).payload === undefined) return line;
+  const { payload, ...rest } = asFields(line);
   if (typeof payload !== 'number' || !Number.isInteger(payload) || payload < 0) {
     refuse('EPROTO', 'the size of a payload is not valid');
   }

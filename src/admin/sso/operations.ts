@@ -7,7 +7,7 @@ import { OperatingError, refuse } from '../../base/errors.js';
 import { issuerName } from '../../frontend/s3/sso/issuers.js';
 import { providerNamed } from '../../engine/objects/accounts/references.js';
 import { alreadyExists, changing, reading } from '../accounts/names.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { operation } from '../api/operation.js';
 import {
   changedSettings,
@@ -17,7 +17,7 @@ import {
   settingFields,
   testReportSchema,
 } from './settings.js';
-import type { ProviderReport, SettingsChange } from './settings.js';
+import type { ProviderReport, ProviderSettingsChange } from './settings.js';
 
 const TOKEN_SECRET_BYTES = 32;
 const RECORDED = [
@@ -38,8 +38,8 @@ const RECORDED = [
 ] as const;
 
 async function add(
-  { pool, store }: Host,
-  request: SettingsChange & { readonly issuer: string },
+  { pool, store }: OperationContext,
+  request: ProviderSettingsChange & { readonly issuer: string },
 ): Promise<ProviderReport> {
   const { name, clientSecret = '' } = request;
   const settings = changedSettings(defaultSettings(name, request.issuer), request);
@@ -60,8 +60,8 @@ async function add(
 
 /** @param mayAffectOperators whether the caller may change a provider through which persons become operators */
 async function change(
-  { pool, store }: Host,
-  request: SettingsChange,
+  { pool, store }: OperationContext,
+  request: ProviderSettingsChange,
   mayAffectOperators: boolean,
 ): Promise<ProviderReport> {
   const { clientSecret } = request;

@@ -3,14 +3,14 @@ import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
 import {
-  claimsOf,
+  selectClaims,
   isAdministrator,
-  personOf,
-  userOf,
-  audiencesOf,
+  describePerson,
+  personToUser,
+  listAudiences,
   foreignClient,
 } from '../../frontend/s3/sso/persons.js';
-import { clientOf } from '../../frontend/s3/sso/provider-client.js';
+import { getProviderClient } from '../../frontend/s3/sso/provider-client.js';
 import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
 import type { ProviderTestReport } from './settings.js';
 
@@ -22,7 +22,7 @@ export async function testProvider(
   token?: string,
 ): Promise<ProviderTestReport> {
   const { settings } = provider;
-  const client = clientOf({ ...provider }, clock);
+  const client = getProviderClient({ ...provider }, clock);
   const { configuration, keys } = await client.current();
   const { issuer, authorization_endpoint: page, scopes_supported: scopes } = configuration.serverMetadata();
   const warnings = settings.groupMap.flatMap(({ group }) =>
@@ -47,8 +47,8 @@ export async function testProvider(
   const report = { provider: provider.name, issuer, key_count: keys.length, warnings, person: null };
   if (token === undefined) return report;
   const claims = await client
-    .verify(token.trim(), audiencesOf(provider))
-    .then((payload) => claimsOf(provider, payload))
+    .verify(token.trim(), listAudiences(provider))
+    .then((payload) => selectClaims(provider, payload))
     .catch((thrown: unknown) => {
       if (thrown instanceof S3Error) refuse('EACCES', thrown.message.replace(/^The (.*)\.$/, 'the $1'));
       throw thrown;
@@ -58,8 +58,8 @@ export async function testProvider(
     warnings.push(`the token gets no group and no policy, because --audience does not name its client "${foreign}"`);
   }
 
-  const { name: user, groups, policies } = userOf(accounts, provider, claims);
-  const { shownName: name } = personOf(provider, claims);
+  const { name: user, groups, policies } = personToUser(accounts, provider, claims);
+  const { shownName: name } = describePerson(provider, claims);
   return {
     ...report,
     person: {

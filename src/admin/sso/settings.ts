@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { about, count, flag, integer, text, texts, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
-import { certificatesIn, DISCOVERY_PATH, isPermitted, providerArn } from '../../frontend/s3/sso/issuers.js';
+import { extractCertificates, DISCOVERY_PATH, isPermitted, providerArn } from '../../frontend/s3/sso/issuers.js';
 import type { Provider } from '../../engine/namespace/api/accounts.js';
 import { defaultOwner } from '../accounts/users.js';
 import type { Parsed } from '../api/operation.js';
@@ -42,7 +42,9 @@ export const settingFields = {
   gid: v.optional(integer(0, OWNER_ID_MAX)),
 };
 
-export type SettingsChange = Parsed<typeof settingFields> & { readonly adminGroups?: readonly string[] | undefined };
+export type ProviderSettingsChange = Parsed<typeof settingFields> & {
+  readonly adminGroups?: readonly string[] | undefined;
+};
 
 export const providerReportSchema = v.object({
   provider: text,
@@ -147,7 +149,7 @@ const distinct = (list: readonly string[]): string[] =>
   [...new Set(list.map((each) => each.trim()))].filter((each) => each !== '');
 
 /** A field that the change lacks keeps its value. @throws OperatingError EINVAL */
-export function changedSettings(before: Settings, change: SettingsChange): Settings {
+export function changedSettings(before: Settings, change: ProviderSettingsChange): Settings {
   const textOf = (field: 'clientId' | 'label' | 'nameClaim' | 'groupsClaim' | 'policyClaim'): string => {
     const value = (change[field] ?? before[field]).trim();
     return printable(value) === value ? value : refuse('EINVAL', `${field} contains a control character`);
@@ -164,7 +166,7 @@ export function changedSettings(before: Settings, change: SettingsChange): Setti
     policyClaim: textOf('policyClaim'),
     groupMap: change.groupMap ?? before.groupMap,
     adminGroups: distinct(change.adminGroups ?? before.adminGroups),
-    ca: change.ca === undefined ? before.ca : certificatesIn(change.ca),
+    ca: change.ca === undefined ? before.ca : extractCertificates(change.ca),
     allowHttp,
     console,
     clientAuth,

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { about, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { afterChange } from '../../base/values/change.js';
-import { type Access, accessFields, natsUrl } from '../../copies/targets/access.js';
+import { type TargetAccess, accessFields, natsUrl } from '../../copies/targets/access.js';
 import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../copies/targets/limits.js';
 import type { TargetService } from '../../copies/targets/target-service.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
@@ -40,13 +40,13 @@ export const setFields = {
 export type Definition = Parsed<typeof addFields>;
 type Present = NonNullable<ReturnType<TargetService['definitionOf']>>;
 
-function serverOf(access: Access): string {
+function serverOf(access: TargetAccess): string {
   if (access.kind === 'nats') return `${natsUrl(access).protocol}//${natsUrl(access).host}`;
   return access.kind === 'webhook' && URL.canParse(access.url) ? new URL(access.url).origin : access.url;
 }
 
 /** @throws OperatingError EINVAL if another server would get the token */
-export function withChange({ row, access }: Present, change: Parsed<typeof setFields>): Definition {
+export function withTargetChange({ row, access }: Present, change: Parsed<typeof setFields>): Definition {
   const old = access();
   const wanted = {
     name: row.name,
@@ -73,7 +73,7 @@ export function withChange({ row, access }: Present, change: Parsed<typeof setFi
 }
 
 /** A replacement is the way to mend a target whose secrets are lost. */
-function accessIfReadable({ access }: Present): Access | undefined {
+function accessIfReadable({ access }: Present): TargetAccess | undefined {
   try {
     return access();
   } catch (thrown) {

@@ -7,19 +7,19 @@ import { about, count, flag, type Infer, integer, text, texts } from '../../base
 import { refuse } from '../../base/errors.js';
 import { storesOverlap } from '../../data/disk/s3/address.js';
 import {
-  type BucketRules,
+  type OutboxRules,
   notificationRuleSchema,
   replicationRuleSchema,
-  rulesOf,
+  readOutboxRules,
 } from '../../engine/namespace/api/outbox.js';
 import { checkBucketName } from '../../engine/objects/bucket-store.js';
 import { noSuchTarget } from '../../engine/objects/outbox/target-queues.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import { BACKLOG_DEFAULT } from '../../copies/targets/limits.js';
 import { mergeTargetReports, targetReportSchema, type TargetReport } from '../../copies/targets/target-report.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { always, ofBucket, operation } from '../api/operation.js';
-import { addFields, type Definition, replaced, setFields, withChange } from './definitions.js';
+import { addFields, type Definition, replaced, setFields, withTargetChange } from './definitions.js';
 
 const off = v.optional(flag, false);
 
@@ -27,7 +27,7 @@ const off = v.optional(flag, false);
  * A partition may lack a target if an earlier request has failed half-way, so only the whole cluster can tell that
  * there is none.
  */
-async function ifPresent(host: Host, name: string, act: () => Promise<unknown>): Promise<Changed> {
+async function ifPresent(host: OperationContext, name: string, act: () => Promise<unknown>): Promise<Changed> {
   const found = host.targets.has(name);
   if (!found && host.cluster === undefined) noSuchTarget(name);
   const result = found ? await act() : undefined;
@@ -55,7 +55,11 @@ const changed = {
 const mergeOne = (answers: readonly TargetReport[]): TargetReport =>
   mergeTargetReports(answers)[0] ?? refuse('EIO', 'no partition has answered');
 
-async function define({ targets: service, pool }: Host, request: Definition, replace: boolean): Promise<TargetReport> {
+async function define(
+  { targets: service, pool }: OperationContext,
+  request: Definition,
+  replace: boolean,
+): Promise<TargetReport> {
   const { name, buckets = [], backlog = BACKLOG_DEFAULT } = request;
   const { kind, url, token, ca, batch, subject, jetstream, credentials } = request;
   for (const bucket of buckets) checkBucketName(bucket);
@@ -110,7 +114,7 @@ const targets = [
     audit: { fields: ['name', 'kind', 'buckets', 'backlog'], answer: ['address'] },
     run(host, request) {
       const present = host.targets.definitionOf(request.name) ?? noSuchTarget(request.name);
-      return define(host, withChange(present, request), true);
+      return define(host, withTargetChange(present, request), true);
     },
   }),
   operation({
@@ -171,7 +175,7 @@ function edited<Rule extends { readonly id: string }>(
   return kept.some(({ id }) => id === put.id) ? kept.map((each) => (each.id === put.id ? put : each)) : [...kept, put];
 }
 
-async function edit({ store }: Host, name: string, change: (rules: BucketRules) => Partial<BucketRules>) {
+async function edit({ store }: OperationContext, name: string, change: (rules: OutboxRules) => Partial<OutboxRules>) {
   const rules = await store.outbox.setRules(bucketNamed(store, name), change);
   return { bucket: name, ...rules };
 }
@@ -197,7 +201,7 @@ export const targetOperations = [
     },
     run({ store, cluster }, { bucket }) {
       if (bucket !== undefined && cluster === undefined) bucketNamed(store, bucket);
-      const all = store.buckets.all().map((each) => ({ bucket: each.name, ...rulesOf(each) }));
+      const all = store.buckets.all().map((each) => ({ bucket: each.name, ...readOutboxRules(each) }));
       return {
         items: all.filter((each) =>
           bucket === undefined ? each.notification.length + each.replication.length > 0 : each.bucket === bucket,

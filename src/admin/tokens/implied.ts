@@ -2,7 +2,7 @@
  * Lists the requests that also do the work of other operations. A token's scope must cover those too, or it would lead
  * beyond itself.
  */
-import type { Asked } from '../api/operation.js';
+import type { ParsedRequest } from '../api/operation.js';
 
 /** The fields of a request with which it needs an operation. With none listed, it always does. */
 type Implied = Readonly<Record<string, readonly string[]>>;
@@ -50,7 +50,10 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
 
 const isGiven = (value: unknown): boolean => (Array.isArray(value) ? value.length > 0 : (value ?? false) !== false);
 
-export function impliedBy({ operation, request }: Asked, covers: (name: string) => boolean): string[] {
+export function listImpliedOperations(
+  { operation, request }: ParsedRequest,
+  covers: (name: string) => boolean,
+): string[] {
   // A scope with both operations is meant to hand out accounts, and can already act as any user.
   if (IMPLIED[operation.name] === OF_USER && covers('user-set') && covers('key-create')) return [];
   const fields = new Map(Object.entries(request));

@@ -3,16 +3,16 @@ import * as v from 'valibot';
 import { systemRandom } from '../../base/async/clock.js';
 import { type Infer, text, flag, about, integer } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
-import { newSecret, digestOf } from '../../frontend/console/api/secrets.js';
+import { newSecret, digestSecret } from '../../frontend/console/api/secrets.js';
 import { alreadyExists } from '../accounts/names.js';
 import { operation } from '../api/operation.js';
 import { SECONDS_MAX } from '../limits.js';
 import { checkScope } from './scope.js';
-import { type Token, tokenReportSchema, changeTokens, readTokens } from './token-store.js';
+import { type AdminToken, tokenReportSchema, changeTokens, readTokens } from './token-store.js';
 
 const NAME = /^[A-Za-z\d][\w.@-]{0,63}$/;
 
-function reportOf({ name, scope, read_only, created_at, expires_at }: Token): Infer<typeof tokenReportSchema> {
+function reportOf({ name, scope, read_only, created_at, expires_at }: AdminToken): Infer<typeof tokenReportSchema> {
   return { name, scope, read_only, created_at, expires_at };
 }
 
@@ -51,7 +51,7 @@ export const tokenOperations = [
         if (tokens.some((each) => each.name === name)) {
           alreadyExists('token', name, 'Delete it first, or choose another name.');
         }
-        return [...tokens, { ...made, sha256: digestOf(token) }];
+        return [...tokens, { ...made, sha256: digestSecret(token) }];
       });
       return { ...made, token };
     },

@@ -1,10 +1,10 @@
 /** Decides which requests a token may send. */
 import { OperatingError } from '../../base/errors.js';
-import { ACCESS, type Operation, isChange, isOverHttp, type Asked } from '../api/operation.js';
-import { nameOf } from '../api/page.js';
+import { ACCESS, type AdminOperation, isChange, isOverHttp, type ParsedRequest } from '../api/operation.js';
+import { getName } from '../api/page.js';
 import type { OperationTable } from '../api/table.js';
-import { impliedBy } from './implied.js';
-import type { Token } from './token-store.js';
+import { listImpliedOperations } from './implied.js';
+import type { AdminToken } from './token-store.js';
 
 const READ_ONLY = 'the token is read-only';
 
@@ -34,8 +34,8 @@ export function checkScope(scope: readonly string[], names: ReturnType<typeof sc
 
 /** Returns why the token may not call the operation at all, or undefined if it may. */
 export function scopeRefusal(
-  { scope, read_only }: Token,
-  operation: Operation,
+  { scope, read_only }: AdminToken,
+  operation: AdminOperation,
   { all }: OperationTable,
 ): string | undefined {
   const { name, access, changes, discloses } = operation;
@@ -47,7 +47,7 @@ export function scopeRefusal(
   }
 
   // A token that may begin long work may take its later steps.
-  const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(nameOf)];
+  const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(getName)];
   // The tokens that release 0.5 needed for `ostraka apply` keep working.
   if (name === 'apply-config' || name === 'apply-more') names.push('apply-record');
   return scope.some((pattern) => names.some((each) => matches(pattern, each)))
@@ -56,7 +56,7 @@ export function scopeRefusal(
 }
 
 /** Returns why a token that may call the operation may not send this request, or undefined if it may. */
-export function requestRefusal(token: Token, call: Asked, table: OperationTable): string | undefined {
+export function requestRefusal(token: AdminToken, call: ParsedRequest, table: OperationTable): string | undefined {
   const { extraScope } = call.operation;
   if (extraScope?.when(call.request) === true && !token.scope.includes(extraScope.name)) {
     return `this request needs a token whose scope names "${extraScope.name}"`;
@@ -71,7 +71,7 @@ export function requestRefusal(token: Token, call: Asked, table: OperationTable)
     call.operation.name === 'token-create'
       ? (call.request as { verb: string; scope?: string[]; expires?: number })
       : undefined;
-  const lacking = (newToken?.scope ?? impliedBy(call, covers)).find((name) => !covers(name));
+  const lacking = (newToken?.scope ?? listImpliedOperations(call, covers)).find((name) => !covers(name));
   if (lacking !== undefined) return `this request also needs "${lacking}" in the token's scope`;
   if (newToken === undefined) return undefined;
   const outlasts = (newToken.expires ?? Infinity) > (token.expires_at ?? Infinity);

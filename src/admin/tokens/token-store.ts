@@ -18,13 +18,13 @@ export const tokenReportSchema = v.object({
 });
 const storedSchema = v.array(v.looseObject({ ...tokenReportSchema.entries, sha256: text }));
 
-export type Token = Infer<typeof storedSchema>[number];
+export type AdminToken = Infer<typeof storedSchema>[number];
 
 /** Anyone can have the row read, so it is parsed only when it has changed. */
-let last: { readonly json: string; readonly tokens: readonly Token[] } | undefined;
+let last: { readonly json: string; readonly tokens: readonly AdminToken[] } | undefined;
 
 /** @throws DecodeError */
-export async function readTokens(view: Pick<IndexStore, 'get'>): Promise<readonly Token[]> {
+export async function readTokens(view: Pick<IndexStore, 'get'>): Promise<readonly AdminToken[]> {
   const value = await view.get(tokensKey());
   const json = value === undefined ? '[]' : decodeSetting(value);
   if (json === last?.json) return last.tokens;
@@ -37,7 +37,7 @@ export async function readTokens(view: Pick<IndexStore, 'get'>): Promise<readonl
 /** Resolves when the change is durable. */
 export async function changeTokens(
   index: IndexStore,
-  change: (tokens: readonly Token[]) => readonly Token[],
+  change: (tokens: readonly AdminToken[]) => readonly AdminToken[],
 ): Promise<void> {
   await index.transact(async (tx) => {
     const tokens = await readTokens(tx);

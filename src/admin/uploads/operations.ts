@@ -4,9 +4,9 @@ import { text, about, count, type Infer, integer } from '../../base/data/schemas
 import { refuse } from '../../base/errors.js';
 import { uploadIdText, parseUploadId } from '../../frontend/s3/operations/uploads.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
-import type { Bucket, Upload } from '../../engine/namespace/api/object-store.js';
+import type { Bucket, MultipartUpload } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { operation, ofBucket } from '../api/operation.js';
 
 /** The most uploads in one answer. Each may have 10,000 parts to read. */
@@ -26,7 +26,11 @@ export type UploadReport = Infer<typeof uploadReportSchema>;
 
 const cursor = v.strictObject({ key: text, id: v.optional(integer(0)) });
 
-async function reportOf({ store, clock }: Host, bucket: Bucket, upload: Upload): Promise<UploadReport> {
+async function reportOf(
+  { store, clock }: OperationContext,
+  bucket: Bucket,
+  upload: MultipartUpload,
+): Promise<UploadReport> {
   const { key, id, initiator, created } = upload;
   const { parts, bytes, activeMs } = await store.uploads.usage(upload);
   return {

@@ -2,11 +2,11 @@
 import * as v from 'valibot';
 import { about, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 import { asOperatingError, refuse, ignoreFailure } from '../../base/errors.js';
-import { validWebsite, websiteOf, websiteSchema } from '../../frontend/s3/website/configuration.js';
+import { validWebsite, readWebsite, websiteSchema } from '../../frontend/s3/website/configuration.js';
 import { WEBSITE_SETTING, PRIVATE_FILES_SETTING } from '../../engine/namespace/api/access-settings.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import type { Host } from '../api/host.js';
+import type { OperationContext } from '../api/host.js';
 import { ofBucket, operation } from '../api/operation.js';
 
 /** A report looks at this many keys, and names this many private ones. */
@@ -29,7 +29,10 @@ const reportSchema = v.object({
 });
 export type WebsiteReport = Infer<typeof reportSchema>;
 
-async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<Infer<typeof privateFilesSchema>> {
+async function privateFilesOf(
+  { store, clock }: OperationContext,
+  bucket: Bucket,
+): Promise<Infer<typeof privateFilesSchema>> {
   const found = {
     served: bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse',
     keys: [] as string[],
@@ -52,9 +55,9 @@ async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<I
   return found;
 }
 
-async function reportOf(host: Host, bucket: Bucket): Promise<WebsiteReport> {
+async function reportOf(host: OperationContext, bucket: Bucket): Promise<WebsiteReport> {
   const { exposures } = await import('../buckets/bucket-access.js');
-  const website = websiteOf(bucket) ?? null;
+  const website = readWebsite(bucket) ?? null;
   const files = website === null ? {} : { private_files: await privateFilesOf(host, bucket) };
   const exposure = await exposures(host, [bucket]);
   return { bucket: bucket.name, website, ...files, private: exposure.get(bucket) === 'no' };

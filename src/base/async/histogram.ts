@@ -28,7 +28,7 @@ export class Histogram {
   }
 
   get durations(): Durations {
-    return durationsOf(this.#buckets, this.#maxUs);
+    return summariseDurations(this.#buckets, this.#maxUs);
   }
 }
 
@@ -52,7 +52,7 @@ export class OperationMeter extends Histogram {
  * Summarises the buckets of a histogram.
  * @param max the longest duration, in microseconds
  */
-export function durationsOf(all: Iterable<number>, max: number): Durations {
+export function summariseDurations(all: Iterable<number>, max: number): Durations {
   const buckets = [...all];
   buckets.length = buckets.findLastIndex((each) => each > 0) + 1;
   const count = buckets.reduce((sum, each) => sum + each, 0);

@@ -2,7 +2,7 @@
 import { reportIfBug } from '../bugs.js';
 import { allSettled } from '../errors.js';
 
-export class InFlight {
+export class PendingWork {
   readonly #running = new Set<Promise<unknown>>();
 
   track(work: Promise<unknown>): void {

@@ -16,7 +16,7 @@ export class Deferred<T = void> {
  * A condition variable. It does not remember a notification, so a caller checks its state before it waits. The callers
  * bound the waiters.
  */
-export class Condition {
+export class ConditionVariable {
   readonly #waiting: (() => void)[] = [];
 
   /** Resolves at the next notification. */

@@ -27,7 +27,7 @@ export async function readAuthorities(path: string): Promise<string> {
 }
 
 /** Returns when the first certificate of a chain in PEM begins and ceases to be valid. @throws Error if it is none */
-export function validityOf(chain: Uint8Array): Pick<X509Certificate, 'validFrom' | 'validTo'> {
+export function certificateValidity(chain: Uint8Array): Pick<X509Certificate, 'validFrom' | 'validTo'> {
   return new X509Certificate(chain);
 }
 

@@ -14,15 +14,15 @@ const ID_BYTES = 8;
 
 type Pair = readonly [Uint8Array, Uint8Array];
 
-export const positionOf = (share: Uint8Array): number => share[KEY_BYTES] ?? 0;
+export const sharePosition = (share: Uint8Array): number => share[KEY_BYTES] ?? 0;
 /** The library refuses a Buffer. */
 const point = (value: Uint8Array, position: number): Uint8Array =>
   Uint8Array.of(...value.subarray(0, KEY_BYTES), position);
 
 /** The library computes only the value at 0, so the line is shifted. In its field, XOR is subtraction. */
 async function valueAt(pair: Pair, position: number): Promise<Uint8Array> {
-  const known = pair.find((share) => positionOf(share) === position);
-  return known?.subarray(0, KEY_BYTES) ?? combine(pair.map((share) => point(share, positionOf(share) ^ position)));
+  const known = pair.find((share) => sharePosition(share) === position);
+  return known?.subarray(0, KEY_BYTES) ?? combine(pair.map((share) => point(share, sharePosition(share) ^ position)));
 }
 
 /** The key and the shares are private fields, so that logging this object reveals nothing. */
@@ -47,7 +47,7 @@ export class SharedKey {
   static async recover(id: string, shares: readonly Uint8Array[]): Promise<SharedKey | undefined> {
     for (const [at, second] of shares.entries()) {
       for (const first of shares.slice(0, at)) {
-        if (positionOf(first) === positionOf(second)) continue;
+        if (sharePosition(first) === sharePosition(second)) continue;
         const key = new SharedKey(await valueAt([first, second], 0), [first, second]);
         if (key.id === id) return key;
       }

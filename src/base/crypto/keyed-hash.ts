@@ -1,7 +1,7 @@
 /** HMAC-SHA256 of many inputs under one key. */
 import { Buffer } from 'node:buffer';
 import { createHmac, createSecretKey, type KeyObject, subtle, type webcrypto } from 'node:crypto';
-import { lengthOf } from '../data/bytes.js';
+import { totalLength } from '../data/bytes.js';
 
 export class KeyedHash {
   readonly #key: KeyObject;
@@ -24,7 +24,7 @@ export class KeyedHash {
     this.#threadKey ??= subtle.importKey('raw', this.#key.export(), { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']);
     const key = await this.#threadKey;
     // The Web Crypto standard has `sign` copy its input before it returns, so one buffer serves all calls.
-    if (this.#joined.length < lengthOf(parts)) this.#joined = Buffer.allocUnsafeSlow(lengthOf(parts));
+    if (this.#joined.length < totalLength(parts)) this.#joined = Buffer.allocUnsafeSlow(totalLength(parts));
     let bytes = 0;
     for (const part of parts) bytes += part.copy(this.#joined, bytes);
     const digest = await subtle.sign('HMAC', key, this.#joined.subarray(0, bytes));

@@ -7,7 +7,7 @@ import { KiB } from '../limits.js';
 const SLICE_BYTES = 512 * KiB;
 
 /** Returns the digest in base64. */
-export async function md5Of(
+export async function computeMd5(
   content: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
   clock: Pick<Clock, 'yield'>,
   signal?: AbortSignal,

@@ -88,7 +88,7 @@ export class MessageCipher {
 }
 
 /** Returns a new cipher, or undefined for a pool that is not encrypted. */
-export function cipherFor(
+export function createCipher(
   purpose: KeyPurpose,
   { keys, random }: { readonly keys?: PoolKeys | undefined; readonly random: Random },
 ): MessageCipher | undefined {

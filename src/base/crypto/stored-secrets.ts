@@ -3,7 +3,7 @@
 /** A sealed secret begins with this. No secret in the clear does. */
 export const SEALED_MARK = '\0';
 
-export type Sealer = (secret: string) => string;
+export type SecretSealer = (secret: string) => string;
 
 export interface StoredSecrets {
   /**
@@ -17,7 +17,7 @@ export interface StoredSecrets {
    * of the cluster runs such a release, the function leaves them in the clear, and the pool seals them later.
    * @throws OperatingError EROFS
    */
-  sealer(): Promise<Sealer>;
+  sealer(): Promise<SecretSealer>;
   /**
    * Returns the secret for a result of `seal`. Any other text is a secret that was stored in the clear, and is returned
    * as it is.

@@ -27,34 +27,35 @@ export const layoutSchema = v.object({
   /** An unfinished move. The partitions in `from` may still have rows that they must delete. */
   move: v.optional(v.object({ start: text, end: text, to: count, from: v.array(count), files: count })),
 });
-export type Layout = Infer<typeof layoutSchema>;
-export type OwnedSpan = Layout['ranges'][number];
+export type BucketLayout = Infer<typeof layoutSchema>;
+export type OwnedSpan = BucketLayout['ranges'][number];
 
 export const holds = ({ start, end }: KeySpan, key: string): boolean => start <= key && key < end;
 export const overlaps = (a: KeySpan, b: KeySpan): boolean => a.start < b.end && b.start < a.end;
-export const covers = (outer: KeySpan, inner: KeySpan): boolean => outer.start <= inner.start && inner.end <= outer.end;
+export const coversSpan = (outer: KeySpan, inner: KeySpan): boolean =>
+  outer.start <= inner.start && inner.end <= outer.end;
 export const spanOfKey = (key: string): KeySpan => ({ start: key, end: `${key}\0` });
 
 export function intersection(a: KeySpan, b: KeySpan): KeySpan {
   return { start: a.start > b.start ? a.start : b.start, end: a.end < b.end ? a.end : b.end };
 }
 
-export function wholeLayout(name: string, partition: number, generation = 0): Layout {
+export function wholeLayout(name: string, partition: number, generation = 0): BucketLayout {
   return { name, generation, primary: partition, ranges: [{ ...ALL_KEYS, partition }] };
 }
 
 /** A bucket also counts as split while it moves. */
-export const isSplit = ({ ranges, move }: Layout): boolean => ranges.length > 1 || move !== undefined;
+export const isSplit = ({ ranges, move }: BucketLayout): boolean => ranges.length > 1 || move !== undefined;
 
-export function rangeOf({ ranges, primary }: Layout, key: string): OwnedSpan {
+export function findKeyRange({ ranges, primary }: BucketLayout, key: string): OwnedSpan {
   return ranges.find(({ end }) => key < end) ?? { ...ALL_KEYS, partition: primary };
 }
 
 /** Returns the partition that serves a request. The empty key stands for the bucket. */
-export const ownerOf = (layout: Layout, key: string): number =>
-  key === '' ? layout.primary : rangeOf(layout, key).partition;
+export const findKeyPartition = (layout: BucketLayout, key: string): number =>
+  key === '' ? layout.primary : findKeyRange(layout, key).partition;
 
-export const rangesOf = ({ ranges }: Layout, partition: number): OwnedSpan[] =>
+export const listPartitionRanges = ({ ranges }: BucketLayout, partition: number): OwnedSpan[] =>
   ranges.filter((range) => range.partition === partition);
 
 /** Returns the keys that lie in none of the spans. These must not overlap. */
@@ -68,20 +69,21 @@ export function otherSpans(spans: readonly KeySpan[]): KeySpan[] {
 }
 
 /** Returns the spans between the ranges of a partition. */
-export const gapsOf = (layout: Layout, partition: number): KeySpan[] => otherSpans(rangesOf(layout, partition));
+export const listPartitionGaps = (layout: BucketLayout, partition: number): KeySpan[] =>
+  otherSpans(listPartitionRanges(layout, partition));
 
 /** Returns the partitions that need the bucket, the primary first. */
-export function membersOf({ primary, ranges, move }: Layout): number[] {
+export function listLayoutMembers({ primary, ranges, move }: BucketLayout): number[] {
   return [...new Set([primary, ...ranges.map(({ partition }) => partition), move?.to ?? primary])];
 }
 
 /** Returns the partitions that may have a copy of the bucket. */
-export const holdersOf = (layout: Layout): number[] => [
-  ...new Set([...membersOf(layout), ...(layout.move?.from ?? [])]),
+export const listLayoutHolders = (layout: BucketLayout): number[] => [
+  ...new Set([...listLayoutMembers(layout), ...(layout.move?.from ?? [])]),
 ];
 
 /** Returns the ranges after a span was given to a partition. */
-export function reassigned({ ranges }: Layout, { start, end }: KeySpan, partition: number): OwnedSpan[] {
+export function reassigned({ ranges }: BucketLayout, { start, end }: KeySpan, partition: number): OwnedSpan[] {
   const within = (span: KeySpan): OwnedSpan[] => ranges.map((range) => ({ ...range, ...intersection(range, span) }));
   const joined: OwnedSpan[] = [];
   for (const range of [

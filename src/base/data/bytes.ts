@@ -62,12 +62,12 @@ export function put(bytes: Uint8Array, target: Uint8Array, at: number): void {
 }
 
 /** Returns a view of the bytes from `start` to `end`, which must be in range. */
-export function viewOf(bytes: Uint8Array, start: number, end: number): Buffer {
+export function viewBytes(bytes: Uint8Array, start: number, end: number): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
 }
 
 /** Returns the total length of the pieces. */
-export function lengthOf(pieces: readonly Uint8Array[]): number {
+export function totalLength(pieces: readonly Uint8Array[]): number {
   let bytes = 0;
   for (const piece of pieces) bytes += piece.length;
   return bytes;
@@ -77,7 +77,7 @@ export function lengthOf(pieces: readonly Uint8Array[]): number {
 const arena = new Arena();
 
 /** Copies the first `length` bytes. The copy must be short-lived (see `Arena`). */
-export function copyOf(bytes: Uint8Array, length: number): Buffer {
+export function copyBytes(bytes: Uint8Array, length: number): Buffer {
   const copy = arena.take(length);
   if (length > SHORT_BYTES) {
     copy.set(bytes.subarray(0, length));
@@ -184,7 +184,7 @@ export class ByteWriter {
 
   /** Returns a copy of the written bytes. */
   copy(): Buffer {
-    return copyOf(this.#buffer, this.#length);
+    return copyBytes(this.#buffer, this.#length);
   }
 
   reset(): this {
@@ -282,7 +282,7 @@ function passDamage(error: unknown, onDamage?: OnDamage): undefined {
 /**
  * Returns the result of `decode`, or undefined after a DecodeError. A promise must be awaited, and then gives the same.
  */
-export function attempt<T>(decode: () => T, onDamage?: OnDamage): T | undefined {
+export function tryDecode<T>(decode: () => T, onDamage?: OnDamage): T | undefined {
   try {
     const result = decode();
     return result instanceof Promise ? (result.catch((error: unknown) => passDamage(error, onDamage)) as T) : result;

@@ -61,6 +61,6 @@ export interface Loan {
 }
 
 /** Returns the length of a blob's content, which is what extents refer to. */
-export function contentBytesOf({ encoding, bytes }: Location): number {
+export function blobContentBytes({ encoding, bytes }: Location): number {
   return encoding?.contentBytes ?? bytes;
 }

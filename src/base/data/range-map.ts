@@ -2,7 +2,7 @@
  * A sorted map from disjoint ranges of a file to values. A new range replaces what it overlaps, and adjacent ranges
  * with the same value are merged. Write buffers and read plans are built on it.
  */
-export interface Range<T> {
+export interface MappedRange<T> {
   readonly start: number;
   /** Exclusive. */
   readonly end: number;
@@ -10,7 +10,7 @@ export interface Range<T> {
 }
 
 export class RangeMap<T> {
-  #ranges: Range<T>[] = [];
+  #ranges: MappedRange<T>[] = [];
   readonly #displaced: ((value: T, bytes: number) => void) | undefined;
 
   /** @param displaced called with the bytes that a value loses to a new range or a cut */
@@ -24,7 +24,7 @@ export class RangeMap<T> {
   }
 
   /** All ranges in order. The array is valid until the next change. */
-  get ranges(): readonly Range<T>[] {
+  get ranges(): readonly MappedRange<T>[] {
     return this.#ranges;
   }
 
@@ -51,7 +51,7 @@ export class RangeMap<T> {
     this.#replace(offset, Infinity, undefined);
   }
 
-  #replace(start: number, end: number, range: Range<T> | undefined): void {
+  #replace(start: number, end: number, range: MappedRange<T> | undefined): void {
     const ranges = this.#ranges;
     if (ranges.length === 0) {
       if (range !== undefined) ranges.push(range);
@@ -59,8 +59,8 @@ export class RangeMap<T> {
     }
     const first = this.#first(start);
     let last = first;
-    const replacement: Range<T>[] = [];
-    let tail: Range<T> | undefined;
+    const replacement: MappedRange<T>[] = [];
+    let tail: MappedRange<T> | undefined;
     for (; last < ranges.length; last++) {
       const old = ranges[last];
       if (old === undefined || old.start >= end) break;
@@ -86,7 +86,7 @@ export class RangeMap<T> {
   }
 
   /** Yields the ranges clipped to `start` … `end`, in order. */
-  *within(start: number, end: number): Generator<Range<T>> {
+  *within(start: number, end: number): Generator<MappedRange<T>> {
     for (let at = this.#first(start); at < this.#ranges.length; at++) {
       const range = this.#ranges[at];
       if (range === undefined || range.start >= end) return;
@@ -107,12 +107,12 @@ export class RangeMap<T> {
   }
 }
 
-function touches<T>(left: Range<T> | undefined, right: Range<T> | undefined): boolean {
+function touches<T>(left: MappedRange<T> | undefined, right: MappedRange<T> | undefined): boolean {
   return left !== undefined && right !== undefined && left.end === right.start && left.value === right.value;
 }
 
-function joined<T>(ranges: readonly Range<T>[]): Range<T>[] {
-  const out: Range<T>[] = [];
+function joined<T>(ranges: readonly MappedRange<T>[]): MappedRange<T>[] {
+  const out: MappedRange<T>[] = [];
   for (const range of ranges) {
     const last = out.at(-1);
     if (last !== undefined && touches(last, range)) {

@@ -1,7 +1,7 @@
 /** Counters of I/O, which disks and front ends keep for `ostraka iostat`. They only grow. */
 
 /** The finished calls of one kind. */
-export interface Transfers {
+export interface TrafficCounters {
   operations: number;
   bytes: number;
   /** The sum of their durations. */
@@ -9,23 +9,23 @@ export interface Transfers {
 }
 
 export interface Traffic {
-  readonly read: Transfers;
-  readonly write: Transfers;
-  readonly sync: Transfers;
+  readonly read: TrafficCounters;
+  readonly write: TrafficCounters;
+  readonly sync: TrafficCounters;
 }
 
 /** Builds counters from a function that returns each kind. */
-export function trafficFrom(of: (kind: keyof Traffic) => Transfers): Traffic {
+export function buildTraffic(of: (kind: keyof Traffic) => TrafficCounters): Traffic {
   return { read: of('read'), write: of('write'), sync: of('sync') };
 }
 
 export function noTraffic(): Traffic {
-  return trafficFrom(() => ({ operations: 0, bytes: 0, ms: 0 }));
+  return buildTraffic(() => ({ operations: 0, bytes: 0, ms: 0 }));
 }
 
 /** Returns `a` plus `b`, or with a sign of -1, `a` minus `b`. */
 export function addTraffic(a: Traffic, b: Traffic, sign: 1 | -1 = 1): Traffic {
-  return trafficFrom((kind) => ({
+  return buildTraffic((kind) => ({
     operations: a[kind].operations + sign * b[kind].operations,
     bytes: a[kind].bytes + sign * b[kind].bytes,
     ms: a[kind].ms + sign * b[kind].ms,

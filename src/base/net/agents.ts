@@ -11,8 +11,8 @@ import { connect as connectTls, type SecureContext } from 'node:tls';
 import { limitWait, systemClock } from '../async/clock.js';
 import { asOperatingError } from '../errors.js';
 import { ADDRESS_ATTEMPT_MS, CONNECT_MS, IDLE_CONNECTION_MS } from './limits.js';
-import { proxyFor, withoutBrackets } from './proxies.js';
-import { identityOf, trustOf } from './trust.js';
+import { chooseProxy, withoutBrackets } from './proxies.js';
+import { serverIdentityOptions, createTrustContext } from './trust.js';
 
 type Place = TcpNetConnectOpts & {
   readonly host: string;
@@ -64,7 +64,9 @@ function connectToProxy({ protocol, hostname, port }: URL): Socket {
     autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS,
   };
   return (
-    isSecure ? connectTls({ ...place, ...identityOf(host), secureContext: trustOf() }) : connect(place)
+    isSecure
+      ? connectTls({ ...place, ...serverIdentityOptions(host), secureContext: createTrustContext() })
+      : connect(place)
   ).setNoDelay();
 }
 
@@ -87,7 +89,7 @@ function forwardPlain(agent: Hooks): void {
   agent.createConnection = (place) => (place.proxy ? connectToProxy(place.proxy) : connect(place));
   agent.addRequest = reporting((sent, place) => {
     const origin = `http://${authorityOf(place).replace(/:80$/, '')}`;
-    const proxy = place.socketPath === undefined ? proxyFor(origin) : undefined;
+    const proxy = place.socketPath === undefined ? chooseProxy(origin) : undefined;
     if (proxy === undefined) return add(sent, place);
     const login = basicLogin(proxy);
     const head = sent.outputData[0];
@@ -131,10 +133,14 @@ function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | un
   const opening = new Set<ClientRequest>();
   let trust: SecureContext | undefined;
   agent.addRequest = reporting((sent, place) =>
-    add(sent, { ...place, proxy: proxyFor(`https://${authorityOf(place)}`) }),
+    add(sent, { ...place, proxy: chooseProxy(`https://${authorityOf(place)}`) }),
   );
   agent.createConnection = (place, done) => {
-    const options = { ...place, ...identityOf(place.host), secureContext: (trust ??= trustOf({ ca })) };
+    const options = {
+      ...place,
+      ...serverIdentityOptions(place.host),
+      secureContext: (trust ??= createTrustContext({ ca })),
+    };
     if (place.proxy === undefined) return secure(options);
     openTunnel(place.proxy, authorityOf(place), opening)
       .then((socket) => done?.(null, secure(Object.assign(options, { socket }))))

@@ -8,7 +8,7 @@ import { systemClock } from '../async/clock.js';
 import { readAuthorities } from '../crypto/authorities.js';
 import { ignoreFailure, refuse } from '../errors.js';
 import { ignoreAbsent, ignoreCodes } from '../expected-errors.js';
-import { foldersOf, hostFiles, type HostFiles } from '../user-folders.js';
+import { resolveUserFolders, hostFiles, type HostFiles } from '../user-folders.js';
 
 const keysSchema = v.pipe(v.string(), v.parseJson(), v.object({ id: v.string(), secret: v.string() }));
 
@@ -18,7 +18,8 @@ const listSchema = v.pipe(v.string(), v.parseJson(), v.object({ hosts: v.array(p
 /** A host serves its store on the third of its ports. */
 export const STORE_PORT_OFFSET = 2;
 
-const filesOf = (cluster: string): HostFiles => hostFiles(foldersOf(process.env, process.geteuid?.() ?? 0), cluster);
+const filesOf = (cluster: string): HostFiles =>
+  hostFiles(resolveUserFolders(process.env, process.geteuid?.() ?? 0), cluster);
 
 export const ownStoreSocket = (cluster: string): string => filesOf(cluster).storeSocket;
 

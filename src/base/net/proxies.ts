@@ -25,7 +25,7 @@ function covers(entry: string, host: string, port: string): boolean {
  * Returns undefined for a direct connection.
  * @throws OperatingError EINVAL, without the value, which may hold a password
  */
-export function proxyFor(origin: string, environment = process.env): URL | undefined {
+export function chooseProxy(origin: string, environment = process.env): URL | undefined {
   const variable = (name: string): string => (environment[name.toLowerCase()] || environment[name] || '').trim();
   const [name, usualPort] = origin.startsWith('https:') ? ['HTTPS_PROXY', '443'] : ['HTTP_PROXY', '80'];
   const value = variable(name);

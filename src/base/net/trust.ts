@@ -54,7 +54,7 @@ function readInstalled(): Set<string> {
 }
 
 /** Without `ca`, the context trusts Node's authorities and the system's, which are read once. */
-export function trustOf(given = NONE): SecureContext {
+export function createTrustContext(given = NONE): SecureContext {
   if (given.ca) return createSecureContext(given);
   const own = given.cert ? given : NONE;
   let trust = contexts.get(own);
@@ -66,7 +66,7 @@ export function trustOf(given = NONE): SecureContext {
   return trust;
 }
 
-export interface Identity {
+export interface ServerIdentity {
   /** The server name for SNI. Empty for an IP address, which SNI does not allow. */
   readonly servername: string;
   readonly checkServerIdentity: (name: string, certificate: PeerCertificate) => Error | undefined;
@@ -86,7 +86,7 @@ function checkIPv6(host: string, certificate: PeerCertificate): Error | undefine
 }
 
 /** Returns the options that check a certificate against this name or address, whichever name a library passes on. */
-export function identityOf(hostname: string): Identity {
+export function serverIdentityOptions(hostname: string): ServerIdentity {
   const host = withoutBrackets(hostname);
   const check = isIPv6(host) ? checkIPv6 : checkServerIdentity;
   return {

@@ -2,14 +2,14 @@
  * Knows all background work of a pool. The health, the metrics and `ostraka tasks` read it, so no task can fail unseen
  * (I8).
  */
-import { InFlight } from '../async/in-flight.js';
+import { PendingWork } from '../async/in-flight.js';
 import { asOperatingError, type OperatingError } from '../errors.js';
 import { LEFTOVERS_MAX } from '../limits.js';
 import { Task, type TaskContext, type TaskSpec, type TaskStatus } from './task.js';
 
 type Source = () => Promise<readonly TaskStatus[]>;
 
-export class Supervisor extends InFlight {
+export class Supervisor extends PendingWork {
   readonly #own = new Map<string, Task>();
   readonly #leftovers = new Set<() => Promise<unknown>>();
 

@@ -7,7 +7,7 @@
  *     └─the gate refuses─▶ held                                any state ──stop──▶ stopped ──start──▶ idle
  */
 import { type Cancel, type Clock, repeatingPause } from '../async/clock.js';
-import type { InFlight } from '../async/in-flight.js';
+import type { PendingWork } from '../async/in-flight.js';
 import { asOperatingError, type OperatingError } from '../errors.js';
 import { TASK_RETRY } from '../limits.js';
 import type { Log } from '../log.js';
@@ -16,7 +16,7 @@ import { type Backoff, backoffMs } from './backoff.js';
 /** The strongest thing that work does without asking the gate again. */
 export type Effect = 'reads' | 'writes' | 'sends' | 'deletes' | 'deletes-by-age';
 
-export interface Gate {
+export interface TaskGate {
   /** Returns why work with this effect has to wait, if it has to. */
   refusal(effect: Effect): OperatingError | undefined;
 }
@@ -24,7 +24,7 @@ export interface Gate {
 export interface TaskContext {
   readonly clock: Pick<Clock, 'after' | 'now' | 'monotonicMs'>;
   readonly log: Log;
-  readonly gate?: Gate | undefined;
+  readonly gate?: TaskGate | undefined;
 }
 
 export interface TaskSpec {
@@ -64,7 +64,7 @@ export class Task {
   constructor(
     readonly spec: TaskSpec,
     private readonly context: TaskContext,
-    private readonly inFlight?: InFlight,
+    private readonly inFlight?: PendingWork,
   ) {}
 
   get isRunning(): boolean {

@@ -2,16 +2,16 @@
  * What the commands with `--all` share. They name each node or partition that gave no answer, and then exit with 1
  * (I8).
  */
-import type { Client } from '../../admin/operations.js';
+import type { DaemonClient } from '../../admin/operations.js';
 import { refuse } from '../../base/errors.js';
 import { parseCount } from '../../base/values/number.js';
 import { readDefinition } from '../../pool/config/pool-definition.js';
 import { missingText } from '../../admin/monitoring/api/cluster-text.js';
 import type { Missing } from '../../admin/monitoring/api/whole-cluster.js';
-import type { Session } from '../shared/command.js';
+import type { CommandSession } from '../shared/command.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import type { Output } from '../shared/output.js';
-import { invalid } from '../shared/parameters.js';
+import { refuseValue } from '../shared/parameters.js';
 
 export const ALL_PARTITIONS = { '--all': { about: 'in a cluster: all partitions', meansCluster: true } } as const;
 
@@ -21,7 +21,7 @@ export const ALL_NODES = {
     about: 'in a cluster: this partition, on all nodes',
     conflicts: ['all'],
     parse: (text: string, option: string): number =>
-      parseCount(text) ?? invalid(option, text, 'Partitions are numbered from 0.'),
+      parseCount(text) ?? refuseValue(option, text, 'Partitions are numbered from 0.'),
   },
 } as const;
 
@@ -34,8 +34,8 @@ function checkName(pool: string, cluster: string | undefined): void {
 
 /** Runs `work` with a connection to a node. @throws OperatingError EINVAL unless the command names a cluster */
 export async function withCluster<T>(
-  { folders, pool, remote, read }: Session,
-  work: (client: Client) => Promise<T>,
+  { folders, pool, remote, read }: CommandSession,
+  work: (client: DaemonClient) => Promise<T>,
 ): Promise<T> {
   if (remote === undefined) {
     const { cluster } = await readDefinition(folders, pool);
@@ -45,7 +45,7 @@ export async function withCluster<T>(
 }
 
 /** Tells a person that the output covers only a part of a cluster. */
-export async function noteOwnPart({ folders, output, pool, remote, title }: Session): Promise<void> {
+export async function noteOwnPart({ folders, output, pool, remote, title }: CommandSession): Promise<void> {
   if (remote || output.wantsJson) return;
   const { cluster } = await readDefinition(folders, pool);
   if (cluster !== undefined) {

@@ -1,7 +1,7 @@
 /** `ostraka completion`: prints the completion script for a shell, or the pool names that such a script asks for. */
 import type { Command } from 'commander';
 import { orElse, refuse } from '../../base/errors.js';
-import { foldersOf, type Folders } from '../../pool/config/folders.js';
+import { resolveUserFolders, type Folders } from '../../pool/config/folders.js';
 import { definedPools } from '../../pool/config/pool-definition.js';
 import { type Declared, command } from '../shared/command.js';
 import { completionScript, SHELLS } from './scripts.js';
@@ -9,7 +9,7 @@ import { completionScript, SHELLS } from './scripts.js';
 /** A user without pools is probably typing a command for sudo, and gets root's pools. */
 async function poolNames(folders: Folders): Promise<string[]> {
   const own = await definedPools(folders);
-  return own.length > 0 ? own : definedPools(foldersOf(process.env, 0)).catch(orElse([]));
+  return own.length > 0 ? own : definedPools(resolveUserFolders(process.env, 0)).catch(orElse([]));
 }
 
 /** @param wholeProgram builds the command with all verbs */

@@ -24,7 +24,7 @@ export const pathOfFile = (file: string): string | undefined =>
  * Reads a file, a pipe or standard input, and stops once it has more than `bytesMax`.
  * @param what how an error names the file, such as "the key file"
  */
-export async function readUpTo(file: string, what: string, bytesMax: number): Promise<Buffer> {
+export async function readLimited(file: string, what: string, bytesMax: number): Promise<Buffer> {
   const path = pathOfFile(file);
   const pieces: Buffer[] = [];
   let bytes = 0;
@@ -47,7 +47,7 @@ export async function readUpTo(file: string, what: string, bytesMax: number): Pr
 /** Reads a file that may hold a secret. @throws OperatingError EINVAL if it is too large, or the error of the read */
 export async function readSavedBytes(file: string, what: string): Promise<Buffer> {
   nativeIo().forbidCoreDumps();
-  const bytes = await readUpTo(file, what, FILE_BYTES_MAX);
+  const bytes = await readLimited(file, what, FILE_BYTES_MAX);
   if (bytes.length <= FILE_BYTES_MAX) return bytes;
   throw new OperatingError('EINVAL', `${what} is larger than 1 MiB`, { path: pathOfFile(file) });
 }
@@ -91,7 +91,7 @@ const STAND_INS: readonly (readonly [RegExp, string])[] = [
 ];
 
 /** @throws OperatingError EINVAL if the text is an encrypted secret, or a reference to one */
-export function checkIsNoStandIn(text: string, what: string, path?: string): void {
+export function refuseSecretPlaceholder(text: string, what: string, path?: string): void {
   const [, tool] = STAND_INS.find(([pattern]) => pattern.test(text)) ?? [];
   if (tool === undefined) return;
   throw new OperatingError('EINVAL', `${what} does not hold a secret, but what ${tool} keeps in its place`, {
@@ -106,10 +106,10 @@ export function checkIsNoStandIn(text: string, what: string, path?: string): voi
  */
 export async function readSecretText(file: string, what: string): Promise<string> {
   const bytes = await readSavedBytes(file, what);
-  checkIsNoStandIn(bytes.toString('latin1'), what, pathOfFile(file));
+  refuseSecretPlaceholder(bytes.toString('latin1'), what, pathOfFile(file));
   const text = decodeText(bytes) ?? decodeWestern(bytes) ?? refuseEncoding(file, what);
   const secret = trimInvisible(text).replaceAll('\r\n', '\n');
-  checkIsNoStandIn(secret, what, pathOfFile(file));
+  refuseSecretPlaceholder(secret, what, pathOfFile(file));
   if (secret === '') throw new OperatingError('EINVAL', `${what} is empty`, { path: pathOfFile(file) });
   return secret;
 }

@@ -7,7 +7,7 @@ import { readSuperblock } from '../../data/disk/identity/superblock-file.js';
 import type { Superblock } from '../../data/disk/identity/superblock.js';
 import { objectOpener } from '../../data/disk/object/object-opener.js';
 import type { ClusterSettings } from '../../pool/config/cluster-settings.js';
-import { serviceManagerOf } from '../../pool/process/service-manager.js';
+import { findServiceManager } from '../../pool/process/service-manager.js';
 
 const START_EXTENSION_MS = 60_000;
 
@@ -21,7 +21,7 @@ export async function readClusterSuperblock({ name, partition, etcd }: ClusterSe
       hint: `Give the cluster's name, ${name}.`,
     });
   }
-  const manager = serviceManagerOf(process.env, process.pid);
+  const manager = findServiceManager(process.env, process.pid);
   const kv = await connectEtcd(etcd, name);
   try {
     const witness = new WitnessClient(kv, name, partition);

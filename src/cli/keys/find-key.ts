@@ -3,7 +3,7 @@
  * last daemon, `--key-file`, a systemd credential, the key file that the definition names, and the terminal.
  */
 import { join } from 'node:path';
-import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from './unlock.js';
+import { readEncryptedDisks, collectSlotLists, openKeySlots, type Unlocked } from './unlock.js';
 import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { newestAuthentic } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
@@ -11,7 +11,7 @@ import type { Secret } from '../../base/crypto/secret.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import { KEY_NAME, takeKeyDescriptor } from '../../pool/process/key-descriptor.js';
-import { serviceManagerOf } from '../../pool/process/service-manager.js';
+import { findServiceManager } from '../../pool/process/service-manager.js';
 import { storedDescriptor } from '../../pool/process/takeover.js';
 import { type KeyContext, credentialName } from './key-context.js';
 import { askPassphrase, isTyped, readKeyFile, readSecretFile } from './read-secret.js';
@@ -24,7 +24,7 @@ type Pool = Pick<PoolDefinition, 'name' | 'poolId' | 'encryption'>;
 /** Only `unlockPool` calls this. */
 export async function findKey(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys> {
   const { poolId } = definition;
-  const lists = slotListsOf(await readEncryptedDisks(context.folders, definition));
+  const lists = collectSlotLists(await readEncryptedDisks(context.folders, definition));
   const stored = storedDescriptor(process.env, process.pid, KEY_NAME);
   if (stored !== undefined) {
     const keys = takeKeyDescriptor(stored);
@@ -32,7 +32,7 @@ export async function findKey(context: KeyContext, definition: PoolDefinition): 
       context.unlocked = { poolId, keys };
       return context.unlocked.keys;
     }
-    serviceManagerOf(process.env, process.pid)?.discard(KEY_NAME);
+    findServiceManager(process.env, process.pid)?.discard(KEY_NAME);
   }
   const unlocked = await unlockSlots(context, definition, lists);
   return unlocked.keys;
@@ -52,15 +52,15 @@ export async function unlockSlots(context: KeyContext, pool: Pool, lists: readon
 async function fromFile(context: KeyContext, pool: Pool, lists: readonly KeySlotList[]): Promise<Unlocked | undefined> {
   const { keyFile, output } = context;
   if (keyFile !== undefined) {
-    return isTyped(context, keyFile) ? undefined : unlock(pool, lists, await readKeyFile(context, keyFile));
+    return isTyped(context, keyFile) ? undefined : openKeySlots(pool, lists, await readKeyFile(context, keyFile));
   }
   const credential = await readCredential(pool.name);
-  if (credential !== undefined) return unlock(pool, lists, credential);
+  if (credential !== undefined) return openKeySlots(pool, lists, credential);
 
   const remembered = pool.encryption?.keyFile;
   if (remembered === undefined) return undefined;
   try {
-    return await unlock(pool, lists, await readKeyFile(context, remembered));
+    return await openKeySlots(pool, lists, await readKeyFile(context, remembered));
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
     const cause = `the remembered key file does not unlock pool "${pool.name}": ${message}`;
@@ -94,7 +94,7 @@ async function fromTerminal(context: KeyContext, pool: Pool, lists: readonly Key
   for (let attempt = 1; ; attempt++) {
     const secret = await askPassphrase(context, `Passphrase or recovery key for pool "${pool.name}": `);
     try {
-      return await unlock(pool, lists, secret);
+      return await openKeySlots(pool, lists, secret);
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       if (code !== 'EACCES' || attempt === TYPED_ATTEMPTS) throw thrown;

@@ -5,7 +5,7 @@ import type { NewSlot } from '../../base/crypto/key-slots.js';
 import { Secret } from '../../base/crypto/secret.js';
 import { ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import { shellWord } from '../../base/printable.js';
+import { shellWordForMessage } from '../../base/printable.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import { readSavedBytes, readSecretText, STANDARD_INPUT } from '../input/saved-file.js';
 import type { KeyContext } from './key-context.js';
@@ -27,7 +27,7 @@ export function isTyped({ output }: KeyContext, file: string | undefined): file 
 export async function warnOfReaders({ output }: KeyContext, file: string): Promise<void> {
   const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
   if (found?.isFile() === true && (found.mode & 0o044) !== 0) {
-    output.warning(`other users can read the key file. Protect it: chmod 600 ${shellWord(resolve(file))}`);
+    output.warning(`other users can read the key file. Protect it: chmod 600 ${shellWordForMessage(resolve(file))}`);
   }
 }
 
@@ -211,6 +211,6 @@ export async function firstSecrets(
   ];
 }
 
-export function placesOf({ members, lastMountpoint }: PoolDefinition): PoolPlaces {
+export function listPoolPlaces({ members, lastMountpoint }: PoolDefinition): PoolPlaces {
   return { directories: members.map(({ directory }) => directory), mountpoint: lastMountpoint };
 }

@@ -16,7 +16,7 @@ import { OperatingError } from '../../base/errors.js';
 import { refuseDestroyed } from '../../pool/config/destroy-record.js';
 import type { Folders } from '../../pool/config/folders.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
-import { isEncrypted, type Superblock } from '../../data/disk/identity/superblock.js';
+import { isEncryptedPool, type Superblock } from '../../data/disk/identity/superblock.js';
 import { placeOpener } from '../../data/disk/places.js';
 import { notEncrypted } from '../../pool/key-check.js';
 import { PlannedOutages } from '../../pool/members/planned-outages.js';
@@ -37,7 +37,7 @@ export interface Unlocked {
  */
 export async function readEncryptedDisks(folders: Folders, definition: PoolDefinition): Promise<readonly Superblock[]> {
   const superblocks = await readSuperblocks(folders, definition);
-  if (!superblocks.some(isEncrypted)) throw notEncrypted(definition);
+  if (!superblocks.some(isEncryptedPool)) throw notEncrypted(definition);
   return superblocks;
 }
 
@@ -52,7 +52,7 @@ async function readSuperblocks(folders: Folders, definition: PoolDefinition): Pr
   return superblocks;
 }
 
-export function slotListsOf(superblocks: readonly Superblock[]): KeySlotList[] {
+export function collectSlotLists(superblocks: readonly Superblock[]): KeySlotList[] {
   return superblocks.map(({ keySlots }) => keySlots).filter((list) => list !== undefined);
 }
 
@@ -61,7 +61,7 @@ export function slotListsOf(superblocks: readonly Superblock[]): KeySlotList[] {
  * that claims to be the newest locks no key out. A slot counts only if it is also in the newest authentic list.
  * @throws OperatingError EACCES if the secret opens no slot in force; EBADMSG if no list is authentic
  */
-export async function unlock(
+export async function openKeySlots(
   { name, poolId }: Pick<PoolDefinition, 'name' | 'poolId'>,
   lists: readonly KeySlotList[],
   secret: Secret,

@@ -3,15 +3,15 @@
  * to do.
  */
 import { systemClock, systemRandom } from '../../base/async/clock.js';
-import { cipherFor } from '../../base/crypto/message-cipher.js';
+import { createCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
-import { AdminLog, beginAdminAction, type Failure } from '../../admin/monitoring/audit/admin-log.js';
-import type { Result } from '../../admin/monitoring/audit/line.js';
+import { AdminLog, beginAdminAction, type AuditedFailure } from '../../admin/monitoring/audit/admin-log.js';
+import type { AuditResult } from '../../admin/monitoring/audit/line.js';
 import { poolPaths } from '../../pool/config/folders.js';
 import { definitionPath, isPoolName, readDefinition } from '../../pool/config/pool-definition.js';
 import { ownCaller } from '../../admin/monitoring/audit/caller.js';
-import type { Context } from './context.js';
+import type { CommandContext } from './context.js';
 
 type Details = Readonly<Record<string, unknown>>;
 
@@ -20,11 +20,11 @@ type Details = Readonly<Record<string, unknown>>;
  * Nothing is recorded for a pool that is not defined, since its log would be left behind.
  */
 export function beginAction(
-  context: Context,
+  context: CommandContext,
   pool: string,
   operation: string,
   details: Details = {},
-): (outcome: Result | Failure) => Promise<void> {
+): (outcome: AuditResult | AuditedFailure) => Promise<void> {
   const { folders, output } = context;
   const failed = ({ message }: OperatingError): void => {
     output.warning(`the audit log cannot be written: ${message}`);
@@ -41,14 +41,19 @@ export function beginAction(
       poolPaths(folders, pool).audit,
       systemClock,
       failed,
-      cipherFor('audit', { keys, random: systemRandom }),
+      createCipher('audit', { keys, random: systemRandom }),
     );
     await log.record(action, exposed ? { code: outcome.code } : outcome);
   };
 }
 
 /** Records an action that has already succeeded. */
-export function recordSuccess(context: Context, pool: string, operation: string, details?: Details): Promise<void> {
+export function recordSuccess(
+  context: CommandContext,
+  pool: string,
+  operation: string,
+  details?: Details,
+): Promise<void> {
   const record = beginAction(context, pool, operation, details);
   return record('ok');
 }
@@ -58,7 +63,7 @@ export function recordSuccess(context: Context, pool: string, operation: string,
  * @param work calls `started` before a long change, so that the log shows it even if the command is killed
  */
 export async function audited<T>(
-  context: Context,
+  context: CommandContext,
   pool: string,
   operation: string,
   details: Details,

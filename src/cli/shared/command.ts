@@ -2,26 +2,26 @@
  * Turns the declaration of a command into a part of commander's tree, and gives the command what it needs when it runs.
  */
 import { Argument, Option, type Command } from 'commander';
-import type { Fields } from '../../admin/api/operation.js';
+import type { RequestFields } from '../../admin/api/operation.js';
 import type { Requester } from '../../admin/operations.js';
 import { refuse } from '../../base/errors.js';
 import { hasRawBytes } from '../../base/printable.js';
 import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
 import { foldersOfPool } from '../../pool/config/state-on-disks.js';
-import type { Context } from './context.js';
+import type { CommandContext } from './context.js';
 import { failsCheck } from './exit-codes.js';
 import type { Output } from './output.js';
-import type { ClusterName, Given, Parameter, Takes } from './parameters.js';
-import { type Asked, type Cluster, firstPartition, reachOf, scopedClient } from './partitions.js';
+import type { ClusterName, Given, CommandParameter, Takes } from './parameters.js';
+import { type AskedPartitions, type Cluster, firstPartition, resolveReach, scopedClient } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
-import { runInTurns, turnsOf, watchOptions } from './repetitions.js';
+import { runInTurns, splitIntoTurns, watchOptions } from './repetitions.js';
 import { expandHome, takesPath } from '../input/typed-paths.js';
-import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
+import { type PoolWork, type WithPoolOptions, withPool } from './with-pool.js';
 
 /** The context of a running command. Its functions reach the pool that the command's argument names. */
-export interface Session extends Context {
+export interface CommandSession extends CommandContext {
   /** The session itself, for a command that takes it apart. */
-  readonly context: Session;
+  readonly context: CommandSession;
   /** The name of the pool. Empty if the command names no pool. */
   readonly pool: string;
   /** In a cluster: which partitions a definition concerns, unless the daemon decides that. */
@@ -29,7 +29,7 @@ export interface Session extends Context {
   /** The cluster, if the command covers all its partitions. `forPartitions` then reaches them. */
   readonly whole?: Cluster | undefined;
   /** While such a command shows the answer of one partition: that partition, and what differs in its request. */
-  readonly part?: { readonly partition: number; readonly fields?: Fields | undefined };
+  readonly part?: { readonly partition: number; readonly fields?: RequestFields | undefined };
   /** While a command runs for one value of an option after another: which run this is. */
   readonly turn?: { readonly isFirst: boolean; readonly isLast: boolean; readonly all: Invocation['turns'] };
   /** The command's full name, such as "disk add". */
@@ -38,9 +38,9 @@ export interface Session extends Context {
   readonly typedVerb: string | undefined;
   /** Ends the command with a usage error. */
   readonly usage: (message: string) => never;
-  readonly open: <T>(work: Work<T>, options?: WithPoolOptions) => Promise<T>;
+  readonly open: <T>(work: PoolWork<T>, options?: WithPoolOptions) => Promise<T>;
   /** Works like `open`, for work that changes nothing. */
-  readonly read: <T>(work: Work<T>) => Promise<T>;
+  readonly read: <T>(work: PoolWork<T>) => Promise<T>;
   /** Sends a single request. The table of operations decides whether a closed pool is opened read-only for it. */
   readonly send: Requester;
   /** Works like `send`, and prints the pool's name and the answer if `--json` was given. */
@@ -60,10 +60,10 @@ interface Declaration<T extends Takes> extends Help {
   readonly clusterName?: ClusterName;
 }
 
-type Action<T extends Takes> = (session: Session, given: Given<T>) => Promise<unknown>;
+type Action<T extends Takes> = (session: CommandSession, given: Given<T>) => Promise<unknown>;
 
 /** Adds a command to its parent. */
-export type Declared = (parent: Command, context: Context, hidden?: boolean) => Command;
+export type Declared = (parent: Command, context: CommandContext, hidden?: boolean) => Command;
 
 /**
  * The verbs that never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help
@@ -123,7 +123,7 @@ export const noun = (name: string, description: string, help: Help) => ({
 function addParameter(
   to: Command,
   spelling: string,
-  { about, collect, convert, choices, required, conflicts = [], ...rest }: Parameter,
+  { about, collect, convert, choices, required, conflicts = [], ...rest }: CommandParameter,
 ): string {
   const added = spelling.startsWith('-') ? new Option(spelling, about) : new Argument(spelling, about);
   if (rest.default !== undefined) added.default(rest.default);
@@ -141,7 +141,7 @@ function addParameter(
 
 const declaredParameters = new WeakMap<Command, readonly Added[]>();
 
-export const parametersOf = (command: Command): readonly Added[] => declaredParameters.get(command) ?? [];
+export const listDeclaredParameters = (command: Command): readonly Added[] => declaredParameters.get(command) ?? [];
 
 function declaring(worksRemotely: boolean) {
   return <const T extends Takes>(
@@ -170,10 +170,10 @@ function declaring(worksRemotely: boolean) {
 
 /** A command line that was checked and converted. */
 interface Invocation {
-  readonly session: Session;
+  readonly session: CommandSession;
   /** The values for each run. There are several only if an option with `repetition: 'each'` was repeated. */
   readonly turns: readonly Record<string, unknown>[];
-  readonly asked: Asked;
+  readonly asked: AskedPartitions;
   readonly hasOwnAll: boolean;
 }
 
@@ -186,7 +186,7 @@ function runTurns<T extends Takes>(
   let latest = session;
   const runs = turns.map((given) => (output: Output) => {
     const turn = { isFirst: given === turns[0], isLast: given === turns.at(-1), all: turns };
-    latest = sessionOf({ ...latest, output, turn });
+    latest = createSession({ ...latest, output, turn });
     return runAction(action, latest, given, invocation, meaning);
   });
   return runInTurns(session.output, runs);
@@ -194,12 +194,12 @@ function runTurns<T extends Takes>(
 
 async function runAction<T extends Takes>(
   action: Action<T>,
-  session: Session,
+  session: CommandSession,
   given: Record<string, unknown>,
   { asked, hasOwnAll }: Invocation,
   meaning: ClusterName | undefined,
 ): Promise<unknown> {
-  const reaching = reachOf(
+  const reaching = resolveReach(
     session,
     session.title,
     asked === 'host' ? undefined : meaning,
@@ -208,7 +208,7 @@ async function runAction<T extends Takes>(
     hasOwnAll,
   );
   const reach = await reaching.catch(failsCheck(given.check === true));
-  const own = sessionOf({ ...session, ...reach });
+  const own = createSession({ ...session, ...reach });
   const impliesAll = hasOwnAll && reach.partitions === 'all' && given.partition === undefined;
   return action(own, (impliesAll ? { ...given, all: true } : given) as Given<T>).finally(() => {
     // The next run must not ask for the key again.
@@ -218,7 +218,7 @@ async function runAction<T extends Takes>(
 
 function addParameters(to: Command, takes: Takes, meaning: ClusterName | undefined, worksRemotely: boolean): Added[] {
   const parameters = Object.entries(takes).map(([spelling, each]) => {
-    const parameter: Parameter = typeof each === 'string' ? { about: each } : each;
+    const parameter: CommandParameter = typeof each === 'string' ? { about: each } : each;
     return {
       ...parameter,
       name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'),
@@ -252,10 +252,10 @@ const KEY_FILE_HELP = 'unlock an encrypted pool with the key or passphrase in th
 
 /** Declares a command that works only on this machine, and refuses `--endpoint`. */
 export const command = declaring(false);
-/** Declares a command that also works with `--endpoint`. It must respect `Context.remote`. */
+/** Declares a command that also works with `--endpoint`. It must respect `CommandContext.remote`. */
 export const remoteCommand = declaring(true);
 
-interface Added extends Parameter {
+interface Added extends CommandParameter {
   /** As it is typed, such as `--dry-run` or `<USER>`. */
   readonly name: string;
   /** The name of its value, such as `dryRun`. */
@@ -281,7 +281,7 @@ function alignArguments(
   parameters: readonly Added[],
   options: Options,
   isRemote: boolean,
-  usage: Session['usage'],
+  usage: CommandSession['usage'],
 ): void {
   const replacingPath = parameters.find(({ replacesPath, key }) => replacesPath === true && options[key] !== undefined);
   if (replacingPath !== undefined) {
@@ -306,7 +306,7 @@ function alignArguments(
 function refuseLocalOptions(
   parameters: readonly Added[],
   options: Options,
-  usage: Session['usage'],
+  usage: CommandSession['usage'],
   what = '--endpoint',
 ): void {
   const refused = parameters.find(({ local, key }) => local === true && options[key] !== undefined);
@@ -314,14 +314,21 @@ function refuseLocalOptions(
   if (options.keyFile !== undefined) usage(`option '--key-file' cannot be used with ${what}`);
 }
 
-async function connectRemote({ output }: Context, endpoint: string | undefined): Promise<Context['remote']> {
+async function connectRemote(
+  { output }: CommandContext,
+  endpoint: string | undefined,
+): Promise<CommandContext['remote']> {
   if (endpoint === undefined) return undefined;
   const { remotePools } = await import('./remote.js');
   return remotePools(output, endpoint);
 }
 
 /** Returns the way to the store of a host, if the pool's name has the form CLUSTER@HOST. */
-async function hostStoreOf(context: Context, endpoint: string | undefined, pool: unknown): Promise<Context['remote']> {
+async function hostStoreOf(
+  context: CommandContext,
+  endpoint: string | undefined,
+  pool: unknown,
+): Promise<CommandContext['remote']> {
   const [cluster = '', host = '', more] = typeof pool === 'string' ? pool.split('@') : [];
   if (more !== undefined || !isPoolName(cluster) || !isPoolName(host)) return undefined;
   // A mount point may have such a name too.
@@ -373,7 +380,7 @@ function wantsAllPartitions(parameters: readonly Added[], options: Options): boo
 
 /** Checks and converts the command line. A command that refuses `--endpoint` has touched nothing by then. */
 async function begin(
-  context: Context,
+  context: CommandContext,
   chosen: Command,
   parameters: readonly Added[],
   worksRemotely: boolean,
@@ -383,7 +390,7 @@ async function begin(
   const values = chosen.processedArgs as unknown[];
   const options = chosen.optsWithGlobals<Options>();
   context.output.wantsJson = options.json === true;
-  const combinations = turnsOf(chosen, parameters, context.output, usage);
+  const combinations = splitIntoTurns(chosen, parameters, context.output, usage);
   const keyFile = readValue({ name: '--key-file', isPath: true }, options.keyFile) as string | undefined;
 
   // The `--endpoint` after "share" is an option of that command, and names no other machine.
@@ -421,7 +428,7 @@ async function begin(
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const typedVerb = chosen.parent?.args[0];
-  const session = sessionOf({ ...context, folders, remote, keyFile, pool, title, usage, typedVerb });
+  const session = createSession({ ...context, folders, remote, keyFile, pool, title, usage, typedVerb });
 
   const invocation = { session, turns, hasOwnAll: parameters.some(({ meansCluster }) => meansCluster === true) };
   if (store !== undefined) return { ...invocation, asked: 'host' };
@@ -429,9 +436,11 @@ async function begin(
   return { ...invocation, asked: typedPool === pool ? 'name' : 'one' };
 }
 
-export function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 'ask'>): Session {
+export function createSession(
+  fields: Omit<CommandSession, 'context' | 'open' | 'read' | 'send' | 'ask'>,
+): CommandSession {
   const { pool, title, output, partitions } = fields;
-  const session: Session = {
+  const session: CommandSession = {
     ...fields,
     get context() {
       return session;

@@ -1,29 +1,29 @@
 /** Shows the answers of a cluster's partitions side by side, and derives one exit code from them. */
 import {
   commonError,
-  type Coverage,
-  emptyCoverage,
+  type PartitionCoverage,
+  emptyPartitionCoverage,
   fanOut,
   isNotHere,
   numbersBelow,
   recordOutcome,
 } from '../../admin/api/fan-out.js';
-import { answerIn, withFanOut } from '../../admin/client/all-partitions.js';
-import { fieldsOf } from '../../admin/monitoring/audit/filter.js';
-import type { Client, ControlRequest, Requester } from '../../admin/operations.js';
+import { unwrapPartitionAnswer, withFanOut } from '../../admin/client/all-partitions.js';
+import { asFields } from '../../admin/monitoring/audit/filter.js';
+import type { DaemonClient, ControlRequest, Requester } from '../../admin/operations.js';
 import { type PartitionAnswer, PartitionAnswers } from '../../admin/partition-answers.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
 import { refuse } from '../../base/errors.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { readDefinition } from '../../pool/config/pool-definition.js';
-import { errorFrom } from '../../pool/process/error-message.js';
-import { type Session, sessionOf } from './command.js';
-import { exitCodeOf, exitCodes } from './exit-codes.js';
+import { reviveErrorMessage } from '../../pool/process/error-message.js';
+import { type CommandSession, createSession } from './command.js';
+import { chooseExitCode, exitCodes } from './exit-codes.js';
 import type { Cluster } from './partitions.js';
 import { closing, type OpenedPool, withPool, type WithPoolOptions } from './with-pool.js';
 
 /** Shows a command's result for one pool. It gets the session of one partition, or that of the command itself. */
-export type Show = (session: Session, client: Client, opened: OpenedPool) => Promise<unknown>;
+export type Show = (session: CommandSession, client: DaemonClient, opened: OpenedPool) => Promise<unknown>;
 
 interface Layout {
   /** The lines name their partitions themselves. Failures are then warnings, and the exit code is 1. */
@@ -39,12 +39,12 @@ interface Shown {
 
 /** A missing partition matters most, and a fault that remains in one more than a repair in another. */
 export function exitCodeOfPartitions(
-  { covered, missing }: Coverage<Pick<Shown, 'exitCode'>>,
+  { covered, missing }: PartitionCoverage<Pick<Shown, 'exitCode'>>,
   hasGaps: boolean,
   { isBrief }: Layout = {},
 ): number {
   const failure = [...missing.values()].at(-1);
-  if (failure !== undefined) return isBrief === true ? exitCodes.failed.code : exitCodeOf(failure);
+  if (failure !== undefined) return isBrief === true ? exitCodes.failed.code : chooseExitCode(failure);
   const codes = [...covered.values()].map(({ exitCode }) => exitCode);
   if (hasGaps) codes.push(exitCodes.incomplete.code);
   return codes.find((code) => code !== 0 && code !== exitCodes.repaired.code) ?? Math.max(0, ...codes);
@@ -54,13 +54,16 @@ class Report {
   #hasPrinted = false;
 
   constructor(
-    private readonly session: Session,
+    private readonly session: CommandSession,
     private readonly whole: Cluster,
     private readonly layout: Layout,
   ) {}
 
   /** Runs `work` with the session of a partition, whose texts get a heading. */
-  async section(part: NonNullable<Session['part']>, work: (session: Session) => Promise<unknown>): Promise<Shown> {
+  async section(
+    part: NonNullable<CommandSession['part']>,
+    work: (session: CommandSession) => Promise<unknown>,
+  ): Promise<Shown> {
     const { session, whole } = this;
     const { output } = session;
     let needsHeading = whole.partitions > 1 && this.layout.isBrief !== true;
@@ -72,7 +75,7 @@ class Report {
       this.#hasPrinted = true;
     });
     const pool = partitionName(whole.cluster, part.partition);
-    const ownSession = sessionOf({ ...session, pool, output: own, partitions: 'one', whole: undefined, part });
+    const ownSession = createSession({ ...session, pool, output: own, partitions: 'one', whole: undefined, part });
     try {
       await work(ownSession);
       return { document: own.document, exitCode: Number(process.exitCode ?? 0) };
@@ -85,14 +88,14 @@ class Report {
   }
 
   /** @throws OperatingError if all partitions have the same one */
-  finish(coverage: Coverage<Shown>, gaps: readonly string[] = []): void {
+  finish(coverage: PartitionCoverage<Shown>, gaps: readonly string[] = []): void {
     const { output, title } = this.session;
     const { cluster } = this.whole;
     const isBrief = this.layout.isBrief === true;
     const common = commonError(coverage);
     if (common !== undefined && !isBrief) throw common;
     const partitions = [...coverage.covered].map(([partition, { document }]) => {
-      const fields = Array.isArray(document) ? { items: document } : fieldsOf(document);
+      const fields = Array.isArray(document) ? { items: document } : asFields(document);
       return { pool: partitionName(cluster, partition), partition, ...fields };
     });
     const failed = [...coverage.missing].map(([partition, error]) => ({
@@ -119,7 +122,7 @@ class Report {
 }
 
 /** @throws OperatingError ENOTCONN if the node does not run */
-async function connect({ remote, folders }: Session, pool: string): Promise<Client> {
+async function connect({ remote, folders }: CommandSession, pool: string): Promise<DaemonClient> {
   if (remote !== undefined) return remote(pool);
   const client = await reachDaemon(folders, await readDefinition(folders, pool));
   return client ?? refuse('ENOTCONN', `the node does not serve pool "${pool}"`);
@@ -129,25 +132,25 @@ async function connect({ remote, folders }: Session, pool: string): Promise<Clie
  * Shows what the node has answered for a partition. Further requests, as for the progress of a job, go to its leader.
  */
 async function showAnswer(
-  session: Session,
+  session: CommandSession,
   answer: PartitionAnswer,
   show: Show,
   { showsAbsent }: Layout,
 ): Promise<void> {
   const { error } = answer.first;
   const isUnasked = error !== undefined && (isNotHere(error) ? showsAbsent !== true : error.code === 'ENOTCONN');
-  if (isUnasked) throw errorFrom(error);
-  let leader: Client | undefined;
+  if (isUnasked) throw reviveErrorMessage(error);
+  let leader: DaemonClient | undefined;
   const request = async (sent: ControlRequest): Promise<unknown> => {
     const step = answer.take(sent);
-    if (step !== undefined) return answerIn(await step);
+    if (step !== undefined) return unwrapPartitionAnswer(await step);
     leader ??= await connect(session, session.pool);
     return leader.request(sent);
   };
   const client = { request: request as Requester, close: () => leader?.close() };
   await closing(client, () => show(session, client, { unmounted: false }));
   const last = await answer.last();
-  if (last.error !== undefined && !isNotHere(last.error)) throw errorFrom(last.error);
+  if (last.error !== undefined && !isNotHere(last.error)) throw reviveErrorMessage(last.error);
 }
 
 /**
@@ -155,7 +158,7 @@ async function showAnswer(
  * `show` prints the answer of each partition.
  */
 export async function forPartitions(
-  session: Session,
+  session: CommandSession,
   request: ControlRequest,
   show: Show,
   options: WithPoolOptions & Layout = {},
@@ -166,8 +169,8 @@ export async function forPartitions(
     return;
   }
   const report = new Report(session, whole, options);
-  const coverage = emptyCoverage<Shown>();
-  const showAll = async (node: Pick<Client, 'request'>): Promise<readonly string[]> => {
+  const coverage = emptyPartitionCoverage<Shown>();
+  const showAll = async (node: Pick<DaemonClient, 'request'>): Promise<readonly string[]> => {
     const answers = new PartitionAnswers(node, request);
     let previous = -1;
     for await (const answer of answers) {
@@ -181,7 +184,8 @@ export async function forPartitions(
     }
     return answers.gaps;
   };
-  const connectTo = (partition: number): Promise<Client> => connect(session, partitionName(whole.cluster, partition));
+  const connectTo = (partition: number): Promise<DaemonClient> =>
+    connect(session, partitionName(whole.cluster, partition));
   const gaps = await withPool(session, session.pool, session.title, (node) =>
     withFanOut(node, whole, connectTo, showAll),
   );
@@ -190,8 +194,8 @@ export async function forPartitions(
 
 /** For work that the command does itself, such as a repair while all nodes are stopped. */
 export async function inEachPartition(
-  session: Session,
-  work: (session: Session) => Promise<unknown>,
+  session: CommandSession,
+  work: (session: CommandSession) => Promise<unknown>,
   layout: Layout = {},
 ): Promise<void> {
   const { whole } = session;

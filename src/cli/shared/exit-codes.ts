@@ -66,7 +66,7 @@ export function refusesTransfer(codes: readonly string[]): (thrown: unknown) => 
 }
 
 /** Returns the exit code for anything that a verb threw. */
-export function exitCodeOf(thrown: unknown): number {
+export function chooseExitCode(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.ok.code : exitCodes.usage.code;
   if (thrown instanceof CheckFailed) return exitCodes.found.code;
   if (thrown instanceof TransferRefused) return exitCodes.refused.code;

@@ -1,12 +1,12 @@
 /** Fetches the status of pools, and shows the health that the daemon derived. No command judges health by itself. */
 import { requestStatus, poolStatus } from '../../admin/client/pool-status.js';
-import type { Client } from '../../admin/operations.js';
+import type { DaemonClient } from '../../admin/operations.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { partitionNames } from '../../pool/config/partition-name.js';
 import { definedPools, readDefinition } from '../../pool/config/pool-definition.js';
 import type { PoolHealth, StatusReport } from '../../admin/monitoring/api/status-report.js';
-import type { Context } from './context.js';
-import { exitCodeOf } from './exit-codes.js';
+import type { CommandContext } from './context.js';
+import { chooseExitCode } from './exit-codes.js';
 import type { Output } from './output.js';
 
 export type HealthSummary = Pick<StatusReport, 'health' | 'problems'>;
@@ -24,12 +24,12 @@ export function printHealth(output: Output, { health, problems }: HealthSummary)
 }
 
 /** Returns the status of a pool. It does not open a closed one. */
-export async function statusOf({ folders, remote }: Context, name: string): Promise<StatusReport> {
+export async function fetchPoolStatus({ folders, remote }: CommandContext, name: string): Promise<StatusReport> {
   return remote === undefined ? poolStatus(folders, await readDefinition(folders, name)) : requestStatus(remote(name));
 }
 
 /** Probes the pool's disks and returns its health. It is unknown to a token whose scope lacks `status`. */
-export async function requestHealth(client: Client): Promise<HealthSummary> {
+export async function requestHealth(client: DaemonClient): Promise<HealthSummary> {
   try {
     const { health, problems } = await requestStatus(client);
     return { health, problems };
@@ -43,7 +43,7 @@ export async function requestHealth(client: Client): Promise<HealthSummary> {
  * Returns the status of all known pools. One that cannot be read causes a warning and does not hide the others.
  * @param fails such a pool also sets the exit code, so that a monitor does not mistake it for a healthy one
  */
-export async function allPools(context: Context, fails: boolean): Promise<StatusReport[]> {
+export async function allPools(context: CommandContext, fails: boolean): Promise<StatusReport[]> {
   const { folders, output, remote } = context;
   // An endpoint serves one pool, or the partitions of one cluster.
   let names: readonly string[];
@@ -58,13 +58,13 @@ export async function allPools(context: Context, fails: boolean): Promise<Status
   const reports: StatusReport[] = [];
   for (const name of names) {
     try {
-      reports.push(await statusOf(context, name));
+      reports.push(await fetchPoolStatus(context, name));
     } catch (thrown) {
       const error = asOperatingError(thrown);
       const place = error.path === undefined ? '' : ` (${error.path})`;
       output.warning(`${name}: ${error.message}${place}`);
       if (error.hint !== undefined) output.note(`  what to do: ${error.hint}`);
-      if (fails) process.exitCode = exitCodeOf(error);
+      if (fails) process.exitCode = chooseExitCode(error);
     }
   }
   return reports;

@@ -1,12 +1,12 @@
 /** Reaches the store of a cluster's host through any node, for a name of the form CLUSTER@HOST. */
-import { type Client, operations, type Requester } from '../../admin/operations.js';
+import { type DaemonClient, operations, type Requester } from '../../admin/operations.js';
 import { onHost } from '../../admin/partition-answers.js';
 import { refuse } from '../../base/errors.js';
 import { storePool } from '../../pool/config/partition-name.js';
-import type { Context } from './context.js';
+import type { CommandContext } from './context.js';
 import { withPool } from './with-pool.js';
 
-export function storeClient(context: Context, cluster: string, host: string): Client {
+export function storeClient(context: CommandContext, cluster: string, host: string): DaemonClient {
   const request: Requester = async (sent) => {
     if (operations.get(sent.verb)?.onStore !== true) {
       refuse(

@@ -1,5 +1,5 @@
 /** Keeps the commands that work below the file system from removing locked files and held snapshots unnoticed. */
-import type { Client } from '../../admin/operations.js';
+import type { DaemonClient } from '../../admin/operations.js';
 import { taskPages } from '../../admin/paging.js';
 import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
@@ -11,7 +11,7 @@ import { inspectDisks } from '../../pool/members/inspect.js';
 import { PlannedOutages } from '../../pool/members/planned-outages.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import { beginAction } from './audited.js';
-import type { Context } from './context.js';
+import type { CommandContext } from './context.js';
 import { formatLockEnd, formatTime } from './values.js';
 import { withPool, type WithPoolOptions } from './with-pool.js';
 
@@ -33,7 +33,7 @@ export async function hasUsed(folders: Folders, name: string, feature: OptionalF
  * @param verb the command, which has the option --ignore-locks
  * @throws OperatingError EPERM if a lock or a hold is in force, or if the pool has had locks and cannot be opened
  */
-export async function refuseLockedPool(context: Context, name: string, verb: string): Promise<void> {
+export async function refuseLockedPool(context: CommandContext, name: string, verb: string): Promise<void> {
   // A wrong key is an error of its own, and must not pass for a pool that cannot be opened.
   const definition = context.keyFile === undefined ? undefined : await findDefinition(context.folders, name);
   if (definition !== undefined) await unlockToOpen(context, definition);
@@ -54,7 +54,7 @@ const inspecting = (verb: string): WithPoolOptions => ({
   repairs: verb === 'index import',
 });
 
-async function refuseLocks(context: Context, name: string, verb: string): Promise<void> {
+async function refuseLocks(context: CommandContext, name: string, verb: string): Promise<void> {
   if (await hasUsed(context.folders, name, 'snapshots')) await refuseHeldSnapshots(context, name, verb);
   if (!(await hasUsed(context.folders, name, 'locks'))) return;
   const hint = 'Nothing was changed. To proceed although locked files may be lost, add --ignore-locks.';
@@ -75,7 +75,7 @@ async function refuseLocks(context: Context, name: string, verb: string): Promis
   }
 }
 
-async function heldSnapshots(client: Client): Promise<ListedSnapshot[]> {
+async function heldSnapshots(client: DaemonClient): Promise<ListedSnapshot[]> {
   const held: ListedSnapshot[] = [];
   for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false })) {
     held.push(...items.filter(({ held_until: until }) => until !== null));
@@ -87,7 +87,7 @@ async function heldSnapshots(client: Client): Promise<ListedSnapshot[]> {
  * Most pools with snapshots have no hold, so one that cannot be opened gets only a warning, unless it merely was not
  * unlocked.
  */
-async function refuseHeldSnapshots(context: Context, name: string, verb: string): Promise<void> {
+async function refuseHeldSnapshots(context: CommandContext, name: string, verb: string): Promise<void> {
   const definition = await findDefinition(context.folders, name);
   const isEncrypted = definition?.encryption !== undefined;
   const hint = 'Nothing was changed. To proceed although held snapshots may be lost, add --ignore-locks.';

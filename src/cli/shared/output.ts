@@ -7,9 +7,9 @@ import { Buffer } from 'node:buffer';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { decodeName, printable, printableJson } from '../../base/printable.js';
 import { withSnakeCase } from '../../admin/monitoring/api/json.js';
-import { progressView, type Progress, type ProgressView } from './progress.js';
+import { progressView, type ProgressBarState, type ProgressView } from './progress.js';
 import { tableLines } from './table.js';
-import { coloursFor, columnsOf, render, wrapWords, type Colours, type TextSink } from './terminal.js';
+import { createColours, terminalColumns, render, wrapWords, type Colours, type TextSink } from './terminal.js';
 
 /** The width of the labels of `field`. */
 const LABEL_COLUMNS = 10;
@@ -37,8 +37,8 @@ export class Output {
     private readonly errors: TextSink = process.stderr,
     private readonly env: NodeJS.ProcessEnv = process.env,
   ) {
-    this.colours = coloursFor(out, env);
-    this.#errorColours = coloursFor(errors, env);
+    this.colours = createColours(out, env);
+    this.#errorColours = createColours(errors, env);
   }
 
   /**
@@ -150,7 +150,7 @@ export class Output {
   }
 
   /** Shows the progress of long work, until the next output or the end of the command. */
-  progress(label: string, progress: Omit<Progress, 'label'>): void {
+  progress(label: string, progress: Omit<ProgressBarState, 'label'>): void {
     this.#beforeText?.();
     this.#progress ??= progressView(this.errors);
     this.#progress.show({ label, ...progress });
@@ -230,7 +230,7 @@ export class Output {
     );
     this.#printRendered(
       tableLines(rendered, {
-        columns: columnsOf(this.out, this.env),
+        columns: terminalColumns(this.out, this.env),
         right,
         prose,
         splitsCells: this.out.isTTY === true,
@@ -271,7 +271,9 @@ export class Output {
 
   /** In a pipe a sentence stays on one line, so that grep finds it. */
   #wrapLines(text: string, indent: number): string[] {
-    return this.out.isTTY === true ? wrapWords(render(text), columnsOf(this.out, this.env) - indent) : [render(text)];
+    return this.out.isTTY === true
+      ? wrapWords(render(text), terminalColumns(this.out, this.env) - indent)
+      : [render(text)];
   }
 
   #write(sink: TextSink, text: string): void {

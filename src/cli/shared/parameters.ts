@@ -19,7 +19,7 @@ export type ClusterName =
   /** The cluster's name stands for partition 0. */
   | 'first';
 
-export interface Parameter {
+export interface CommandParameter {
   readonly about: string;
   /** Combines the values of an option that is repeated. */
   readonly collect?: (text: string, earlier: never) => unknown;
@@ -49,7 +49,7 @@ export interface Parameter {
 }
 
 /** Maps each spelling, such as `<USER>`, `[FILE]` or `--dry-run`, to its description or its details. */
-export type Takes = Readonly<Record<string, string | Parameter>>;
+export type Takes = Readonly<Record<string, string | CommandParameter>>;
 
 /** The values of a command line: `user` for `<USER>`, `dryRun` for `--dry-run`, and `pool` for `<NAME>`. */
 export type Given<T extends Takes> = { readonly [K in keyof T as KeyOf<K>]: Values<T>[K] };
@@ -102,7 +102,7 @@ export const append = (text: string, earlier: readonly string[] = []): string[] 
 /** The names of policies, groups and operations contain no commas, so one word may list several. */
 export const splitNames = (word: string): string[] => word.split(',').map((name) => name.trim());
 
-type Collected = Parameter & { readonly collect: typeof append };
+type Collected = CommandParameter & { readonly collect: typeof append };
 
 export const repeated = (about: string): Collected => ({ about: `${about}; may be repeated`, collect: append });
 export const names = (about: string): Collected => ({
@@ -115,7 +115,7 @@ export const onlyOne = (about: string) => ({ about, repetition: 'refused' }) as 
 export const poolPath = (about: string) => ({ about, inPool: true }) as const;
 
 /** @throws OperatingError EINVAL */
-export function invalid(option: string, text: string, hint: string): never {
+export function refuseValue(option: string, text: string, hint: string): never {
   refuse('EINVAL', `"${text}" is not a valid value for ${option}`, hint);
 }
 
@@ -127,7 +127,7 @@ export function parseSeconds(text: string, option: string): number {
   const ms = parseDuration(text) ?? Infinity;
   return ms <= DURATION_MS_MAX
     ? Math.ceil(ms / 1000)
-    : invalid(option, text, 'Give a duration such as 30m, 12h or 7d.');
+    : refuseValue(option, text, 'Give a duration such as 30m, 12h or 7d.');
 }
 
 /** Parses a time in the future into seconds since 1970. */
@@ -138,17 +138,17 @@ export const parseExpiry = (text: string): number | undefined =>
 /** Parses the value of a variable or a field that stands for an option without a value. */
 export function parseSwitch(text: string, name: string): boolean {
   if (/^(true|on|yes|1|enabled)$/i.test(text)) return true;
-  return /^(false|off|no|0|disabled)$/i.test(text) ? false : invalid(name, text, 'Give true or false.');
+  return /^(false|off|no|0|disabled)$/i.test(text) ? false : refuseValue(name, text, 'Give true or false.');
 }
 
 export function parseLast(text: string): number {
   return parseCount(text) ?? refuse('EINVAL', `"${text}" is not a valid count`, 'Give a whole number, such as 100.');
 }
 
-export function parseOwnerId(text: string, option: string): number {
+export function parseUidOrGid(text: string, option: string): number {
   if (/^\s*\d+\s*$/.test(text) && Number(text) <= OWNER_ID_MAX) return Number(text);
   const idCommand = option === '--uid' ? 'id -u USER' : 'id -g USER';
-  return invalid(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "${idCommand}" prints it.`);
+  return refuseValue(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "${idCommand}" prints it.`);
 }
 
 export function needsConfirmation(what: string): OperatingError {

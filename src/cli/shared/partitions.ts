@@ -2,13 +2,13 @@
  * Decides which partitions of a cluster a command covers. `NAME.N` is one partition. The name alone stands for all of
  * them in a cluster of the scope "all", and otherwise for partition 0 unless the command has `--all`.
  */
-import type { Client } from '../../admin/operations.js';
+import type { DaemonClient } from '../../admin/operations.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
-import type { Context } from './context.js';
+import type { CommandContext } from './context.js';
 import type { ClusterName } from './parameters.js';
 import { askDaemon } from './with-pool.js';
 
@@ -43,7 +43,7 @@ export interface Cluster {
 }
 
 /** Returns the cluster that the pool's definition on this machine names. */
-async function definedCluster({ folders }: Context, pool: string | undefined): Promise<string | undefined> {
+async function definedCluster({ folders }: CommandContext, pool: string | undefined): Promise<string | undefined> {
   if (pool === undefined || !isPoolName(pool)) return undefined;
   const definition = await findDefinition(folders, pool).catch(ignoreFailure);
   return definition?.cluster?.name;
@@ -53,7 +53,11 @@ async function definedCluster({ folders }: Context, pool: string | undefined): P
  * Returns undefined unless the pool is a partition. While the node is not running, the definitions on this machine tell
  * what they can.
  */
-async function clusterOf(context: Context, title: string, pool: string | undefined): Promise<Cluster | undefined> {
+async function clusterOf(
+  context: CommandContext,
+  title: string,
+  pool: string | undefined,
+): Promise<Cluster | undefined> {
   const { remote } = context;
   const ignore = remote === undefined && WORKS_WITHOUT_NODE.test(title) ? ignoreFailure : ignoreNoScope;
   if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(ignore);
@@ -70,7 +74,11 @@ async function clusterOf(context: Context, title: string, pool: string | undefin
 }
 
 /** Returns the name of the pool if the text is `CLUSTER.0`. */
-export async function firstPartition(context: Context, title: string, text: unknown): Promise<string | undefined> {
+export async function firstPartition(
+  context: CommandContext,
+  title: string,
+  text: unknown,
+): Promise<string | undefined> {
   if (typeof text !== 'string' || NEEDS_CLUSTER.test(title)) return undefined;
   const name = /^(.+)\.0$/.exec(text)?.[1];
   if (name === undefined || !isPoolName(`${name}.0`)) return undefined;
@@ -97,15 +105,15 @@ export interface Reach {
  * A command has the option for `all` partitions, the very `name` of its pool, or another spelling, which means `one`
  * partition or the store of a `host`.
  */
-export type Asked = 'all' | 'name' | 'one' | 'host';
+export type AskedPartitions = 'all' | 'name' | 'one' | 'host';
 
 /** @param hasOwnAll the command has an `--all` of its own, and says itself what it covers */
-export async function reachOf(
-  context: Context,
+export async function resolveReach(
+  context: CommandContext,
   title: string,
   meaning: ClusterName | undefined,
   pool: string,
-  asked: Asked,
+  asked: AskedPartitions,
   hasOwnAll = false,
 ): Promise<Reach> {
   if (meaning === undefined || meaning === 'first' || pool === '') return {};
@@ -140,7 +148,7 @@ export async function reachOf(
 }
 
 /** Returns a client whose requests for definitions name their partitions. */
-export async function scopedClient(client: Client, partitions: 'all' | 'one'): Promise<Client> {
+export async function scopedClient(client: DaemonClient, partitions: 'all' | 'one'): Promise<DaemonClient> {
   const { operations } = await import('../../admin/operations.js');
   const isScoped = (verb: string): boolean => Object.hasOwn(operations.get(verb)?.request ?? {}, 'partitions');
   return {

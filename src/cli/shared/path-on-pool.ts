@@ -1,8 +1,8 @@
 /** Finds the pool and the place that a path names: a path on a mount, or a pool and a path from its root. */
 import { stat, lstat } from 'node:fs/promises';
 import { resolve, isAbsolute, join, posix } from 'node:path';
-import type { Place } from '../../admin/api/paths.js';
-import type { Client, ControlRequest, Verb } from '../../admin/operations.js';
+import type { FileReference } from '../../admin/api/paths.js';
+import type { DaemonClient, ControlRequest, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse, orElse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
@@ -13,8 +13,8 @@ import { findDefinition, readDefinition } from '../../pool/config/pool-definitio
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
-import type { Session } from './command.js';
-import type { Context } from './context.js';
+import type { CommandSession } from './command.js';
+import type { CommandContext } from './context.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { forPartitions } from './each-partition.js';
 import { closing, type OpenedPool } from './with-pool.js';
@@ -28,14 +28,14 @@ export const ON_POOL = {
 
 interface PathOnPool extends OpenedPool {
   /** The session of the command, or of one partition. */
-  readonly session: Session;
-  readonly client: Client;
+  readonly session: CommandSession;
+  readonly client: DaemonClient;
   readonly pool: string;
   /**
    * The fields for a request. A path on a mount is sent as its inode, which a daemon of an earlier version understands
    * too.
    */
-  readonly place: Place;
+  readonly place: FileReference;
   /** The absolute path: on this machine or, if a pool was given, from its root. */
   readonly path: string;
   /** Only a path on a mount tells this. */
@@ -50,10 +50,10 @@ interface PathOnPool extends OpenedPool {
  * another user's daemon
  */
 export async function withPath(
-  session: Session,
+  session: CommandSession,
   pool: string | undefined,
   text: string,
-  requestFor: ((place: Place) => ControlRequest) | Verb,
+  requestFor: ((place: FileReference) => ControlRequest) | Verb,
   work: (found: PathOnPool) => Promise<void>,
 ): Promise<void> {
   if (pool === undefined) return onMount(session, text, work);
@@ -76,14 +76,14 @@ export async function withPath(
   }
 
   // A path that leads into the mount may also exist, as it was typed, below the root of the pool.
-  const isAmbiguous = async (client: Client): Promise<boolean> => {
+  const isAmbiguous = async (client: DaemonClient): Promise<boolean> => {
     if (literal === path || text === '.' || text.startsWith('./')) return false;
     // A daemon of an earlier version refuses the request with EPROTO.
     const ignoreMissing = ignoreCodes('ENOENT', 'ENOTDIR', 'EPROTO');
     const found = await client.request({ verb: 'lock-show', path: literal }).catch(ignoreMissing);
     return found !== undefined;
   };
-  const refuseAmbiguous = async (client: Client): Promise<void> => {
+  const refuseAmbiguous = async (client: DaemonClient): Promise<void> => {
     if (await isAmbiguous(client)) {
       refuse(
         'EINVAL',
@@ -95,7 +95,7 @@ export async function withPath(
   // The mount point is that of partition 0, and the node must not get the request before this check.
   if (session.whole !== undefined) await session.read(refuseAmbiguous);
 
-  const show = async (own: Session, client: Client, opened: OpenedPool): Promise<void> => {
+  const show = async (own: CommandSession, client: DaemonClient, opened: OpenedPool): Promise<void> => {
     if (session.whole === undefined) await refuseAmbiguous(client);
     await work({ ...opened, session: own, client, pool: own.pool, place: { path }, path });
   };
@@ -107,14 +107,14 @@ export async function withPath(
 }
 
 /** The mount point of another machine means nothing here. */
-export async function lastMountpoint({ folders, pool, remote }: Session): Promise<string | undefined> {
+export async function lastMountpoint({ folders, pool, remote }: CommandSession): Promise<string | undefined> {
   if (remote !== undefined) return undefined;
   const definition = await readDefinition(folders, pool);
   return definition.lastMountpoint ?? undefined;
 }
 
 /** Returns the absolute path of something that the daemon is to open. Another machine has another working directory. */
-export function serverPath({ remote }: Context, text: string): string {
+export function serverPath({ remote }: CommandContext, text: string): string {
   if (remote && !isAbsolute(text)) {
     refuse('EINVAL', `"${text}" is a relative path`, 'With --endpoint, give an absolute path of that machine.');
   }
@@ -129,7 +129,11 @@ export async function spelledHere(typed: string): Promise<string> {
   return names.join('/');
 }
 
-async function onMount(session: Session, typed: string, work: (found: PathOnPool) => Promise<void>): Promise<void> {
+async function onMount(
+  session: CommandSession,
+  typed: string,
+  work: (found: PathOnPool) => Promise<void>,
+): Promise<void> {
   const { folders } = session;
   const path = await spelledHere(typed);
   const found = await stat(encodeName(path)).catch((error: unknown) => {
@@ -172,7 +176,7 @@ async function onMount(session: Session, typed: string, work: (found: PathOnPool
   });
 }
 
-async function serves(client: Client, device: number): Promise<boolean> {
+async function serves(client: DaemonClient, device: number): Promise<boolean> {
   const { mountpoint } = await client.request({ verb: 'status' });
   if (mountpoint === null) return false;
   const root = await stat(mountpoint).catch(ignoreFailure);

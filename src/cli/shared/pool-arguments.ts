@@ -22,15 +22,15 @@ import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { resolvePlace } from '../../data/disk/places.js';
 import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
-import { isSamePlace } from '../../pool/members/store-disks.js';
-import type { Context } from './context.js';
+import { isSameDiskPlace } from '../../pool/members/store-disks.js';
+import type { CommandContext } from './context.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 
 /** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
 const LITERAL_NAME = new Set(['init', 'mount-helper']);
 
 /** Replaces the pool and disk arguments of the verb that is about to run. */
-export async function resolveArguments(context: Context, verb: Command): Promise<void> {
+export async function resolveArguments(context: CommandContext, verb: Command): Promise<void> {
   if (LITERAL_NAME.has(verb.name())) return;
   const values: unknown[] = verb.processedArgs;
   let pool: string | undefined;
@@ -58,7 +58,7 @@ async function poolName(folders: Folders, text: string): Promise<string> {
   if (text === '' || (isPoolName(text) && (await exists(definitionPath(folders, text))))) return text;
   const physical = await pathResolver();
   const { path } = await physical(text);
-  const found = await poolsAt(folders, path);
+  const found = await findPoolsAtPath(folders, path);
   const [only, other] = found;
   if (only !== undefined && other === undefined) return only.name;
   if (only !== undefined) {
@@ -88,7 +88,7 @@ async function poolName(folders: Folders, text: string): Promise<string> {
  * Damaged definitions are skipped.
  * @param path in the form that the mount table uses
  */
-export async function poolsAt(folders: Folders, path: string): Promise<PoolDefinition[]> {
+export async function findPoolsAtPath(folders: Folders, path: string): Promise<PoolDefinition[]> {
   const mounts = await mountTable();
   const mount = mounts.findLast(({ mountpoint, type }) => mountpoint === path && type === MOUNT_TYPE);
   const found: PoolDefinition[] = [];
@@ -119,7 +119,7 @@ const severalDisks = (text: string): OperatingError =>
   });
 
 /** A disk's number or a prefix of its id takes precedence over a relative path. */
-async function diskName({ output }: Context, { members }: PoolDefinition, text: string): Promise<string> {
+async function diskName({ output }: CommandContext, { members }: PoolDefinition, text: string): Promise<string> {
   if (isStoreAddress(text)) return storeName(members, text);
   const absolute = resolve(text);
   const named = members.filter(
@@ -154,7 +154,7 @@ function storeName(members: PoolDefinition['members'], text: string): string {
   const address = text.includes('?') ? resolvePlace(text) : undefined;
   const beforeOptions = `${text.replace(/\/+$/, '')}?`;
   const matches = (place: string): boolean =>
-    address === undefined ? place.startsWith(beforeOptions) : isSamePlace(place, address);
+    address === undefined ? place.startsWith(beforeOptions) : isSameDiskPlace(place, address);
   const [only, other] = new Set(places.filter(matches));
   if (other !== undefined) throw severalDisks(text);
   return only ?? resolvePlace(text);

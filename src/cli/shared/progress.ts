@@ -4,7 +4,7 @@ import stringWidth from 'string-width';
 import { systemClock } from '../../base/async/clock.js';
 import { printable } from '../../base/printable.js';
 import { formatDuration } from '../../base/values/duration.js';
-import { columnsOf, splitToWidth, type TextSink } from './terminal.js';
+import { terminalColumns, splitToWidth, type TextSink } from './terminal.js';
 import { present } from './values.js';
 
 /** Work that ends within this time needs no progress line. */
@@ -12,7 +12,7 @@ const FIRST_LINE_MS = 2000;
 const LINE_INTERVAL_MS = 10_000;
 const BAR_COLUMNS = 16;
 
-export interface Progress {
+export interface ProgressBarState {
   /** What is being done, in a word or two. */
   readonly label: string;
   /** The state, unless the work is running. */
@@ -39,7 +39,7 @@ function joined(parts: readonly string[], message: string | null | undefined): s
 }
 
 /** "42 %, 3 min 5 s left, 1.2 GiB of 3.0 GiB, 180 MiB/s: disk 2" */
-export function describeProgress(progress: Progress): string {
+export function describeProgress(progress: ProgressBarState): string {
   return joined(partsOf(progress), progress.message);
 }
 
@@ -47,7 +47,7 @@ export function describeProgress(progress: Progress): string {
  * Returns a bar that leaves the last column free, so that the terminal does not wrap. What does not fit is dropped from
  * the end.
  */
-export function barLine(progress: Progress, columns: number): string {
+export function barLine(progress: ProgressBarState, columns: number): string {
   const filled = Math.floor((progress.fraction ?? 0) * BAR_COLUMNS);
   const bar = progress.fraction === undefined ? '' : ` ${'█'.repeat(filled)}${'░'.repeat(BAR_COLUMNS - filled)}`;
   const line = (parts: readonly string[], message?: string | null): string =>
@@ -64,7 +64,7 @@ export function barLine(progress: Progress, columns: number): string {
 }
 
 export interface ProgressView {
-  show(progress: Progress): void;
+  show(progress: ProgressBarState): void;
   /** Removes the bar, so that other text can be printed. `show` may be called again afterwards. */
   end(): void;
 }
@@ -76,8 +76,8 @@ export function progressView(sink: TextSink): ProgressView {
 function barView(): ProgressView {
   // The cursor stays visible and line wrapping stays on, because Ctrl-C would leave the terminal without them.
   const bar = new SingleBar({
-    format: (_options, _state, { progress }: { progress: Progress }) =>
-      barLine(progress, columnsOf(process.stderr, process.env)),
+    format: (_options, _state, { progress }: { progress: ProgressBarState }) =>
+      barLine(progress, terminalColumns(process.stderr, process.env)),
     stream: process.stderr,
     hideCursor: false,
     linewrap: true,
@@ -110,7 +110,7 @@ function lineView(sink: TextSink): ProgressView {
   };
 }
 
-function partsOf({ state, fraction, secondsLeft, details = [] }: Progress): string[] {
+function partsOf({ state, fraction, secondsLeft, details = [] }: ProgressBarState): string[] {
   return present(
     state,
     fraction !== undefined && percentText(fraction),

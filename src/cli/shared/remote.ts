@@ -1,6 +1,6 @@
 /** Reaches the pools of another machine through its admin API, for `--endpoint`. */
 import { AdminClient } from '../../admin/http/client.js';
-import type { Client, ControlRequest } from '../../admin/operations.js';
+import type { DaemonClient, ControlRequest } from '../../admin/operations.js';
 import { systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
@@ -9,10 +9,10 @@ import { trimInvisible } from '../../base/values/text.js';
 import type { Output } from './output.js';
 
 /** @throws OperatingError EINVAL if the endpoint or the token is not valid */
-export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => Client {
+export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => DaemonClient {
   const token = trimInvisible(process.env.OSTRAKA_TOKEN ?? '');
   if (!token) refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
-  const connect = (pool: string | undefined): Client => {
+  const connect = (pool: string | undefined): DaemonClient => {
     // With a task, the server answers long work step by step, as the control socket does.
     const api = new AdminClient({ endpoint, token, pool });
     const task = newUuid(systemRandom);

@@ -1,9 +1,9 @@
 /** Sees to it that no value of a repeated option is dropped in silence (I20). */
 import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
-import { exitCodeOf } from './exit-codes.js';
+import { chooseExitCode } from './exit-codes.js';
 import type { Output } from './output.js';
-import type { Parameter } from './parameters.js';
+import type { CommandParameter } from './parameters.js';
 
 /** A command runs at most this often for the values of its options. */
 const TURNS_MAX = 1000;
@@ -49,9 +49,9 @@ function mentionsOf(command: Command | null): Mentions {
  * Reports the values that do not count, without quoting them, because one may be a secret. Returns a turn for each
  * combination of the values for which the command runs.
  */
-export function turnsOf(
+export function splitIntoTurns(
   command: Command,
-  parameters: readonly (Parameter & { readonly key: string })[],
+  parameters: readonly (CommandParameter & { readonly key: string })[],
   output: Output,
   usage: (message: string) => never,
 ): Turn[] {
@@ -97,7 +97,7 @@ export async function runInTurns(
     } catch (thrown) {
       if (!(thrown instanceof OperatingError)) throw thrown;
       output.error(thrown);
-      exitCode ||= exitCodeOf(thrown);
+      exitCode ||= chooseExitCode(thrown);
     }
   }
   output.result(documents.flat());

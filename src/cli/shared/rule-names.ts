@@ -1,5 +1,5 @@
 /** Names the rules of a command with several filters. The first has the given name, and the others end with theirs. */
-import type { Session } from './command.js';
+import type { CommandSession } from './command.js';
 
 interface Filtered {
   readonly prefix?: unknown;
@@ -22,7 +22,7 @@ export function siblingWarnings(name: string, rules: readonly NamedRule[], given
 
 /** A filter that has a rule already keeps it, so the order of the options does not matter. */
 export function chooseRule(
-  { turn }: Session,
+  { turn }: CommandSession,
   name: string,
   filter: Filtered,
   rules: readonly NamedRule[],

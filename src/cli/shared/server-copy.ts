@@ -1,10 +1,10 @@
 /** The machine of `ostraka server` may be replaced at any time, so its disks must get each change of its files. */
 import { asOperatingError } from '../../base/errors.js';
 import { readDefinition } from '../../pool/config/pool-definition.js';
-import type { Session } from './command.js';
+import type { CommandSession } from './command.js';
 
 /** Warns if this machine has imported a server's pool, and knows nothing of the settings on its disks. */
-export async function warnOfImportedServer({ folders, output, pool }: Session): Promise<void> {
+export async function warnOfImportedServer({ folders, output, pool }: CommandSession): Promise<void> {
   const { server } = await readDefinition(folders, pool);
   if (server === undefined || server.restored === true) return;
   output.warning(
@@ -13,7 +13,7 @@ export async function warnOfImportedServer({ folders, output, pool }: Session): 
   );
 }
 
-export async function storeOnDisks(session: Session): Promise<void> {
+export async function storeOnDisks(session: CommandSession): Promise<void> {
   const { folders, output, pool, send } = session;
   const { server } = await readDefinition(folders, pool);
   if (server?.restored !== true) return warnOfImportedServer(session);

@@ -1,8 +1,8 @@
 /** Applies the options of a command to the earlier options of a definition (I20). */
 import { replacementWarnings } from '../../admin/api/replacement.js';
 import { isErrno, refuse } from '../../base/errors.js';
-import type { Session } from './command.js';
-import { invalid, names } from './parameters.js';
+import type { CommandSession } from './command.js';
+import { refuseValue, names } from './parameters.js';
 
 type Options = Readonly<Record<string, unknown>>;
 
@@ -10,7 +10,7 @@ export const UNSET = { '--unset <OPTION>': names('remove this option, which is n
 
 const nameOf = (key: string): string => key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 
-export function needsChange({ usage }: Session, change: Options, example: string): void {
+export function needsChange({ usage }: CommandSession, change: Options, example: string): void {
   if (Object.values(change).every((value) => value === undefined)) {
     usage(`give an option to change, such as ${example}`);
   }
@@ -24,7 +24,7 @@ export function unsetKeys<Key extends string>(
 ): Key[] {
   return unset.map((text) => {
     const key = keys.find((each) => nameOf(each) === text.replace(/^--/, ''));
-    if (key === undefined) invalid('--unset', text, `Give one of ${keys.map(nameOf).join(', ')}.`);
+    if (key === undefined) refuseValue('--unset', text, `Give one of ${keys.map(nameOf).join(', ')}.`);
     if (given[key] !== undefined) refuse('EINVAL', `--${nameOf(key)} cannot be both given and unset`);
     return key;
   });
@@ -32,7 +32,7 @@ export function unsetKeys<Key extends string>(
 
 /** @param old has a key for every option, also for those without a value */
 export function changedOptions<T extends Options>(
-  session: Session,
+  session: CommandSession,
   old: T,
   given: Options,
   unset?: readonly string[],
@@ -70,7 +70,7 @@ export function replacedOptions<T extends Options>(
 }
 
 /** Returns a handler for a token that may replace a definition, but not read it. */
-export function warnIfUnreadable({ output, remote }: Session): (thrown: unknown) => undefined {
+export function warnIfUnreadable({ output, remote }: CommandSession): (thrown: unknown) => undefined {
   return (thrown) => {
     const isRefused = isErrno(thrown, 'EACCES') || isErrno(thrown, 'EPERM');
     if (remote === undefined || !isRefused) throw thrown;

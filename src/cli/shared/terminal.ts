@@ -13,7 +13,7 @@ export interface TextSink {
 const DEFAULT_COLUMNS = 80;
 
 /** Returns the width of the terminal. Without one it is $COLUMNS, or 80. */
-export function columnsOf(sink: TextSink, env: NodeJS.ProcessEnv): number {
+export function terminalColumns(sink: TextSink, env: NodeJS.ProcessEnv): number {
   const given = [sink.isTTY === true ? sink.columns : undefined, Number(env.COLUMNS)];
   return given.find((columns) => columns !== undefined && Number.isInteger(columns) && columns > 0) ?? DEFAULT_COLUMNS;
 }
@@ -32,7 +32,7 @@ const STYLE_MARK = new RegExp(`\0\\[(${Object.values(STYLES).flat().join('|')})m
 /**
  * Returns the functions that mark text with a style. They do nothing unless `sink` is a terminal and NO_COLOR is unset.
  */
-export function coloursFor(sink: TextSink, env: NodeJS.ProcessEnv): Colours {
+export function createColours(sink: TextSink, env: NodeJS.ProcessEnv): Colours {
   const enabled = sink.isTTY === true && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb';
   const style =
     ([begin, end]: readonly [number, number]) =>
@@ -43,8 +43,8 @@ export function coloursFor(sink: TextSink, env: NodeJS.ProcessEnv): Colours {
 }
 
 /**
- * Returns one safe line: the marks of `coloursFor` become escape sequences, and every other control character is made
- * visible.
+ * Returns one safe line: the marks of `createColours` become escape sequences, and every other control character is
+ * made visible.
  */
 export function render(text: string): string {
   return text

@@ -3,13 +3,13 @@
  * Ctrl-C does not cancel it.
  */
 import { InvalidArgumentError } from 'commander';
-import type { ControlRequest, Client } from '../../admin/operations.js';
+import type { ControlRequest, DaemonClient } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { parseRate, formatBytes } from '../../base/values/size.js';
 import { PRIORITIES, type Priority } from '../../engine/durability/jobs/priority.js';
-import { type JobRun, isActive, type Job } from '../../engine/durability/jobs/progress.js';
+import { type JobRun, isJobActive, type JobStatus } from '../../engine/durability/jobs/progress.js';
 import type { FullScrubResult } from '../../engine/durability/metadata/full-scrub.js';
 import type { ConvertResult } from '../../engine/durability/repair/convert.js';
 import type { DrainResult } from '../../engine/durability/repair/drain.js';
@@ -20,11 +20,11 @@ import type { DedupResult } from '../../engine/durability/space/dedup.js';
 import { RELEASED_JOB_FIELDS } from '../../admin/monitoring/api/json.js';
 import { type JobReport, jobReport } from '../../admin/monitoring/api/status-report.js';
 import type { BackupResult, ExportResult } from '../../pool/jobs/index-backup-job.js';
-import type { CheckResult } from '../../pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../pool/jobs/check-job.js';
 import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
 import type { HealthSummary } from './health.js';
 import type { Output } from './output.js';
-import { describeProgress, type Progress } from './progress.js';
+import { describeProgress, type ProgressBarState } from './progress.js';
 import { formatSince } from './values.js';
 import type { OpenedPool } from './with-pool.js';
 
@@ -40,14 +40,14 @@ interface Results {
   convert: ConvertResult;
   dedup: DedupResult;
   compact: CompactResult;
-  check: CheckResult;
+  check: PoolCheckResult;
   snapshot: BackupResult;
   export: ExportResult;
 }
 type Kind = keyof Results;
 
 export interface JobOf<K extends Kind> {
-  readonly job: Job & { readonly result: Results[K] | null };
+  readonly job: JobStatus & { readonly result: Results[K] | null };
   readonly history: readonly (JobRun & { readonly result: Results[K] | null })[];
 }
 
@@ -58,7 +58,7 @@ type JobOptions = ControlRequest<'job'>['options'];
  * it varies.
  */
 export function requestJob<K extends Kind>(
-  client: Client,
+  client: DaemonClient,
   kind: K,
   action: JobAction,
   options?: JobOptions,
@@ -73,7 +73,7 @@ export function refuseFailed({ job }: JobAnswer): void {
 }
 
 /** Returns the result of a job that has ended. @throws OperatingError as `refuseFailed` does, if there is no result */
-export function resultOf<K extends Kind>(answer: JobOf<K>): NonNullable<JobOf<K>['job']['result']> {
+export function requireJobResult<K extends Kind>(answer: JobOf<K>): NonNullable<JobOf<K>['job']['result']> {
   if (answer.job.result === null) refuseFailed(answer);
   return answer.job.result ?? refuse('EIO', `${answer.job.kind} has ended without a result`);
 }
@@ -84,13 +84,13 @@ export function resultOf<K extends Kind>(answer: JobOf<K>): NonNullable<JobOf<K>
  */
 export async function watchJob<K extends Kind>(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   kind: K,
   between?: () => Promise<void>,
 ): Promise<JobOf<K>> {
   for (;;) {
     const answer = await requestJob(client, kind, 'status');
-    if (!isActive(answer.job)) {
+    if (!isJobActive(answer.job)) {
       output.endProgress();
       return answer;
     }
@@ -142,7 +142,7 @@ const actionOf = (given: Controls): JobAction =>
  * Whether the command waits for the job's end. Without a mount, the job runs only while the command keeps the pool
  * open.
  */
-export function waitsFor(given: Controls, { unmounted }: OpenedPool): boolean {
+export function shouldWaitForJob(given: Controls, { unmounted }: OpenedPool): boolean {
   return ['start', 'resume'].includes(actionOf(given)) && (given.watch === true || unmounted);
 }
 
@@ -172,7 +172,7 @@ export function jobRequest(kind: Kind, given: Omit<Controlling, 'waits'>): Contr
  */
 export async function controlJob<K extends Kind>(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   kind: K,
   given: Controlling,
   print: (answer: JobOf<K>) => void | Promise<HealthSummary>,
@@ -180,21 +180,21 @@ export async function controlJob<K extends Kind>(
   const { waits, follows } = given;
   let answer = (await client.request(jobRequest(kind, given))) as JobOf<K>;
   given.onAccepted?.();
-  if (waits || (follows && isActive(answer.job))) answer = await watchJob(output, client, kind);
-  if (isActive(answer.job)) output.line(`${kind}: ${describeJob(answer.job)}`);
+  if (waits || (follows && isJobActive(answer.job))) answer = await watchJob(output, client, kind);
+  if (isJobActive(answer.job)) output.line(`${kind}: ${describeJob(answer.job)}`);
   const more = await print(answer);
   output.result({ job: jobReport(answer.job), history: answer.history, ...more }, RELEASED_JOB_FIELDS);
   if (waits) refuseFailed(answer);
 }
 
 /** Returns the completed fraction, from 0 to 1, or undefined if the total is unknown. */
-function fraction({ doneBytes, totalBytes, doneItems, totalItems }: Job): number | undefined {
+function fraction({ doneBytes, totalBytes, doneItems, totalItems }: JobStatus): number | undefined {
   if (totalBytes > 0) return Math.min(1, doneBytes / totalBytes);
   if (totalItems > 0) return Math.min(1, doneItems / totalItems);
   return undefined;
 }
 
-function progressOf(job: Job): Progress {
+function progressOf(job: JobStatus): ProgressBarState {
   const { kind, state, doneBytes, totalBytes, doneItems, totalItems, ratePerSecond, secondsLeft, message } = job;
   const running = state === 'running';
   const details: string[] = [];
@@ -220,7 +220,7 @@ function progressOf(job: Job): Progress {
   };
 }
 
-export function describeJob(job: Job): string {
+export function describeJob(job: JobStatus): string {
   return describeProgress(progressOf(job));
 }
 

@@ -4,7 +4,7 @@
  */
 import type { AnyRequest } from '../../admin/api/operation.js';
 import { refuseMountedPool, refuseOpenPool } from '../../admin/client/pool-status.js';
-import type { Client, ControlRequest, AnswerOf } from '../../admin/operations.js';
+import type { DaemonClient, ControlRequest, AnswerOf } from '../../admin/operations.js';
 import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
@@ -14,7 +14,7 @@ import { poolPaths, type Folders } from '../../pool/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
 import { launchDaemon, type Launched } from '../../pool/process/launch.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
-import type { Context } from './context.js';
+import type { CommandContext } from './context.js';
 import type { Output } from './output.js';
 
 /**
@@ -34,7 +34,7 @@ export interface OpenedPool {
   readonly unmounted: boolean;
 }
 
-export type Work<T> = (client: Client, pool: OpenedPool) => Promise<T>;
+export type PoolWork<T> = (client: DaemonClient, pool: OpenedPool) => Promise<T>;
 
 export interface WithPoolOptions {
   /**
@@ -61,10 +61,10 @@ interface Joined {
  * throws
  */
 export async function withPool<T>(
-  context: Context,
+  context: CommandContext,
   name: string,
   verb: string,
-  work: Work<T>,
+  work: PoolWork<T>,
   options: WithPoolOptions = {},
 ): Promise<T> {
   const { folders, output, remote } = context;
@@ -102,7 +102,7 @@ export async function withPool<T>(
  * @throws OperatingError EBUSY if the pool stays busy
  */
 async function joinOrLaunch(
-  context: Context,
+  context: CommandContext,
   definition: PoolDefinition,
   verb: string,
   how: WithPoolOptions,
@@ -210,7 +210,7 @@ export async function withDaemon<T>(
 
 /** Sends a request if the pool's daemon runs, and otherwise resolves with undefined. */
 export async function askDaemon<R extends ControlRequest>(
-  { folders, remote }: Context,
+  { folders, remote }: CommandContext,
   name: string,
   request: R,
 ): Promise<AnswerOf<R['verb']> | undefined> {
@@ -219,7 +219,10 @@ export async function askDaemon<R extends ControlRequest>(
 }
 
 /** Runs `work` with a connection, if there is one, and closes it afterwards. */
-export async function closing<C extends Client | undefined, T>(client: C, work: (client: C) => T): Promise<Awaited<T>> {
+export async function closing<C extends DaemonClient | undefined, T>(
+  client: C,
+  work: (client: C) => T,
+): Promise<Awaited<T>> {
   try {
     return await work(client);
   } finally {

@@ -12,17 +12,17 @@ export interface StoredValue {
 }
 
 /** Holds if the key has this revision. An absent key has revision 0. */
-export type Condition =
+export type RevisionCondition =
   { readonly key: string; readonly createRevision: number } | { readonly key: string; readonly modRevision: number };
 
 /** With `end`, an operation applies to the keys from its own up to `end`, exclusive. */
-export type Operation =
+export type KeyValueOperation =
   | { readonly put: string; readonly value: Uint8Array; readonly lease?: Lease }
   | { readonly delete: string; readonly end?: string }
   | { readonly get: string; readonly end?: string; readonly limit?: number };
 
 /** The result of a transaction in etcd. */
-export interface Outcome {
+export interface KeyValueOutcome {
   /** False if a condition did not hold, in which case nothing was done. */
   readonly succeeded: boolean;
   /** The revision of the store after the transaction. */
@@ -32,7 +32,7 @@ export interface Outcome {
 }
 
 /** A change of one key. A deleted key has an empty value. */
-export interface KeyChange extends StoredValue {
+export interface WatchedChange extends StoredValue {
   readonly deleted: boolean;
 }
 
@@ -86,13 +86,16 @@ export interface KeyValueStore {
    */
   readonly isSteady?: boolean | undefined;
   /** Runs the operations atomically if all conditions hold. It is linearizable, also if it only reads. */
-  transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome>;
+  transact(
+    conditions: readonly RevisionCondition[],
+    operations: readonly KeyValueOperation[],
+  ): Promise<KeyValueOutcome>;
   /**
    * Yields the changes of a range, starting with `fromRevision`, and reconnects when necessary. It ends when `signal`
    * aborts.
    * @throws OperatingError ESTALE if that history was compacted or rolled back. The caller must read the range again.
    */
-  watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncIterable<readonly KeyChange[]>;
+  watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncIterable<readonly WatchedChange[]>;
   grantLease(ttlSeconds: number): Promise<Lease>;
   leaseOf?(id: string): ForeignLease | undefined;
   /** Discards the history before a revision. It is no error if that was done already. */
@@ -125,6 +128,6 @@ export interface LogEtcds {
 }
 
 /** Returns the end of the range of all keys that begin with `prefix`, which must end with a slash. */
-export function prefixEnd(prefix: string): string {
+export function textPrefixEnd(prefix: string): string {
   return `${prefix.slice(0, -1)}0`;
 }

@@ -1,8 +1,8 @@
 /** The right of one process to write to one partition (I9). */
 import type { OperatingError } from '../../base/errors.js';
-import type { Condition, Operation, Outcome } from './key-value.js';
+import type { RevisionCondition, KeyValueOperation, KeyValueOutcome } from './key-value.js';
 
-export interface Leadership {
+export interface PartitionLeadership {
   readonly partition: number;
   /** Resolves with the reason once the leadership is known to have ended. It never begins again. */
   readonly lost: Promise<OperatingError>;
@@ -11,7 +11,10 @@ export interface Leadership {
    * `conditions` fails.
    * @throws OperatingError ESTALE if it has ended; any error of `KeyValueStore`
    */
-  transact(operations: readonly Operation[], conditions?: readonly Condition[]): Promise<Outcome>;
+  transact(
+    operations: readonly KeyValueOperation[],
+    conditions?: readonly RevisionCondition[],
+  ): Promise<KeyValueOutcome>;
   /**
    * Resolves if the leadership held at some moment after this call began. Concurrent calls share one request to etcd.
    * @throws as `transact`

@@ -23,6 +23,9 @@ export function decodeLogEtcds(stored: StoredValue | undefined): LogEtcdRecord[]
 }
 
 /** Returns undefined if the partition's log is in the first etcd. */
-export function logEtcdOf(records: readonly LogEtcdRecord[] | undefined, partition: number): LogEtcdRecord | undefined {
+export function findLogEtcd(
+  records: readonly LogEtcdRecord[] | undefined,
+  partition: number,
+): LogEtcdRecord | undefined {
   return records?.find(({ partitions }) => partitions.includes(partition));
 }

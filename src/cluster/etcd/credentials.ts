@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/async/clock.js';
-import { validityOf } from '../../base/crypto/authorities.js';
+import { certificateValidity } from '../../base/crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { asUtf8, decodeText, decodeWestern, trimInvisible } from '../../base/values/text.js';
@@ -12,7 +12,7 @@ import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import { ETCD_REREAD_MS } from '../limits.js';
 
 /** The certificates and the login with which this machine connects to etcd. */
-export interface Access {
+export interface EtcdAccess {
   /** Without a CA file, the system's authorities are trusted. */
   readonly tls: Readonly<Record<'ca' | 'cert' | 'key', Buffer | undefined>> | undefined;
   readonly login: { readonly name: string; readonly password: string } | undefined;
@@ -26,7 +26,7 @@ async function read(what: string, path: string | undefined): Promise<Buffer | un
   });
 }
 
-async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Access['tls']> {
+async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<EtcdAccess['tls']> {
   if ((caFile ?? certFile ?? keyFile) === undefined) return undefined;
   if ((certFile === undefined) !== (keyFile === undefined)) {
     refuse('EINVAL', 'give --etcd-cert and --etcd-key together');
@@ -39,7 +39,7 @@ async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Acc
     createSecureContext({ ca, cert, key });
     // An empty file, as a renewal leaves it for a moment, passes the test above.
     if (cert?.length === 0 || key?.length === 0) throw new Error('a file is empty');
-    if (cert !== undefined) validityOf(cert);
+    if (cert !== undefined) certificateValidity(cert);
   } catch (thrown) {
     refuse(
       'EINVAL',
@@ -49,7 +49,7 @@ async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Acc
   return { ca, cert, key };
 }
 
-async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['login']> {
+async function readLogin({ user, passwordFile }: EtcdSettings): Promise<EtcdAccess['login']> {
   if ((user === undefined) !== (passwordFile === undefined)) {
     refuse('EINVAL', 'give --etcd-user and --etcd-password-file together');
   }
@@ -61,13 +61,13 @@ async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['
   return { name: user, password: text.replace(/[\r\n]+$/, '') };
 }
 
-const readAccess = async (settings: EtcdSettings): Promise<Access> => ({
+const readAccess = async (settings: EtcdSettings): Promise<EtcdAccess> => ({
   tls: await readTls(settings),
   login: await readLogin(settings),
 });
 
 export class Credentials {
-  #access: Access;
+  #access: EtcdAccess;
   #readMs = -Infinity;
   #reading: Promise<void> | undefined;
   /** Why the files could not be used when they were last read. The earlier contents then stay in force. */
@@ -75,7 +75,7 @@ export class Credentials {
 
   private constructor(
     private readonly settings: EtcdSettings,
-    access: Access,
+    access: EtcdAccess,
     private readonly clock: Clock,
     private readonly log: Log | undefined,
   ) {
@@ -88,7 +88,7 @@ export class Credentials {
   }
 
   /** The present certificates and password for etcd. The result is another object once a file has changed. */
-  get access(): Access {
+  get access(): EtcdAccess {
     return this.#access;
   }
 
@@ -96,7 +96,7 @@ export class Credentials {
   get certificateFault(): string | undefined {
     const chain = this.#access.tls?.cert;
     if (chain === undefined) return undefined;
-    const { validFrom, validTo } = validityOf(chain);
+    const { validFrom, validTo } = certificateValidity(chain);
     const nowMs = this.clock.now().seconds * 1000;
     let state = '';
     if (nowMs > Date.parse(validTo)) state = `expired on ${validTo}`;

@@ -2,9 +2,9 @@
 import { ChannelCredentials, Client, connectivityState, Metadata } from '@grpc/grpc-js';
 import { type Cancel, limitWait, type Clock } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
-import { identityOf, trustOf } from '../../base/net/trust.js';
+import { serverIdentityOptions, createTrustContext } from '../../base/net/trust.js';
 import { ETCD_PROBE_MS, ETCD_RENEWAL_STREAM_MS } from '../limits.js';
-import type { Access, Credentials } from './credentials.js';
+import type { EtcdAccess, Credentials } from './credentials.js';
 import {
   etcdFailure,
   isAuthenticationOff,
@@ -13,7 +13,7 @@ import {
   refusedCertificate,
   type EtcdFailure,
 } from './etcd-errors.js';
-import { wireOf, type Method, type Responses } from './messages.js';
+import { describeGrpcMethod, type Method, type Responses } from './messages.js';
 
 const CHANNEL_OPTIONS = {
   // A new connection must not reuse the socket of the one that hung.
@@ -40,15 +40,15 @@ function metadataOf(token: string | undefined): Metadata {
   return metadata;
 }
 
-function createClient(url: string, { tls }: Access, pingMs: number): Client {
+function createClient(url: string, { tls }: EtcdAccess, pingMs: number): Client {
   const options = { ...CHANNEL_OPTIONS, 'grpc.keepalive_time_ms': pingMs };
   const address = url.replace(/^https?:\/\//, '');
   if (!url.startsWith('https:')) return new Client(address, ChannelCredentials.createInsecure(), options);
-  const { servername, ...check } = identityOf(new URL(url).hostname);
+  const { servername, ...check } = serverIdentityOptions(new URL(url).hostname);
   // gRPC's own variable names a private authority too.
   const security = process.env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH
     ? ChannelCredentials.createSsl(tls?.ca, tls?.key, tls?.cert, check)
-    : ChannelCredentials.createFromSecureContext(trustOf(tls), check);
+    : ChannelCredentials.createFromSecureContext(createTrustContext(tls), check);
   // gRPC always sends a server name, and Node refuses an IP address as one.
   return new Client(address, security, {
     ...options,
@@ -70,7 +70,7 @@ export class Endpoint {
   readonly #probeKey: Buffer;
   readonly #clock: Clock;
   /** The credentials with which `#clients` are made. */
-  #access: Access;
+  #access: EtcdAccess;
   /** Each service has its own connection, so that a large transaction does not delay the renewal of a lease. */
   readonly #clients = new Map<string, Client>();
   /** Each function ends one call that is in progress. */
@@ -160,7 +160,7 @@ export class Endpoint {
     opened?: (send: (request: object) => void) => void,
   ): AsyncGenerator<Responses[M], never> {
     const metadata = metadataOf(await this.#login());
-    const stream = this.#client(method).makeBidiStreamRequest(...wireOf(method), metadata);
+    const stream = this.#client(method).makeBidiStreamRequest(...describeGrpcMethod(method), metadata);
     let ended: string | undefined;
     const end = (reason: string): void => {
       ended ??= reason;
@@ -314,7 +314,7 @@ export class Endpoint {
         call.cancel();
       };
       const call = this.#client(method).makeUnaryRequest(
-        ...wireOf(method),
+        ...describeGrpcMethod(method),
         request,
         metadataOf(token),
         (error, response) => {

@@ -4,10 +4,10 @@ import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import { ETCD_DEFRAGMENT_MS, ETCD_PROBE_MS } from '../limits.js';
 import { openEndpoints } from './connect.js';
 import type { Endpoint } from './endpoint.js';
-import type { Member, Method } from './messages.js';
+import type { EtcdMember, Method } from './messages.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
-export type { Member };
+export type { EtcdMember };
 
 export interface MemberSpace {
   readonly fileBytes: number;
@@ -20,7 +20,7 @@ export class EtcdAdmin {
   /** The connections for the regular questions to single members, by URL. */
   readonly #kept = new Map<string, Endpoint>();
 
-  #lastMembers: Member[] | undefined;
+  #lastMembers: EtcdMember[] | undefined;
 
   private constructor(private readonly opened: Awaited<ReturnType<typeof openEndpoints>>) {}
 
@@ -34,7 +34,7 @@ export class EtcdAdmin {
   }
 
   /** A member answers this from its own state, so a linearizable read comes first. */
-  members(): Promise<Member[]> {
+  members(): Promise<EtcdMember[]> {
     return this.opened.first.run(true, async (endpoint) => {
       await endpoint.probe();
       const { members } = await endpoint.call('Cluster/MemberList', {}, ETCD_PROBE_MS);
@@ -44,7 +44,7 @@ export class EtcdAdmin {
   }
 
   /** Returns the last result of `members`, for a process that calls that regularly. */
-  async knownMembers(): Promise<Member[]> {
+  async knownMembers(): Promise<EtcdMember[]> {
     return this.#lastMembers ?? this.members();
   }
 
@@ -54,36 +54,36 @@ export class EtcdAdmin {
   }
 
   /** etcd refuses until the learner has caught up. */
-  promote({ id }: Member): Promise<void> {
+  promote({ id }: EtcdMember): Promise<void> {
     return this.#change('Cluster/MemberPromote', { id });
   }
 
   /** etcd refuses if the running members that remain would be no majority. */
-  remove({ id }: Member): Promise<void> {
+  remove({ id }: EtcdMember): Promise<void> {
     return this.#change('Cluster/MemberRemove', { id });
   }
 
   /** Only for a voter: before its latest patches, etcd forgets in this call that a member is a learner. */
-  setPeerUrl({ id }: Member, peerUrl: string): Promise<void> {
+  setPeerUrl({ id }: EtcdMember, peerUrl: string): Promise<void> {
     return this.#change('Cluster/MemberUpdate', { id, peerUrls: [peerUrl] });
   }
 
   /** Returns whether a voter runs, and belongs to the majority. */
-  isHealthy(member: Member): Promise<boolean> {
+  isHealthy(member: EtcdMember): Promise<boolean> {
     return member.name === ''
       ? Promise.resolve(false)
       : this.#ask(member, (own) => own.probe()).then(() => true, orElse(false));
   }
 
   /** Lets `successor` lead if `member` does, so that the member can pause or leave without an election. */
-  handOver(member: Member, successor: Member): Promise<void> {
+  handOver(member: EtcdMember, successor: EtcdMember): Promise<void> {
     return this.#at(member, async (own) => {
       const { leader } = await own.call('Maintenance/Status', {}, ETCD_PROBE_MS);
       if (leader === member.id) await own.call('Maintenance/MoveLeader', { target: successor.id }, ETCD_CALL_MS);
     });
   }
 
-  space(member: Member): Promise<MemberSpace> {
+  space(member: EtcdMember): Promise<MemberSpace> {
     return this.#ask(member, async (own) => {
       const { dbSize, dbSizeInUse, errors } = await own.call('Maintenance/Status', {}, ETCD_PROBE_MS);
       const { alarms } = errors.length === 0 ? { alarms: [] } : await own.call('Maintenance/Alarm', {}, ETCD_PROBE_MS);
@@ -96,7 +96,7 @@ export class EtcdAdmin {
    * Shrinks a member's file, during which the member answers nothing. A full member first drops all history, and then
    * ends its alarm.
    */
-  defragment(member: Member, isFull: boolean): Promise<void> {
+  defragment(member: EtcdMember, isFull: boolean): Promise<void> {
     return this.#at(member, async (own) => {
       const { revision } = (await own.call('Maintenance/Status', {}, ETCD_PROBE_MS)).header;
       if (isFull) {
@@ -122,7 +122,7 @@ export class EtcdAdmin {
   }
 
   /** Works like `#at`, but keeps the connection until it fails. */
-  async #ask<T>({ clientUrls: [url = ''] }: Member, use: (own: Endpoint) => Promise<T>): Promise<T> {
+  async #ask<T>({ clientUrls: [url = ''] }: EtcdMember, use: (own: Endpoint) => Promise<T>): Promise<T> {
     const own = this.#kept.get(url) ?? this.opened.endpointAt(url);
     this.#kept.set(url, own);
     try {
@@ -133,7 +133,7 @@ export class EtcdAdmin {
     }
   }
 
-  async #at<T>({ clientUrls: [url = ''] }: Member, use: (own: Endpoint) => Promise<T>): Promise<T> {
+  async #at<T>({ clientUrls: [url = ''] }: EtcdMember, use: (own: Endpoint) => Promise<T>): Promise<T> {
     const own = this.opened.endpointAt(url);
     return use(own).finally(() => own.close());
   }

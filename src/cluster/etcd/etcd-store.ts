@@ -3,14 +3,14 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import type {
-  Condition,
+  RevisionCondition,
   EndpointStatus,
   ForeignLease,
-  KeyChange,
+  WatchedChange,
   KeyValueStore,
   Lease,
-  Operation,
-  Outcome,
+  KeyValueOperation,
+  KeyValueOutcome,
   StoredValue,
 } from '../api/key-value.js';
 import { CONFIG_KEY } from '../api/keys.js';
@@ -18,8 +18,8 @@ import { ETCD_ATTEMPT_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS } fro
 import type { Endpoint } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
 import { etcdFailure } from './etcd-errors.js';
-import type { KeyValue, Method, Responses } from './messages.js';
-import { readPlainly, type Read, type ReadRange } from './plain-reads.js';
+import type { EtcdKeyValue, Method, Responses } from './messages.js';
+import { readPlainly, type Read, type RevisionReader } from './plain-reads.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
 /**
@@ -45,7 +45,10 @@ export class EtcdStore implements KeyValueStore {
     return this.#endpoints.isSteady;
   }
 
-  async transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
+  async transact(
+    conditions: readonly RevisionCondition[],
+    operations: readonly KeyValueOperation[],
+  ): Promise<KeyValueOutcome> {
     if (!operations.every((operation) => 'get' in operation)) return this.#transact(conditions, operations, false);
     try {
       if (this.#clock.monotonicMs() - this.#fullMs > ETCD_FULL_MS) {
@@ -55,21 +58,21 @@ export class EtcdStore implements KeyValueStore {
       if (!isErrno(thrown, 'ENOSPC')) throw thrown;
       this.#fullMs = this.#clock.monotonicMs();
     }
-    const read = (): Promise<Outcome> => readPlainly(this.#range, conditions, operations);
+    const read = (): Promise<KeyValueOutcome> => readPlainly(this.#range, conditions, operations);
     // The operator compacts a full etcd, and may do so between two of the reads.
     return (await read().catch(ignoreStale)) ?? read();
   }
 
-  readonly #range: ReadRange = async (read, revision) => {
+  readonly #range: RevisionReader = async (read, revision) => {
     const { header, kvs } = await this.#repeatable('KV/Range', { ...this.#rangeRequest(read), revision });
     return { revision: Number(header.revision), values: kvs.map((value) => this.#toStoredValue(value)) };
   };
 
   async #transact(
-    conditions: readonly Condition[],
-    operations: readonly Operation[],
+    conditions: readonly RevisionCondition[],
+    operations: readonly KeyValueOperation[],
     reads: boolean,
-  ): Promise<Outcome> {
+  ): Promise<KeyValueOutcome> {
     const request = {
       compare: conditions.map((condition) => this.#compare(condition)),
       success: operations.map((operation) => this.#request(operation)),
@@ -80,7 +83,7 @@ export class EtcdStore implements KeyValueStore {
       if (!reads) await endpoint.connect();
       return endpoint.call('KV/Txn', request, reads ? attemptMs(earlier) : ETCD_CALL_MS);
     });
-    const read = (index: number): KeyValue[] =>
+    const read = (index: number): EtcdKeyValue[] =>
       response.succeeded ? (response.responses[index]?.range?.kvs ?? []) : [];
     return {
       succeeded: response.succeeded,
@@ -96,7 +99,7 @@ export class EtcdStore implements KeyValueStore {
     end: string,
     fromRevision: number,
     signal: AbortSignal,
-  ): AsyncGenerator<readonly KeyChange[]> {
+  ): AsyncGenerator<readonly WatchedChange[]> {
     const stopProbing = this.#endpoints.monitorWatch();
     const ended = (): boolean => signal.aborted || this.#endpoints.closed;
     let next = fromRevision;
@@ -178,7 +181,7 @@ export class EtcdStore implements KeyValueStore {
     end: string,
     from: number,
     signal: AbortSignal,
-  ): AsyncGenerator<KeyChange[]> {
+  ): AsyncGenerator<WatchedChange[]> {
     // Some releases of etcd omit a deletion at exactly the compacted revision. Starting one revision earlier turns that
     // into ESTALE.
     const create = { ...this.#keys(start, end), startRevision: Math.max(1, from - 1) };
@@ -203,7 +206,7 @@ export class EtcdStore implements KeyValueStore {
     return Buffer.from(this.#prefix + key);
   }
 
-  #toStoredValue({ key, value, createRevision, modRevision }: KeyValue): StoredValue {
+  #toStoredValue({ key, value, createRevision, modRevision }: EtcdKeyValue): StoredValue {
     return {
       key: key.toString().slice(this.#prefix.length),
       value,
@@ -212,14 +215,14 @@ export class EtcdStore implements KeyValueStore {
     };
   }
 
-  #compare(condition: Condition): object {
+  #compare(condition: RevisionCondition): object {
     const key = this.#key(condition.key);
     return 'createRevision' in condition
       ? { key, target: 'CREATE', createRevision: condition.createRevision }
       : { key, target: 'MOD', modRevision: condition.modRevision };
   }
 
-  #request(operation: Operation): object {
+  #request(operation: KeyValueOperation): object {
     if ('put' in operation) {
       return { put: { key: this.#key(operation.put), value: operation.value, lease: operation.lease?.id } };
     }

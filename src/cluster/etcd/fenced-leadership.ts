@@ -3,9 +3,9 @@ import type { Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure, type OperatingError } from '../../base/errors.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import type { Condition, KeyValueStore, Operation, Outcome } from '../api/key-value.js';
+import type { RevisionCondition, KeyValueStore, KeyValueOperation, KeyValueOutcome } from '../api/key-value.js';
 import { leaderKey } from '../api/keys.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import { RegularRead } from '../api/regular-read.js';
 import { LEADERSHIP_CONFIRM_MS } from '../limits.js';
 
@@ -15,15 +15,15 @@ export interface LeadershipOptions {
   /** The create revision of the partition's leader key. */
   readonly revision: number;
   /** A condition that replaces the one on the leader key, in an etcd that does not have the key. */
-  readonly guard?: Condition;
+  readonly guard?: RevisionCondition;
   readonly clock: Clock;
 }
 
-class FencedLeadership implements Leadership {
+class FencedLeadership implements PartitionLeadership {
   readonly partition: number;
   readonly lost: Promise<OperatingError>;
   readonly #kv: KeyValueStore;
-  readonly #guard: Condition;
+  readonly #guard: RevisionCondition;
   readonly #stopConfirming: () => void;
   #announce: (reason: OperatingError) => void = () => undefined;
   #ended: OperatingError | undefined;
@@ -41,7 +41,10 @@ class FencedLeadership implements Leadership {
     );
   }
 
-  async transact(operations: readonly Operation[], conditions: readonly Condition[] = []): Promise<Outcome> {
+  async transact(
+    operations: readonly KeyValueOperation[],
+    conditions: readonly RevisionCondition[] = [],
+  ): Promise<KeyValueOutcome> {
     if (this.#ended !== undefined) throw this.#ended;
     const outcome = await this.#kv.transact([this.#guard, ...conditions], operations);
     if (outcome.succeeded) return outcome;
@@ -85,6 +88,6 @@ class FencedLeadership implements Leadership {
  * The leadership confirms itself regularly until it is lost or closed. That alone does not keep the process alive. A
  * caller that watches etcd should confirm it when the registry changes.
  */
-export function fencedLeadership(options: LeadershipOptions): Leadership & { close(): void } {
+export function fencedLeadership(options: LeadershipOptions): PartitionLeadership & { close(): void } {
   return new FencedLeadership(options);
 }

@@ -62,14 +62,14 @@ const MESSAGES = `syntax = "proto3";
   message AuthenticateRequest { string name = 1; string password = 2; }
   message AuthenticateResponse { string token = 2; }`;
 
-export interface KeyValue {
+export interface EtcdKeyValue {
   key: Buffer;
   createRevision: string;
   modRevision: string;
   value: Buffer;
 }
 
-export interface Member {
+export interface EtcdMember {
   id: string;
   /** The member's name. Empty until the member has started. */
   name: string;
@@ -80,8 +80,12 @@ export interface Member {
 
 /** The response of each gRPC method, by the method's name. */
 export interface Responses {
-  'KV/Range': { header: { revision: string }; kvs: KeyValue[] };
-  'KV/Txn': { header: { revision: string }; succeeded: boolean; responses: { range: { kvs: KeyValue[] } | null }[] };
+  'KV/Range': { header: { revision: string }; kvs: EtcdKeyValue[] };
+  'KV/Txn': {
+    header: { revision: string };
+    succeeded: boolean;
+    responses: { range: { kvs: EtcdKeyValue[] } | null }[];
+  };
   'KV/Compact': object;
   'Watch/Watch': {
     header: { revision: string } | null;
@@ -89,7 +93,7 @@ export interface Responses {
     canceled: boolean;
     compactRevision: string;
     cancelReason: string;
-    events: { type: 'PUT' | 'DELETE'; kv: KeyValue }[];
+    events: { type: 'PUT' | 'DELETE'; kv: EtcdKeyValue }[];
   };
   'Lease/LeaseGrant': { id: string; ttl: string };
   'Lease/LeaseKeepAlive': { ttl: string };
@@ -107,7 +111,7 @@ export interface Responses {
   };
   'Maintenance/Defragment': object;
   'Maintenance/MoveLeader': object;
-  'Cluster/MemberList': { members: Member[] };
+  'Cluster/MemberList': { members: EtcdMember[] };
   'Cluster/MemberAdd': object;
   'Cluster/MemberPromote': object;
   'Cluster/MemberUpdate': object;
@@ -120,7 +124,7 @@ export type Method = keyof Responses;
 const { root } = protobuf.parse(MESSAGES);
 
 /** Returns what gRPC needs to call a method: its path, the encoder of its requests and the decoder of its responses. */
-export function wireOf<M extends Method>(
+export function describeGrpcMethod<M extends Method>(
   method: M,
 ): [string, (request: object) => Buffer, (bytes: Buffer) => Responses[M]] {
   const name = method.slice(method.indexOf('/') + 1);

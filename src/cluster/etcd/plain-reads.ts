@@ -2,18 +2,21 @@
  * Answers a transaction that only reads with plain range requests. Older releases of etcd refuse every transaction
  * while their database exceeds its quota, but never a range request.
  */
-import type { Condition, Operation, Outcome, StoredValue } from '../api/key-value.js';
+import type { RevisionCondition, KeyValueOperation, KeyValueOutcome, StoredValue } from '../api/key-value.js';
 
 /** An operation of a transaction that only reads. */
-export type Read = Extract<Operation, { readonly get: string }>;
+export type Read = Extract<KeyValueOperation, { readonly get: string }>;
 
 /** Reads at a revision. With revision 0 the read is linearizable, and tells the present revision. */
-export type ReadRange = (
+export type RevisionReader = (
   read: Read,
   revision: number,
 ) => Promise<{ readonly revision: number; readonly values: readonly StoredValue[] }>;
 
-function holds(condition: Condition, { createRevision = 0, modRevision = 0 }: Partial<StoredValue> = {}): boolean {
+function holds(
+  condition: RevisionCondition,
+  { createRevision = 0, modRevision = 0 }: Partial<StoredValue> = {},
+): boolean {
   return 'createRevision' in condition
     ? condition.createRevision === createRevision
     : condition.modRevision === modRevision;
@@ -24,10 +27,10 @@ function holds(condition: Condition, { createRevision = 0, modRevision = 0 }: Pa
  * @throws OperatingError ESTALE if that revision was compacted meanwhile
  */
 export async function readPlainly(
-  range: ReadRange,
-  conditions: readonly Condition[],
+  range: RevisionReader,
+  conditions: readonly RevisionCondition[],
   reads: readonly Read[],
-): Promise<Outcome> {
+): Promise<KeyValueOutcome> {
   const allReads = [...conditions.map(({ key }): Read => ({ get: key })), ...reads];
   const [first = { get: '' }, ...rest] = allReads;
   const { revision, values } = await range(first, 0);

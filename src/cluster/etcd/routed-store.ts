@@ -4,24 +4,27 @@ import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type {
-  Condition,
+  RevisionCondition,
   EndpointStatus,
   ForeignLease,
-  KeyChange,
+  WatchedChange,
   KeyValueStore,
   Lease,
   LogEtcdRecord,
   LogEtcds,
-  Operation,
-  Outcome,
+  KeyValueOperation,
+  KeyValueOutcome,
 } from '../api/key-value.js';
 import { CONFIG_KEY, LOG_ETCDS_KEY, partitionOfKey } from '../api/keys.js';
-import { decodeLogEtcds, logEtcdOf } from '../api/log-etcds.js';
+import { decodeLogEtcds, findLogEtcd } from '../api/log-etcds.js';
 import { LOG_ETCDS_REREAD_MS } from '../limits.js';
 
 const countSchema = v.pipe(v.string(), v.parseJson(), v.object({ partitions: v.number() }));
 
-export function keysOf(conditions: readonly Condition[], operations: readonly Operation[]): string[] {
+export function listTouchedKeys(
+  conditions: readonly RevisionCondition[],
+  operations: readonly KeyValueOperation[],
+): string[] {
   return [
     ...conditions.map(({ key }) => key),
     ...operations.map((each) => {
@@ -38,7 +41,10 @@ export const mixedKeys = (keys: readonly string[]): OperatingError =>
 class ForwardingStore implements KeyValueStore {
   constructor(private readonly current: () => KeyValueStore) {}
 
-  transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
+  transact(
+    conditions: readonly RevisionCondition[],
+    operations: readonly KeyValueOperation[],
+  ): Promise<KeyValueOutcome> {
     return this.current().transact(conditions, operations);
   }
 
@@ -47,7 +53,7 @@ class ForwardingStore implements KeyValueStore {
     end: string,
     fromRevision: number,
     signal: AbortSignal,
-  ): AsyncGenerator<readonly KeyChange[]> {
+  ): AsyncGenerator<readonly WatchedChange[]> {
     const client = this.current();
     yield* client.watch(start, end, fromRevision, signal);
     if (client !== this.current()) refuse('ESTALE', 'the members of etcd have changed');
@@ -131,7 +137,7 @@ class LogEtcdClients implements LogEtcds {
   }
 
   #homeIn(records: readonly LogEtcdRecord[], partition: number): KeyValueStore | undefined {
-    const record = logEtcdOf(records, partition);
+    const record = findLogEtcd(records, partition);
     return record && this.#storeOf(record);
   }
 
@@ -172,12 +178,15 @@ export class RoutedStore extends ForwardingStore {
     return this.first.isSteady === true && this.logEtcds.areUnused;
   }
 
-  override async transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
-    const home = this.#homeOf(keysOf(conditions, operations));
+  override async transact(
+    conditions: readonly RevisionCondition[],
+    operations: readonly KeyValueOperation[],
+  ): Promise<KeyValueOutcome> {
+    const home = this.#homeOf(listTouchedKeys(conditions, operations));
     return when(home, (kv) => kv?.transact(conditions, operations) ?? super.transact(conditions, operations));
   }
 
-  override async *watch(...request: Parameters<KeyValueStore['watch']>): AsyncGenerator<readonly KeyChange[]> {
+  override async *watch(...request: Parameters<KeyValueStore['watch']>): AsyncGenerator<readonly WatchedChange[]> {
     yield* (await this.#homeOf([request[0]]))?.watch(...request) ?? super.watch(...request);
   }
 

@@ -4,8 +4,14 @@
  */
 import { Buffer } from 'node:buffer';
 import { isErrno, OperatingError } from '../../base/errors.js';
-import type { ListedObject, ListedPage, ListOptions, ObjectClient } from '../../data/disk/object/object-client.js';
-import { prefixEnd, type Condition, type KeyValueStore, type Operation, type Outcome } from '../api/key-value.js';
+import type { ListedObject, ListedPage, StoreListOptions, ObjectClient } from '../../data/disk/object/object-client.js';
+import {
+  textPrefixEnd,
+  type RevisionCondition,
+  type KeyValueStore,
+  type KeyValueOperation,
+  type KeyValueOutcome,
+} from '../api/key-value.js';
 import { witnessPrefix } from '../api/keys.js';
 
 /** etcd's default limit on the operations of a transaction is 128. */
@@ -13,8 +19,11 @@ const DELETIONS_MAX = 100;
 /** A write whose outcome is unknown is repeated this often, usually with another member of etcd. */
 const WRITE_ATTEMPTS_MAX = 3;
 
-/** Runs a transaction under a guard, as `Leadership.transact` does. */
-export type GuardedWrite = (operations: readonly Operation[], conditions?: readonly Condition[]) => Promise<Outcome>;
+/** Runs a transaction under a guard, as `PartitionLeadership.transact` does. */
+export type GuardedWrite = (
+  operations: readonly KeyValueOperation[],
+  conditions?: readonly RevisionCondition[],
+) => Promise<KeyValueOutcome>;
 
 export const witnessAddress = (cluster: string, partition: number): string =>
   `etcd://${cluster}/partition-${partition}`;
@@ -58,7 +67,13 @@ export class WitnessClient implements ObjectClient {
   }
 
   /** A witness has only a few small objects, so all that match are read. */
-  async list({ prefix, delimited = false, after = '', token = '', limit = 1000 }: ListOptions): Promise<ListedPage> {
+  async list({
+    prefix,
+    delimited = false,
+    after = '',
+    token = '',
+    limit = 1000,
+  }: StoreListOptions): Promise<ListedPage> {
     const [all = []] = (await this.#kv.transact([], [{ get: this.#prefix + prefix, end: this.#endOf(prefix) }])).values;
     const objects: ListedObject[] = [];
     const prefixes: string[] = [];
@@ -81,10 +96,13 @@ export class WitnessClient implements ObjectClient {
   }
 
   #endOf(prefix: string): string {
-    return prefixEnd(this.#prefix + prefix.slice(0, prefix.lastIndexOf('/') + 1));
+    return textPrefixEnd(this.#prefix + prefix.slice(0, prefix.lastIndexOf('/') + 1));
   }
 
-  async #change(operations: readonly Operation[], conditions?: readonly Condition[]): Promise<Outcome> {
+  async #change(
+    operations: readonly KeyValueOperation[],
+    conditions?: readonly RevisionCondition[],
+  ): Promise<KeyValueOutcome> {
     if (this.#write === undefined) {
       throw new OperatingError('EROFS', "only the partition's leader may write", { disk: this.address });
     }

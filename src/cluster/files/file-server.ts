@@ -5,7 +5,7 @@
 import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import * as v from 'valibot';
-import { InFlight } from '../../base/async/in-flight.js';
+import { PendingWork } from '../../base/async/in-flight.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Describe } from '../../frontend/api/mount.js';
@@ -14,14 +14,14 @@ import { CompatibleStream } from '../peers/older-framing.js';
 import { listenLocally } from '../peers/wire.js';
 import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX } from './limits.js';
 import { MountCalls } from './mount-calls.js';
-import { FILES_VERSION, type Answer, type Hello } from './protocol.js';
+import { FILES_VERSION, type FileCallAnswer, type MountHello } from './protocol.js';
 
 export interface FileServerOptions {
   /** The Unix socket. */
   readonly path: string;
   /** The name of this node. Only its mount may change files. */
   readonly self: string;
-  readonly namespaceFor: (hello: Hello) => Namespace;
+  readonly namespaceFor: (hello: MountHello) => Namespace;
   readonly describe: Describe;
   /** Resolves when everything that is committed is durable, and this process still leads. */
   readonly confirm: () => Promise<void>;
@@ -55,7 +55,7 @@ const methodOf = (calls: object, name: string): Method | undefined =>
 class Connection {
   /** Resolves when the socket is closed and the mount's files are released. */
   readonly ended: Promise<void>;
-  readonly #running = new InFlight();
+  readonly #running = new PendingWork();
   #calls: MountCalls | undefined;
   #inFlight = 0;
   #stopping = false;
@@ -101,9 +101,9 @@ class Connection {
     }
   }
 
-  async #answer(name: string, given: unknown[]): Promise<Answer> {
+  async #answer(name: string, given: unknown[]): Promise<FileCallAnswer> {
     if (this.#stopping) return { again: 'the leader is stopping', ran: false };
-    let answer: Answer;
+    let answer: FileCallAnswer;
     try {
       answer = { ok: await this.#run(name, given) };
       if (UNCONFIRMED.has(name)) return answer;

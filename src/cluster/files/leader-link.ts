@@ -12,7 +12,7 @@ import { BACKOFF } from '../peers/limits.js';
 import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';
 import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX, LEADER_WAIT_MS } from './limits.js';
-import { FILES_SERVICE, FILES_VERSION, type Answer, type FileCalls, type Hello } from './protocol.js';
+import { FILES_SERVICE, FILES_VERSION, type FileCallAnswer, type FileCalls, type MountHello } from './protocol.js';
 
 /** Encodes a call. It copies the arguments, which may lie in the memory of a kernel request. */
 export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: Parameters<FileCalls[Name]>): Buffer {
@@ -20,17 +20,17 @@ export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: P
 }
 
 /** One connection. The files that are open on the leader belong to it. */
-export class Session {
+export class LeaderSession {
   /** The mount is on the leader's node. */
   writable = false;
   readonly #messages: CompatibleStream;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly #waiting = new Map<number, (answer: FileCallAnswer) => void>();
   #lastCall = 0;
   #ended = false;
 
   constructor(
     readonly socket: Socket,
-    onEnd: (session: Session) => void,
+    onEnd: (session: LeaderSession) => void,
   ) {
     this.#messages = new CompatibleStream(socket, FILE_MESSAGE_BYTES_MAX, 8);
     void this.#receive()
@@ -48,7 +48,7 @@ export class Session {
   async #receive(): Promise<never> {
     for (;;) {
       const { call, payload } = await this.#messages.read();
-      this.#waiting.get(call)?.(deserialize(payload) as Answer);
+      this.#waiting.get(call)?.(deserialize(payload) as FileCallAnswer);
       this.#waiting.delete(call);
     }
   }
@@ -58,7 +58,7 @@ export class Session {
   }
 
   /** Never rejects. */
-  ask(call: Buffer): Promise<Answer> {
+  ask(call: Buffer): Promise<FileCallAnswer> {
     if (!this.socket.writable) return Promise.resolve({ again: 'the connection to the leader was closed', ran: false });
     this.#lastCall = (this.#lastCall + 1) >>> 0;
     void this.#messages.write({ call: this.#lastCall, payload: call });
@@ -66,20 +66,20 @@ export class Session {
   }
 }
 
-export interface LeaderLinkOptions extends Omit<Hello, 'version'> {
+export interface LeaderLinkOptions extends Omit<MountHello, 'version'> {
   readonly peers: Pick<Peers, 'attempt' | 'clock'>;
   readonly partition: number;
 }
 
 export class LeaderLink {
   /** Called when a session has ended, before its calls fail. */
-  onEnd: (session: Session) => void = () => undefined;
+  onEnd: (session: LeaderSession) => void = () => undefined;
   readonly #options: LeaderLinkOptions;
   /** The kernel bounds the callers. */
   readonly #slots = new Semaphore(FILE_CALLS_MAX);
-  #session: Session | undefined;
+  #session: LeaderSession | undefined;
   #closed = false;
-  #connecting: Promise<Session> | undefined;
+  #connecting: Promise<LeaderSession> | undefined;
 
   constructor(options: LeaderLinkOptions) {
     this.#options = options;
@@ -91,7 +91,7 @@ export class LeaderLink {
    * @throws OperatingError the leader's error; EIO if no leader answers, or if it is unknown whether the call took
    * effect
    */
-  async run(attempt: (session: Session) => Promise<Answer>, repeatable: boolean): Promise<unknown> {
+  async run(attempt: (session: LeaderSession) => Promise<FileCallAnswer>, repeatable: boolean): Promise<unknown> {
     const { peers, partition } = this.#options;
     const endMs = peers.clock.monotonicMs() + LEADER_WAIT_MS;
     for (let failures = 1; ; failures++) {
@@ -112,7 +112,7 @@ export class LeaderLink {
   }
 
   /** Makes a call that matters only to this session, such as closing a file. */
-  askOnce(session: Session, call: Buffer): Promise<Answer> {
+  askOnce(session: LeaderSession, call: Buffer): Promise<FileCallAnswer> {
     return this.#slots.run(() => session.ask(call));
   }
 
@@ -122,16 +122,16 @@ export class LeaderLink {
     this.#session?.socket.destroy();
   }
 
-  #ensureSession(): Promise<Session> {
+  #ensureSession(): Promise<LeaderSession> {
     if (this.#closed) return Promise.reject(new OperatingError('ENOTCONN', 'the mount has ended'));
     if (this.#session?.ended === false) return Promise.resolve(this.#session);
     this.#connecting ??= this.#connect().finally(() => (this.#connecting = undefined));
     return this.#connecting;
   }
 
-  async #connect(): Promise<Session> {
+  async #connect(): Promise<LeaderSession> {
     const { peers, partition, node, readOnly, setId, devices } = this.#options;
-    const session = new Session(await peers.attempt(partition, FILES_SERVICE), (ended) => this.onEnd(ended));
+    const session = new LeaderSession(await peers.attempt(partition, FILES_SERVICE), (ended) => this.onEnd(ended));
     const answer = await session.ask(encodeCall('hello', { version: FILES_VERSION, node, readOnly, setId, devices }));
     if (!('ok' in answer)) {
       session.socket.destroy();
@@ -145,7 +145,7 @@ export class LeaderLink {
   }
 }
 
-function notConnected(thrown: unknown): Answer {
+function notConnected(thrown: unknown): FileCallAnswer {
   const { code, message } = asOperatingError(thrown);
   return code === 'EPROTO' ? { code, message } : { again: message, ran: false };
 }

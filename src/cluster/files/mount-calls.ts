@@ -11,9 +11,9 @@ import type { Describe } from '../../frontend/api/mount.js';
 import { opensForWrite, truncatesOnOpen } from '../../engine/namespace/api/modes.js';
 import type {
   Attributes,
-  Caller,
+  FileCaller,
   DirectoryEntry,
-  Handle,
+  OpenHandle,
   Ino,
   Namespace,
 } from '../../engine/namespace/api/namespace.js';
@@ -29,17 +29,17 @@ type Served<Calls> = {
 /** An open file, or an inode that is only held. */
 interface Open {
   readonly ino: Ino;
-  readonly handle: Handle | undefined;
+  readonly handle: OpenHandle | undefined;
   release(): Awaitable<void>;
 }
 
 /** A change comes from a process on this machine. */
-function local(caller: SentCaller): Caller {
+function local(caller: SentCaller): FileCaller {
   return { ...caller, inGroup: (gid) => nativeIo().inGroupOf(caller.pid, gid) };
 }
 
 export class MountCalls {
-  readonly #open = new Map<Handle, Open>();
+  readonly #open = new Map<OpenHandle, Open>();
 
   constructor(
     private readonly namespace: Namespace,
@@ -121,7 +121,7 @@ export class MountCalls {
     copyRange: (source, target, bytes, caller) => {
       const from = this.#file(source.handle);
       const to = this.#file(target.handle);
-      const place = ([ino, handle]: [Ino, Handle], offset: number): typeof source => ({ ino, handle, offset });
+      const place = ([ino, handle]: [Ino, OpenHandle], offset: number): typeof source => ({ ino, handle, offset });
       return this.namespace.copyRange(place(from, source.offset), place(to, target.offset), bytes, local(caller));
     },
     setxattr: (ino, name, value, flags, caller) => this.namespace.setxattr(ino, name, value, flags, local(caller)),
@@ -139,22 +139,22 @@ export class MountCalls {
     }
   }
 
-  #file(chosen: Handle): [Ino, Handle] {
+  #file(chosen: OpenHandle): [Ino, OpenHandle] {
     const open = this.#open.get(chosen);
     return open?.handle === undefined ? refuse('EBADF', 'the file is not open') : [open.ino, open.handle];
   }
 
-  #isNew(chosen: Handle): boolean {
+  #isNew(chosen: OpenHandle): boolean {
     if (this.#open.has(chosen)) return false;
     return this.#open.size < OPEN_FILES_MAX || refuse('ENFILE', 'the mount has too many open files');
   }
 
-  #keepOpenFile(chosen: Handle, ino: Ino, handle: Handle): Awaitable<void> {
+  #keepOpenFile(chosen: OpenHandle, ino: Ino, handle: OpenHandle): Awaitable<void> {
     return this.#keep(chosen, { ino, handle, release: () => this.namespace.release(ino, handle) });
   }
 
   /** A repeated call may have opened the file in the meantime. */
-  #keep(chosen: Handle, open: Open): Awaitable<void> {
+  #keep(chosen: OpenHandle, open: Open): Awaitable<void> {
     if (this.#open.has(chosen)) return open.release();
     this.#open.set(chosen, open);
   }

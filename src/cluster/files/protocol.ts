@@ -5,18 +5,24 @@ import type {
   AllocateMode,
   AttributeChange,
   Attributes,
-  Caller,
+  FileCaller,
   DirectoryEntry,
 } from '../../engine/namespace/api/namespace.js';
-import type { FileSystemStatus, Handle, Ino, OpenPlace, RenameFlags } from '../../engine/namespace/api/namespace.js';
+import type {
+  FileSystemStatus,
+  OpenHandle,
+  Ino,
+  OpenFileOffset,
+  RenameFlags,
+} from '../../engine/namespace/api/namespace.js';
 
 export const FILES_SERVICE = 'files';
 export const FILES_VERSION = 1;
 
-export type SentCaller = Pick<Caller, 'uid' | 'gid' | 'pid' | 'umask' | 'contexts' | 'writesFromCache'>;
+export type SentCaller = Pick<FileCaller, 'uid' | 'gid' | 'pid' | 'umask' | 'contexts' | 'writesFromCache'>;
 
 /** The first call on a connection. */
-export interface Hello {
+export interface MountHello {
   readonly version: number;
   /** The node on which the mount is. */
   readonly node: string;
@@ -31,7 +37,7 @@ export interface Hello {
  * next leader.
  */
 export interface RepeatableCalls {
-  hello(hello: Hello): { readonly writable: boolean };
+  hello(hello: MountHello): { readonly writable: boolean };
   lookup(parent: Ino, name: string, caller: SentCaller): Attributes | undefined;
   getattr(ino: Ino): Attributes;
   readlink(ino: Ino): Buffer;
@@ -40,19 +46,19 @@ export interface RepeatableCalls {
   listxattr(ino: Ino): string[];
   describe(ino: Ino, name: string): string | undefined;
   statfs(ino: Ino | undefined): FileSystemStatus;
-  open(handle: Handle, ino: Ino, flags: number, caller: SentCaller): undefined;
-  hold(handle: Handle, ino: Ino): undefined;
-  read(handle: Handle, offset: number, bytes: number): Buffer;
-  seek(handle: Handle, offset: number, whence: 'data' | 'hole'): number;
-  flush(handle: Handle): undefined;
-  fsync(handle: Handle): undefined;
-  release(handle: Handle): undefined;
+  open(handle: OpenHandle, ino: Ino, flags: number, caller: SentCaller): undefined;
+  hold(handle: OpenHandle, ino: Ino): undefined;
+  read(handle: OpenHandle, offset: number, bytes: number): Buffer;
+  seek(handle: OpenHandle, offset: number, whence: 'data' | 'hole'): number;
+  flush(handle: OpenHandle): undefined;
+  fsync(handle: OpenHandle): undefined;
+  release(handle: OpenHandle): undefined;
   syncAll(): undefined;
 }
 
 /** The calls that only the mount on the leader's node may make. */
 export interface ChangingCalls {
-  setattr(ino: Ino, change: AttributeChange, caller: SentCaller, handle: Handle | undefined): Attributes;
+  setattr(ino: Ino, change: AttributeChange, caller: SentCaller, handle: OpenHandle | undefined): Attributes;
   symlink(parent: Ino, name: string, target: Uint8Array, caller: SentCaller): Attributes;
   mknod(parent: Ino, name: string, mode: number, rdev: number, caller: SentCaller): Attributes;
   mkdir(parent: Ino, name: string, mode: number, caller: SentCaller): Attributes;
@@ -62,16 +68,16 @@ export interface ChangingCalls {
   link(ino: Ino, newParent: Ino, newName: string, caller: SentCaller): Attributes;
   /** Without a name, it creates an unnamed file. */
   create(
-    handle: Handle,
+    handle: OpenHandle,
     parent: Ino,
     name: string | undefined,
     mode: number,
     flags: number,
     caller: SentCaller,
   ): Attributes;
-  write(handle: Handle, offset: number, data: Uint8Array, caller: SentCaller): number;
-  allocate(handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: SentCaller): undefined;
-  copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: SentCaller): number;
+  write(handle: OpenHandle, offset: number, data: Uint8Array, caller: SentCaller): number;
+  allocate(handle: OpenHandle, offset: number, bytes: number, mode: AllocateMode, caller: SentCaller): undefined;
+  copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number, caller: SentCaller): number;
   setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: SentCaller): undefined;
   removexattr(ino: Ino, name: string, caller: SentCaller): undefined;
 }
@@ -79,7 +85,7 @@ export interface ChangingCalls {
 export type FileCalls = RepeatableCalls & ChangingCalls;
 
 /** The leader's answer to a call of a mount: a result, an error, or a request to call again. */
-export type Answer =
+export type FileCallAnswer =
   | { readonly ok: unknown }
   | { readonly code: ErrnoName; readonly message: string }
   /** The leader is stopping and has not run the call, or it has run the call and could not confirm its leadership. */

@@ -12,19 +12,19 @@ import type {
   AllocateMode,
   AttributeChange,
   Attributes,
-  Caller,
+  FileCaller,
   DirectoryEntry,
 } from '../../engine/namespace/api/namespace.js';
 import type {
   FileSystemStatus,
-  Handle,
+  OpenHandle,
   Ino,
   Namespace,
-  OpenPlace,
+  OpenFileOffset,
   RenameFlags,
 } from '../../engine/namespace/api/namespace.js';
-import { encodeCall, type LeaderLink, type Session } from './leader-link.js';
-import type { Answer, ChangingCalls, FileCalls, RepeatableCalls, SentCaller } from './protocol.js';
+import { encodeCall, type LeaderLink, type LeaderSession } from './leader-link.js';
+import type { FileCallAnswer, ChangingCalls, FileCalls, RepeatableCalls, SentCaller } from './protocol.js';
 
 /** O_RDONLY, and the bits of open(2) that matter to a file that is opened again: the access mode and O_APPEND. */
 const READ_ONLY = 0;
@@ -32,12 +32,12 @@ const LASTING_FLAGS = 0o2003;
 const LOST = { code: 'EIO', message: 'the leader changed before the changes of this file were saved' } as const;
 
 interface OpenFile {
-  readonly handle: Handle;
+  readonly handle: OpenHandle;
   ino: Ino;
   readonly flags: number;
   readonly caller: SentCaller;
   /** The session in which the leader has it open. */
-  session: Session | undefined;
+  session: LeaderSession | undefined;
   /** The changes that were sent, those that were answered, and those that are known to be durable. */
   sent: number;
   answered: number;
@@ -45,15 +45,15 @@ interface OpenFile {
   lost: boolean;
 }
 
-type Created = { attributes: Attributes; handle: Handle };
+type Created = { attributes: Attributes; handle: OpenHandle };
 
-function sent({ uid, gid, pid, umask = 0, contexts = [], writesFromCache = false }: Caller): SentCaller {
+function sent({ uid, gid, pid, umask = 0, contexts = [], writesFromCache = false }: FileCaller): SentCaller {
   return { uid, gid, pid, umask, contexts, writesFromCache };
 }
 
 export class RemoteNamespace implements Namespace {
   readonly #link: LeaderLink;
-  readonly #files = new Map<Handle, OpenFile>();
+  readonly #files = new Map<OpenHandle, OpenFile>();
   #lastHandle = 0;
 
   constructor(link: LeaderLink) {
@@ -70,16 +70,16 @@ export class RemoteNamespace implements Namespace {
     return (await this.#link.run((session) => Promise.resolve({ ok: session.writable }), true)) === true;
   }
 
-  lookup(parent: Ino, name: string, caller: Caller): Promise<Attributes | undefined> {
+  lookup(parent: Ino, name: string, caller: FileCaller): Promise<Attributes | undefined> {
     return this.#ask([], 'lookup', parent, name, sent(caller));
   }
 
   /** The kernel passes a handle before each read, which opens the file on a new leader even if its pages are cached. */
-  getattr(ino: Ino, handle?: Handle): Promise<Attributes> {
+  getattr(ino: Ino, handle?: OpenHandle): Promise<Attributes> {
     return this.#ask(handle !== undefined && this.#files.has(handle) ? [handle] : [], 'getattr', ino);
   }
 
-  setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Promise<Attributes> {
+  setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Promise<Attributes> {
     const known = handle !== undefined && this.#files.has(handle) ? handle : undefined;
     return this.#change(known === undefined ? [] : [known], 'setattr', ino, change, sent(caller), known);
   }
@@ -98,23 +98,23 @@ export class RemoteNamespace implements Namespace {
     return this.#ask([], 'readlink', ino);
   }
 
-  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Promise<Attributes> {
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: FileCaller): Promise<Attributes> {
     return this.#change([], 'symlink', parent, name, target, sent(caller));
   }
 
-  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Promise<Attributes> {
+  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: FileCaller): Promise<Attributes> {
     return this.#change([], 'mknod', parent, name, mode, rdev, sent(caller));
   }
 
-  mkdir(parent: Ino, name: string, mode: number, caller: Caller): Promise<Attributes> {
+  mkdir(parent: Ino, name: string, mode: number, caller: FileCaller): Promise<Attributes> {
     return this.#change([], 'mkdir', parent, name, mode, sent(caller));
   }
 
-  unlink(parent: Ino, name: string, caller: Caller): Promise<void> {
+  unlink(parent: Ino, name: string, caller: FileCaller): Promise<void> {
     return this.#change([], 'unlink', parent, name, sent(caller));
   }
 
-  rmdir(parent: Ino, name: string, caller: Caller): Promise<void> {
+  rmdir(parent: Ino, name: string, caller: FileCaller): Promise<void> {
     return this.#change([], 'rmdir', parent, name, sent(caller));
   }
 
@@ -125,37 +125,37 @@ export class RemoteNamespace implements Namespace {
     newParent: Ino,
     newName: string,
     flags: RenameFlags,
-    caller: Caller,
+    caller: FileCaller,
   ): Promise<readonly Ino[]> {
     await this.#change([], 'rename', parent, name, newParent, newName, flags, sent(caller));
     return [];
   }
 
-  link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Promise<Attributes> {
+  link(ino: Ino, newParent: Ino, newName: string, caller: FileCaller): Promise<Attributes> {
     return this.#change([], 'link', ino, newParent, newName, sent(caller));
   }
 
-  async open(ino: Ino, flags: number, caller: Caller): Promise<Handle> {
+  async open(ino: Ino, flags: number, caller: FileCaller): Promise<OpenHandle> {
     const file = this.#newFile(ino, flags, caller);
     await this.#opening(file, encodeCall('open', file.handle, ino, flags, file.caller), true);
     return file.handle;
   }
 
   /** If S3 has just created the name, ESTALE makes the kernel look it up again and check its permissions. */
-  create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Promise<Created> {
+  create(parent: Ino, name: string, mode: number, flags: number, caller: FileCaller): Promise<Created> {
     return this.#create(parent, name, mode, flags, caller).catch((error: unknown) => {
       if (!isErrno(error, 'EEXIST') || createsExclusively(flags)) throw error;
       throw new OperatingError('ESTALE', 'the name was created meanwhile');
     });
   }
 
-  createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Promise<Created> {
+  createUnnamed(parent: Ino, mode: number, flags: number, caller: FileCaller): Promise<Created> {
     return this.#create(parent, undefined, mode, flags, caller);
   }
 
   async read(
     _ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
   ): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
@@ -167,19 +167,19 @@ export class RemoteNamespace implements Namespace {
     return undefined;
   }
 
-  write(_ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Promise<number> {
+  write(_ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
     return this.#change([handle], 'write', handle, offset, data, sent(caller));
   }
 
-  flush(_ino: Ino, handle: Handle): Promise<void> | undefined {
+  flush(_ino: Ino, handle: OpenHandle): Promise<void> | undefined {
     return opensForWrite(this.#file(handle).flags) ? this.#save(handle, 'flush') : undefined;
   }
 
-  fsync(_ino: Ino, handle: Handle): Promise<void> {
+  fsync(_ino: Ino, handle: OpenHandle): Promise<void> {
     return this.#save(handle, 'fsync');
   }
 
-  async release(_ino: Ino, handle: Handle): Promise<void> {
+  async release(_ino: Ino, handle: OpenHandle): Promise<void> {
     const { session } = this.#file(handle);
     if (session !== undefined) await this.#link.askOnce(session, encodeCall('release', handle));
     this.#files.delete(handle);
@@ -199,22 +199,22 @@ export class RemoteNamespace implements Namespace {
     return true;
   }
 
-  seek(_ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+  seek(_ino: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
     return this.#ask([handle], 'seek', handle, offset, whence);
   }
 
   allocate(
     _ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
     mode: AllocateMode,
-    caller: Caller,
+    caller: FileCaller,
   ): Promise<void> {
     return this.#change([handle], 'allocate', handle, offset, bytes, mode, sent(caller));
   }
 
-  copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
+  copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number, caller: FileCaller): Promise<number> {
     return this.#change([target.handle, source.handle], 'copyRange', source, target, bytes, sent(caller));
   }
 
@@ -226,7 +226,7 @@ export class RemoteNamespace implements Namespace {
     // A change of a name is durable when it is answered.
   }
 
-  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: Caller): Promise<void> {
+  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: FileCaller): Promise<void> {
     return this.#change([], 'setxattr', ino, name, value, flags, sent(caller));
   }
 
@@ -238,7 +238,7 @@ export class RemoteNamespace implements Namespace {
     return this.#ask([], 'listxattr', ino);
   }
 
-  removexattr(ino: Ino, name: string, caller: Caller): Promise<void> {
+  removexattr(ino: Ino, name: string, caller: FileCaller): Promise<void> {
     return this.#change([], 'removexattr', ino, name, sent(caller));
   }
 
@@ -260,11 +260,11 @@ export class RemoteNamespace implements Namespace {
     return Promise.resolve();
   }
 
-  #file(handle: Handle): OpenFile {
+  #file(handle: OpenHandle): OpenFile {
     return must(this.#files.get(handle), () => `handle ${handle} is not open`);
   }
 
-  #newFile(ino: Ino, flags: number, { uid, gid, pid }: Caller): OpenFile {
+  #newFile(ino: Ino, flags: number, { uid, gid, pid }: FileCaller): OpenFile {
     this.#lastHandle++;
     const handle = this.#lastHandle;
     const file = {
@@ -292,7 +292,13 @@ export class RemoteNamespace implements Namespace {
     }
   }
 
-  async #create(parent: Ino, name: string | undefined, mode: number, flags: number, caller: Caller): Promise<Created> {
+  async #create(
+    parent: Ino,
+    name: string | undefined,
+    mode: number,
+    flags: number,
+    caller: FileCaller,
+  ): Promise<Created> {
     const file = this.#newFile(0, flags, caller);
     const call = encodeCall('create', file.handle, parent, name, mode, flags, sent(caller));
     const attributes = (await this.#opening(file, call, false)) as Attributes;
@@ -303,7 +309,7 @@ export class RemoteNamespace implements Namespace {
   /**
    * Opens files again that an earlier leader had open. Resolves with the answer that prevents this, if there is one.
    */
-  async #reopen(session: Session, files: readonly OpenFile[]): Promise<Answer | undefined> {
+  async #reopen(session: LeaderSession, files: readonly OpenFile[]): Promise<FileCallAnswer | undefined> {
     for (const file of files) {
       if (file.lost && opensForWrite(file.flags)) return LOST;
       if (file.session === session) continue;
@@ -316,26 +322,26 @@ export class RemoteNamespace implements Namespace {
   }
 
   #ask<Name extends keyof RepeatableCalls>(
-    handles: readonly Handle[],
+    handles: readonly OpenHandle[],
     name: Name,
     ...given: Parameters<FileCalls[Name]>
   ): Promise<ReturnType<FileCalls[Name]>> {
     const call = encodeCall(name, ...given);
     const files = handles.map((handle) => this.#file(handle));
-    const attempt = async (session: Session): Promise<Answer> =>
+    const attempt = async (session: LeaderSession): Promise<FileCallAnswer> =>
       (await this.#reopen(session, files)) ?? session.ask(call);
     return this.#link.run(attempt, true) as Promise<ReturnType<FileCalls[Name]>>;
   }
 
   /** @param handles the first is that of the file that changes */
   #change<Name extends keyof ChangingCalls>(
-    handles: readonly Handle[],
+    handles: readonly OpenHandle[],
     name: Name,
     ...given: Parameters<FileCalls[Name]>
   ): Promise<ReturnType<FileCalls[Name]>> {
     const call = encodeCall(name, ...given);
     const files = handles.map((handle) => this.#file(handle));
-    const attempt = async (session: Session): Promise<Answer> => {
+    const attempt = async (session: LeaderSession): Promise<FileCallAnswer> => {
       const refusal = await this.#reopen(session, files);
       const file = session.writable ? files[0] : undefined;
       if (refusal !== undefined || file === undefined) return refusal ?? session.ask(call);
@@ -347,9 +353,9 @@ export class RemoteNamespace implements Namespace {
     return this.#link.run(attempt, false) as Promise<ReturnType<FileCalls[Name]>>;
   }
 
-  async #save(handle: Handle, name: 'flush' | 'fsync'): Promise<void> {
+  async #save(handle: OpenHandle, name: 'flush' | 'fsync'): Promise<void> {
     const file = this.#file(handle);
-    const attempt = async (session: Session): Promise<Answer> => {
+    const attempt = async (session: LeaderSession): Promise<FileCallAnswer> => {
       const covered = file.answered === file.sent ? file.sent : file.saved;
       const answer =
         (file.lost ? LOST : undefined) ??

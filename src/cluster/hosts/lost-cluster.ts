@@ -6,15 +6,17 @@ import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { dataPlaces } from '../../pool/config/pool-definition.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import type { SurveyedPartition } from '../node/partition/survey-stores.js';
-import { isStoreOf } from '../registry/host-stores.js';
+import { isHostStore } from '../registry/host-stores.js';
 import { findHosts, type HostList, presentHosts } from '../registry/hosts.js';
-import { urlOf } from './machine/host.js';
+import { serviceUrl } from './machine/host.js';
 import { PORT_MS } from './machine/limits.js';
 
 /** Returns the endpoint of a store if it accepts connections, and belongs to no host in the list. */
 async function runningOutside(list: HostList, address: string): Promise<string[]> {
   const { endpoint } = parseStoreAddress(address);
-  const isListed = presentHosts(list).some((each) => isStoreOf(address, each.id) || urlOf(each, 'store') === endpoint);
+  const isListed = presentHosts(list).some(
+    (each) => isHostStore(address, each.id) || serviceUrl(each, 'store') === endpoint,
+  );
   if (endpoint === undefined || isListed) return [];
   const { hostname, port } = new URL(endpoint);
   const failure = await tryPort(withoutBrackets(hostname), Number(port), PORT_MS);

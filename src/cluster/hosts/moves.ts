@@ -13,17 +13,17 @@ import type { KeyValueStore } from '../api/key-value.js';
 import { hostEntries, type HostList, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
 import { checkNodesKnow } from '../registry/node-features.js';
 import { findRegistry } from '../registry/registry.js';
-import type { Connection } from './machine/connection.js';
-import { memberOf } from './etcd/member.js';
+import type { HostConnection } from './machine/connection.js';
+import { findEtcdMember } from './etcd/member.js';
 import {
   type Host,
-  isSamePlace,
+  isSameAddress,
   knownHosts,
-  type Place,
-  readJson,
+  type HostAddress,
+  readHostJson,
   rememberHosts,
   updateFile,
-  urlOf,
+  serviceUrl,
   writeHost,
 } from './machine/host.js';
 import { configureStore } from './machine/pools.js';
@@ -32,18 +32,18 @@ const placeSchema = v.object({ host: hostEntries.host, port: hostEntries.port })
 /** `from` is the place in etcd's list. */
 const moveSchema = v.object({ id: hostEntries.id, from: placeSchema, to: placeSchema });
 /** A change of a host's address. */
-export type Move = v.InferOutput<typeof moveSchema>;
+export type HostMove = v.InferOutput<typeof moveSchema>;
 
-export async function pendingMoves({ files }: Host): Promise<Move[]> {
-  return (await readJson(files.moves, v.array(moveSchema))) ?? [];
+export async function pendingMoves({ files }: Host): Promise<HostMove[]> {
+  return (await readHostJson(files.moves, v.array(moveSchema))) ?? [];
 }
 
-export function writeMoves({ files }: Host, moves: readonly Move[]): Promise<void> {
+export function writeMoves({ files }: Host, moves: readonly HostMove[]): Promise<void> {
   return updateFile(files.moves, JSON.stringify(v.parse(v.array(moveSchema), moves)));
 }
 
 /** Debian resolves a machine's own name to a loopback address, so a host with a name listens on all addresses. */
-export async function bindAddressOf(host: string): Promise<string> {
+export async function chooseBindAddress(host: string): Promise<string> {
   if (isIP(host) !== 0) return host;
   const found = await lookup(host, { all: true }).catch(ignoreFailure);
   if (found === undefined) {
@@ -60,16 +60,20 @@ export async function bindAddressOf(host: string): Promise<string> {
  * Returns the pending moves together with these.
  * @throws OperatingError EEXIST if etcd would know two hosts by one address on the way
  */
-export async function planMoves(host: Host, list: HostList, wanted: ReadonlyMap<HostRecord, Place>): Promise<Move[]> {
+export async function planMoves(
+  host: Host,
+  list: HostList,
+  wanted: ReadonlyMap<HostRecord, HostAddress>,
+): Promise<HostMove[]> {
   const moves = new Map((await pendingMoves(host)).map((move) => [move.id, move]));
   for (const [record, to] of wanted) {
     const from = moves.get(record.id)?.from ?? record;
-    if (moves.has(record.id) || !isSamePlace(from, to)) moves.set(record.id, { id: record.id, from, to });
+    if (moves.has(record.id) || !isSameAddress(from, to)) moves.set(record.id, { id: record.id, from, to });
   }
   for (const [record, to] of wanted) {
     const isTakenBy = (other: HostRecord): boolean => {
       const move = moves.get(other.id) ?? { from: other, to: other };
-      return other.id !== record.id && [move.from, move.to].some((place) => isSamePlace(place, to));
+      return other.id !== record.id && [move.from, move.to].some((place) => isSameAddress(place, to));
     };
     const other = presentHosts(list).find(isTakenBy);
     if (other !== undefined && moves.has(record.id)) {
@@ -84,28 +88,34 @@ export async function planMoves(host: Host, list: HostList, wanted: ReadonlyMap<
 }
 
 /** A listener on the host's own address moves with it. */
-function following<T extends Place>(listener: T, before: Place, after: Host): T {
+function following<T extends HostAddress>(listener: T, before: HostAddress, after: Host): T {
   return listener.host === before.host ? { ...listener, host: after.bind } : listener;
 }
 
-export async function movedHost(host: Host, { from, to }: Move): Promise<Host> {
-  const moved = { ...host, host: to.host, port: to.port, bind: await bindAddressOf(to.host), formerHost: from.host };
+export async function movedHost(host: Host, { from, to }: HostMove): Promise<Host> {
+  const moved = {
+    ...host,
+    host: to.host,
+    port: to.port,
+    bind: await chooseBindAddress(to.host),
+    formerHost: from.host,
+  };
   return isLoopbackHost(host.host) ? moved : { ...moved, s3: following(host.s3, host, moved) };
 }
 
-function withMoves(list: HostList, moves: readonly Move[]): HostList {
+function withMoves(list: HostList, moves: readonly HostMove[]): HostList {
   const hosts = list.hosts.map((each) => ({ ...each, ...moves.find(({ id }) => id === each.id)?.to }));
   return { ...list, hosts };
 }
 
 /** Makes the files of this machine follow the moves, and returns its new settings. It can be repeated. */
-export async function applyMoves(host: Host, moves: readonly Move[]): Promise<Host> {
+export async function applyMoves(host: Host, moves: readonly HostMove[]): Promise<Host> {
   const { folders, cluster, files } = host;
   const known = await knownHosts(host);
   if (moves.length === 0 || known === undefined) return host;
   const list = withMoves(known, moves);
   // Which of the hosts vote is learnt again once etcd answers.
-  const urls = presentHosts(list).map((each) => urlOf(each, 'etcd'));
+  const urls = presentHosts(list).map((each) => serviceUrl(each, 'etcd'));
   await updateFile(files.members, `${urls.join('\n')}\n`);
   await rememberHosts(host, list);
   const own = moves.find(({ id }) => id === host.id);
@@ -126,26 +136,26 @@ export async function applyMoves(host: Host, moves: readonly Move[]): Promise<Ho
 }
 
 /** Tells etcd and the list where this host is now. */
-async function announce(connection: Connection): Promise<void> {
+async function announce(connection: HostConnection): Promise<void> {
   const { host, etcd } = connection;
   const { list } = await connection.hosts();
   const record = presentHosts(list).find(({ id }) => id === host.id);
   if (record === undefined) return;
-  const member = memberOf(await etcd.members(), record);
+  const member = findEtcdMember(await etcd.members(), record);
   if (member?.isLearner === true) await etcd.remove(member);
-  else if (member !== undefined) await etcd.setPeerUrl(member, urlOf(host, 'etcdPeers'));
+  else if (member !== undefined) await etcd.setPeerUrl(member, serviceUrl(host, 'etcdPeers'));
   await connection.putHosts({ ...record, host: host.host, port: host.port });
 }
 
 /** Completes this host's own move. Returns the hosts, and the moves that their list still lacks. */
 export async function followMoves(
-  connection: Connection,
-  moves: readonly Move[],
-): Promise<{ hosts: Hosts; left: Move[] }> {
+  connection: HostConnection,
+  moves: readonly HostMove[],
+): Promise<{ hosts: Hosts; left: HostMove[] }> {
   const { host } = connection;
   let hosts = await connection.hosts();
   const own = presentHosts(hosts.list).find(({ id }) => id === host.id);
-  if (own !== undefined && !isSamePlace(own, host)) {
+  if (own !== undefined && !isSameAddress(own, host)) {
     // An old copy of a host's system disk must not take the identity back.
     if (!moves.some(({ id }) => id === host.id)) {
       refuse('ESTALE', `the cluster knows this host by the address ${formatListen(own)}`);
@@ -154,8 +164,8 @@ export async function followMoves(
     hosts = await connection.hosts();
   }
   const present = presentHosts(hosts.list);
-  const isLacking = ({ id, from, to }: Move): boolean =>
-    !isSamePlace(from, to) && present.some((each) => each.id === id && isSamePlace(each, from));
+  const isLacking = ({ id, from, to }: HostMove): boolean =>
+    !isSameAddress(from, to) && present.some((each) => each.id === id && isSameAddress(each, from));
   return { hosts, left: moves.filter(isLacking) };
 }
 

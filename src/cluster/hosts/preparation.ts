@@ -27,22 +27,22 @@ import {
   etcdFolder,
   findHost,
   type Host,
-  isSamePlace,
+  isSameAddress,
   knownHosts,
-  type Place,
-  portOf,
+  type HostAddress,
+  servicePort,
   refuseRemoved,
   SERVICES,
   updateFile,
-  urlOf,
+  serviceUrl,
   writeHost,
 } from './machine/host.js';
-import { bindAddressOf } from './moves.js';
+import { chooseBindAddress } from './moves.js';
 import { configureStore } from './machine/pools.js';
 import { findProcess } from './machine/processes.js';
 import { disksOfStore, importStore, refuseWithoutData } from './returning.js';
 
-export interface WantedHost extends Place {
+export interface WantedHost extends HostAddress {
   readonly cluster: string;
   readonly name: string;
   /** The operator has given the name, which otherwise follows from the address. */
@@ -55,7 +55,7 @@ export interface WantedHost extends Place {
 }
 
 /** The code and the disks of a host's store, with the warnings from preparing it. */
-export type Store = Pick<HostRecord, 'code' | 'disks'> & { readonly warnings: readonly string[] };
+export type PreparedStore = Pick<HostRecord, 'code' | 'disks'> & { readonly warnings: readonly string[] };
 
 const nowMs = (): number => systemClock.now().seconds * 1000;
 
@@ -88,7 +88,7 @@ async function resolveHost(folders: Folders, wanted: WantedHost): Promise<Host> 
       plan,
       zone,
       isReturning: hasStore,
-      bind: await bindAddressOf(host),
+      bind: await chooseBindAddress(host),
       folders,
       files: hostFiles(folders, cluster),
     };
@@ -100,7 +100,7 @@ async function resolveHost(folders: Folders, wanted: WantedHost): Promise<Host> 
   const hasOtherName = wanted.isNamed && earlier.name !== name;
   const hasOtherPlan = plan !== undefined && !isDeepStrictEqual(earlier.plan, plan);
   const hasOtherZone = zone !== undefined && record !== undefined && record.zone !== zone;
-  if (hasOtherName || hasOtherPlan || hasOtherZone || !isSamePlace(earlier, wanted)) {
+  if (hasOtherName || hasOtherPlan || hasOtherZone || !isSameAddress(earlier, wanted)) {
     refuse(
       'EEXIST',
       `this machine was set up with other options, as host "${earlier.name}" ` +
@@ -118,7 +118,7 @@ const LISTEN_FAILURES: Readonly<Record<string, string>> = {
 
 /** Holds the host's ports while `work` runs, which shows that they are free, and lets another host try them. */
 export async function withPorts<T>(host: Host, work: () => Promise<T>): Promise<T> {
-  const servicePlaces = SERVICES.map((service) => ({ host: host.bind, port: portOf(host, service) }));
+  const servicePlaces = SERVICES.map((service) => ({ host: host.bind, port: servicePort(host, service) }));
   const places = [...servicePlaces, host.s3];
   const servers: Server[] = [];
   try {
@@ -138,7 +138,7 @@ export async function withPorts<T>(host: Host, work: () => Promise<T>): Promise<
   }
 }
 
-async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): Promise<Store> {
+async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): Promise<PreparedStore> {
   const { folders } = host;
   const name = storePool(host.cluster);
   const present = await findDefinition(folders, name);
@@ -174,7 +174,10 @@ async function inspectMachine(
 }
 
 /** Writes the files of the first host, and creates its store or imports that of a lost cluster. */
-export async function prepareFounder(folders: Folders, wanted: WantedHost): Promise<{ host: Host; store: Store }> {
+export async function prepareFounder(
+  folders: Folders,
+  wanted: WantedHost,
+): Promise<{ host: Host; store: PreparedStore }> {
   const { host, hasStore, oldDisks } = await inspectMachine(folders, wanted);
   const recovers = wanted.plan?.recovers === true;
   if (!recovers && oldDisks.length > 0) {
@@ -195,7 +198,7 @@ export async function prepareFounder(folders: Folders, wanted: WantedHost): Prom
     await ensureAuthority(host, nowMs());
     await ensureCertificate(host, nowMs());
     await revokeHosts(host, [], nowMs());
-    await updateFile(host.files.members, `${urlOf(host, 'etcd')}\n`);
+    await updateFile(host.files.members, `${serviceUrl(host, 'etcd')}\n`);
   }
   return { host, store: await ensureStore(host, wanted) };
 }
@@ -222,7 +225,7 @@ export async function prepareJoiner(
   wanted: WantedHost,
   invitation: Invitation,
   checkNewcomer: (host: Host) => Promise<void>,
-): Promise<{ host: Host; store: Store }> {
+): Promise<{ host: Host; store: PreparedStore }> {
   const { host, hasStore, oldDisks } = await inspectMachine(folders, wanted);
   const { files } = host;
   if ((await knownHosts(host)) === undefined) {

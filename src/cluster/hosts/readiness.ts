@@ -3,12 +3,12 @@ import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
-import { partitionsOf, readRegistry, type Registry } from '../registry/registry.js';
+import { listPartitions, readRegistry, type ClusterRegistry } from '../registry/registry.js';
 import { holderReports } from '../registry/report.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { rollbackError } from '../registry/rollback.js';
-import type { Connection, Waiting } from './machine/connection.js';
-import { checkMember, checkRelease, memberOf, nextChange } from './etcd/member.js';
+import type { HostConnection, Waiting } from './machine/connection.js';
+import { checkMember, checkRelease, findEtcdMember, nextChange } from './etcd/member.js';
 import { hasEtcdData } from './etcd/process.js';
 import { checkMayJoin, installedRelease, memberReleases } from './etcd/releases.js';
 import { lagWarnings, stepBackWarnings } from './etcd/upgrade.js';
@@ -25,7 +25,7 @@ interface Wanted {
 }
 
 /** Waiting is of no use in a halted cluster. */
-export function refuseHalted(rollback: Registry['rollback']): void {
+export function refuseHalted(rollback: ClusterRegistry['rollback']): void {
   if (rollback !== undefined) throw rollbackError(rollback);
 }
 
@@ -38,7 +38,7 @@ function whileEtcdStarts(check: () => Promise<void>): Promise<void> {
  * The supervisor cannot report this while etcd has no majority. It gets some time, because its PATH may differ.
  * @throws OperatingError with the reason why the installed etcd is not started on the member's data
  */
-export function checkEtcdStarts(connection: Connection): Promise<void> {
+export function checkEtcdStarts(connection: HostConnection): Promise<void> {
   const { host } = connection;
   return whileEtcdStarts(async () => {
     const isRunning = (await findProcess(host, 'etcd')) !== undefined;
@@ -57,14 +57,14 @@ export async function releaseWarnings(host: Host): Promise<string[]> {
   return installed === undefined ? [] : stepBackWarnings(host, installed);
 }
 
-async function joinWarnings({ kv }: Connection): Promise<string[]> {
+async function joinWarnings({ kv }: HostConnection): Promise<string[]> {
   const failure = await checkMayJoin(kv).catch(asOperatingError);
   if (failure?.code !== 'ENOTSUP' && failure?.code !== 'EAGAIN') return [];
   return [`this host cannot become a member of etcd: ${failure.message}`];
 }
 
 /** A host serves through the other members if it has none, or if its own has crashed. */
-export async function memberWarnings(connection: Connection): Promise<string[]> {
+export async function memberWarnings(connection: HostConnection): Promise<string[]> {
   const { host, kv } = connection;
   if (!(await hasEtcdData(host))) return joinWarnings(connection);
   const failure = await whileEtcdStarts(() => checkMember(connection)).catch(asOperatingError);
@@ -75,7 +75,7 @@ export async function memberWarnings(connection: Connection): Promise<string[]> 
 
 /** Waits until this host and all others that run obey the list, and etcd has as many voters as it should. */
 export function awaitServices(
-  connection: Connection,
+  connection: HostConnection,
   { ignoresEtcd = false, withNodes = false }: Wanted = {},
 ): Promise<void> {
   const { host, etcd, kv } = connection;
@@ -94,7 +94,7 @@ export function awaitServices(
     if (late !== undefined) return { state: `host "${late.name}" is not ready${problems}` };
 
     const members = await etcd.members();
-    const voters = active.filter((each) => memberOf(members, each)?.isLearner === false);
+    const voters = active.filter((each) => findEtcdMember(members, each)?.isLearner === false);
     if (!ignoresEtcd && voters.length < wantedMembers(active)) {
       return { state: `etcd has ${voters.length} of its ${wantedMembers(active)} members${problems}` };
     }
@@ -112,13 +112,13 @@ export function awaitServices(
     if (hasNode && typeof alive.get(host.name)?.endpoint !== 'string') {
       return { state: `the node is not running${problems}` };
     }
-    const idle = partitionsOf(config).find((each) => typeof leaders.get(each)?.pid !== 'number');
+    const idle = listPartitions(config).find((each) => typeof leaders.get(each)?.pid !== 'number');
     if (idle !== undefined) return { state: `partition ${idle} has no leader` };
   });
 }
 
 /** Describes a wait for a pool, with the progress of its running job or else its problems. */
-export function waitingFor(what: string, { pool, jobs, problems }: StatusReport): Waiting {
+export function withWaitNotice(what: string, { pool, jobs, problems }: StatusReport): Waiting {
   const job = jobs.find(({ kind, state }) => ['heal', 'drain', 'scrub'].includes(kind) && state === 'running');
   const detail = job
     ? ` (${job.kind}: ${job.done_items} of ${job.total_items})`
@@ -136,23 +136,23 @@ function isRedundant({ disks, endangered_blobs: endangered, survival, problems }
  * Waits until every blob has all its shards on stores that are online and have lost nothing, every replica is current,
  * and every member of etcd answers.
  */
-export function awaitRedundancy(connection: Connection): Promise<void> {
+export function awaitRedundancy(connection: HostConnection): Promise<void> {
   const { etcd, kv } = connection;
   return connection.until(async (): Promise<Waiting | void> => {
     const partitions = await partitionStates(connection);
     for (const status of partitions) {
-      if (!isRedundant(status)) return waitingFor('redundancy is not back', status);
+      if (!isRedundant(status)) return withWaitNotice('redundancy is not back', status);
     }
 
     const hosts = await connection.hosts();
     const failing = hostReports(hosts).find(({ health }) => health === 'failing');
     if (failing !== undefined) {
-      const advances = partitions.some((status) => waitingFor('', status).advances);
+      const advances = partitions.some((status) => withWaitNotice('', status).advances);
       return { state: `the store of "${failing.name}" is failing: ${failing.problems.join('; ')}`, advances };
     }
 
     const registry = await readRegistry(kv);
-    for (const partition of partitionsOf(registry.config)) {
+    for (const partition of listPartitions(registry.config)) {
       const late = holderReports(registry, partition).find(({ state }) => state === 'behind' || state === 'offline');
       if (late !== undefined) {
         return {

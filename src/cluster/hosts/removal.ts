@@ -8,23 +8,23 @@ import { refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { tryPort } from '../../base/net/ports.js';
 import { parseCode } from '../../base/values/code.js';
-import { isActive } from '../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../engine/durability/jobs/progress.js';
 import type { DrainResult } from '../../engine/durability/repair/drain.js';
 import { removeNode } from '../registry/changes.js';
 import { activeHosts, hostNamed, type HostRecord, presentHosts } from '../registry/hosts.js';
 import { findRegistry } from '../registry/registry.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
-import { storeIn } from '../registry/host-stores.js';
-import type { Connection, Waiting } from './machine/connection.js';
-import { memberOf, removeVoter } from './etcd/member.js';
-import { isSamePlace, portOf } from './machine/host.js';
+import { findHostStore } from '../registry/host-stores.js';
+import type { HostConnection, Waiting } from './machine/connection.js';
+import { findEtcdMember, removeVoter } from './etcd/member.js';
+import { isSameAddress, servicePort } from './machine/host.js';
 import { DRAIN_RETRY_MS, HOSTS_MIN, PORT_MS } from './machine/limits.js';
 import { askPool, partitionStates } from './machine/pools.js';
-import { awaitRedundancy, awaitServices, waitingFor } from './readiness.js';
-import { checkRoom, checkZones, ROOM_HINT } from './room.js';
+import { awaitRedundancy, awaitServices, withWaitNotice } from './readiness.js';
+import { checkHostRoom, checkZones, ROOM_HINT } from './room.js';
 
 /** Removes the node and the member of etcd, unless a successor with the same name or address has made them its own. */
-async function release(connection: Connection, old: HostRecord, isDead: boolean): Promise<Waiting | void> {
+async function release(connection: HostConnection, old: HostRecord, isDead: boolean): Promise<Waiting | void> {
   const { kv, etcd } = connection;
   const { list } = await connection.hosts();
   const others = activeHosts(list).filter(({ id }) => id !== old.id);
@@ -34,16 +34,16 @@ async function release(connection: Connection, old: HostRecord, isDead: boolean)
   if (registry?.nodes.has(old.name) === true) await removeNode(kv, registry, old.name, systemRandom);
   if (registry?.alive.has(old.name) === true) return { state: `node "${old.name}" is handing its partitions over` };
 
-  const isAddressTaken = others.some((each) => isSamePlace(each, old));
+  const isAddressTaken = others.some((each) => isSameAddress(each, old));
   if (isAddressTaken) return;
-  const member = memberOf(await etcd.members(), old);
+  const member = findEtcdMember(await etcd.members(), old);
   if (member === undefined) return;
   return isDead || member.isLearner ? etcd.remove(member) : removeVoter(etcd, member);
 }
 
-export async function checkDead(connection: Connection, old: HostRecord): Promise<Waiting | void> {
+export async function checkDead(connection: HostConnection, old: HostRecord): Promise<Waiting | void> {
   const { cluster } = connection.host;
-  const connectFailure = await tryPort(old.host, portOf(old, 'admission'), PORT_MS);
+  const connectFailure = await tryPort(old.host, servicePort(old, 'admission'), PORT_MS);
   if (connectFailure === undefined) {
     refuse(
       'EEXIST',
@@ -56,14 +56,14 @@ export async function checkDead(connection: Connection, old: HostRecord): Promis
 }
 
 /** Makes room for the successor of a dead host. etcd takes no member while one is dead. The caller holds the lock. */
-export async function releaseDead(connection: Connection, old: HostRecord): Promise<Waiting | void> {
+export async function releaseDead(connection: HostConnection, old: HostRecord): Promise<Waiting | void> {
   const waiting = await checkDead(connection, old);
   if (waiting !== undefined) return waiting;
   await connection.putHosts({ ...old, state: 'leaving' });
   return release(connection, old, true);
 }
 
-async function checkStillLeaving(connection: Connection, old: HostRecord): Promise<void> {
+async function checkStillLeaving(connection: HostConnection, old: HostRecord): Promise<void> {
   const { list } = await connection.hosts();
   if (activeHosts(list).some(({ id }) => id === old.id)) {
     refuse('ECANCELED', `the retirement of "${old.name}" was cancelled`);
@@ -71,27 +71,27 @@ async function checkStillLeaving(connection: Connection, old: HostRecord): Promi
 }
 
 /** The partition that is asked passes the change on to the others. */
-function setDraining({ host }: Connection, status: StatusReport, old: HostRecord, on: boolean): Promise<unknown> {
-  const disk = String(storeIn(status, old)?.number);
+function setDraining({ host }: HostConnection, status: StatusReport, old: HostRecord, on: boolean): Promise<unknown> {
+  const disk = String(findHostStore(status, old)?.number);
   return askPool(host, status.pool, (client) => client.request({ verb: 'disk-drain', disk, on }));
 }
 
 function isEmptied(status: StatusReport, old: HostRecord): boolean {
   const job = status.jobs.find(({ kind }) => kind === 'drain');
-  if (job === undefined || isActive(job)) return false;
+  if (job === undefined || isJobActive(job)) return false;
   const { emptyDisks = [] } = (job.result ?? {}) as Partial<DrainResult>;
-  return emptyDisks.some((number) => number === storeIn(status, old)?.number);
+  return emptyDisks.some((number) => number === findHostStore(status, old)?.number);
 }
 
 const hasNoRoom = ({ problems }: StatusReport): boolean => problems.some(({ code }) => code === 'pool-full');
 
-async function giveUp(connection: Connection, old: HostRecord): Promise<never> {
+async function giveUp(connection: HostConnection, old: HostRecord): Promise<never> {
   await cancelRetirement(connection, old.name);
   return refuse('ENOSPC', `the other hosts have run out of room, so "${old.name}" stays in the cluster`, ROOM_HINT);
 }
 
 /** Lets a leaving host stay. Resolves with false if it was not leaving. */
-export async function cancelRetirement(connection: Connection, name: string): Promise<boolean> {
+export async function cancelRetirement(connection: HostConnection, name: string): Promise<boolean> {
   const { cluster } = connection.host;
   let wasLeaving = false;
   const cancel = async (): Promise<void> => {
@@ -103,7 +103,7 @@ export async function cancelRetirement(connection: Connection, name: string): Pr
     }
     const isFormed = (await findRegistry(connection.kv)) !== undefined;
     const partitions = isFormed ? await partitionStates(connection) : [];
-    const stores = partitions.map((each) => storeIn(each, old)?.state);
+    const stores = partitions.map((each) => findHostStore(each, old)?.state);
     if (old.state === 'leaving' && stores.includes(undefined)) {
       refuse(
         'EALREADY',
@@ -129,7 +129,7 @@ export async function cancelRetirement(connection: Connection, name: string): Pr
 }
 
 /** Waits until the host's store has left every partition, and then shuts the host out. */
-export async function finishRemoval(connection: Connection, old: HostRecord, isDead: boolean): Promise<void> {
+export async function finishRemoval(connection: HostConnection, old: HostRecord, isDead: boolean): Promise<void> {
   if (old.state === 'removed') return;
   const { host, kv } = connection;
   await connection.until(async (): Promise<Waiting | void> => {
@@ -137,22 +137,22 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
     if (registry === undefined) return;
     await checkStillLeaving(connection, old);
     const partitions = await partitionStates(connection);
-    const holding = partitions.filter((each) => storeIn(each, old) !== undefined);
+    const holding = partitions.filter((each) => findHostStore(each, old) !== undefined);
     const [status] = holding;
     if (status === undefined) return;
     const lost = holding.find(
       (each) =>
-        storeIn(each, old)?.state === 'failed' &&
+        findHostStore(each, old)?.state === 'failed' &&
         each.problems.some(({ code }) => code === 'blobs-lost' || code === 'blobs-unreadable'),
     );
     if (lost !== undefined) return takeBack(connection, old, lost);
 
     const full = isDead ? undefined : holding.find((each) => !isEmptied(each, old) && hasNoRoom(each));
     if (full !== undefined) return giveUp(connection, old);
-    const waiting = holding.map((each) => waitingFor(`the store of "${old.name}" still has shards`, each));
+    const waiting = holding.map((each) => withWaitNotice(`the store of "${old.name}" still has shards`, each));
     const busy = waiting.find(({ advances }) => advances);
     if (busy !== undefined) return busy;
-    const disk = String(storeIn(status, old)?.number);
+    const disk = String(findHostStore(status, old)?.number);
     // The store leaves no partition before it can leave all, so that the retirement can still be cancelled.
     if (!isDead && !holding.every((each) => isEmptied(each, old))) {
       await connection.exclusively(async () => {
@@ -181,8 +181,8 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
 }
 
 /** The rebuild has met damage on another store, so only the old host has some of the data. */
-async function takeBack(connection: Connection, old: HostRecord, status: StatusReport): Promise<Waiting> {
-  const waiting = waitingFor(`some data cannot be rebuilt without the store of "${old.name}"`, status);
+async function takeBack(connection: HostConnection, old: HostRecord, status: StatusReport): Promise<Waiting> {
+  const waiting = withWaitNotice(`some data cannot be rebuilt without the store of "${old.name}"`, status);
   const { states } = await connection.hosts();
   if (states.has(old.id)) {
     await setDraining(connection, status, old, true).catch(ignoreCodes('ENODEV'));
@@ -199,7 +199,7 @@ async function takeBack(connection: Connection, old: HostRecord, status: StatusR
 
 /** Moves the host's data to the others, and removes it. */
 export async function retireHost(
-  connection: Connection,
+  connection: HostConnection,
   name: string,
   { isDead, force }: Record<'isDead' | 'force', boolean>,
 ): Promise<void> {
@@ -229,13 +229,13 @@ export async function retireHost(
     if (waiting !== undefined) return waiting;
     // A partition refuses this if too few stores would remain, so it comes before any other change.
     const partitions = isFormed ? await partitionStates(connection) : [];
-    const status = partitions.find((each) => storeIn(each, old) !== undefined);
+    const status = partitions.find((each) => findHostStore(each, old) !== undefined);
     if (status !== undefined) {
       if (old.state === 'active' && !force) {
         checkZones(parseCode(status.code), staying, name);
-        await checkRoom(connection, partitions, old);
+        await checkHostRoom(connection, partitions, old);
       }
-      const disk = String(storeIn(status, old)?.number);
+      const disk = String(findHostStore(status, old)?.number);
       await askPool(host, status.pool, (client) =>
         isDead
           ? client.request({ verb: 'disk-remove', disk, force: true })

@@ -1,7 +1,7 @@
 /** Makes a reinstalled machine the host whose disks it has. */
 import { requestStatus } from '../../admin/client/pool-status.js';
 import { importPool } from '../../admin/offline/import-pool.js';
-import type { Client } from '../../admin/operations.js';
+import type { DaemonClient } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
 import { isUuid, type Uuid } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
@@ -13,12 +13,12 @@ import { storePool } from '../../pool/config/partition-name.js';
 import { dataPlaces } from '../../pool/config/pool-definition.js';
 import { type HostList, type HostRecord, presentHosts } from '../registry/hosts.js';
 import { readPartition } from '../node/partition/read-partition.js';
-import { isStoreOf } from '../registry/host-stores.js';
+import { isHostStore } from '../registry/host-stores.js';
 import { findRegistry } from '../registry/registry.js';
 import { ensureCertificate } from './machine/certificates.js';
-import type { Connection } from './machine/connection.js';
+import type { HostConnection } from './machine/connection.js';
 import { checkMayJoin } from './etcd/releases.js';
-import { type Host, isSamePlace, writeHost } from './machine/host.js';
+import { type Host, isSameAddress, writeHost } from './machine/host.js';
 import { checkNodesFollowMoves, planMoves, writeMoves } from './moves.js';
 import { configureStore, keysOfHosts, ownersOfShards } from './machine/pools.js';
 import { checkDead } from './removal.js';
@@ -28,7 +28,7 @@ interface Naming extends Pick<HostRecord, 'name' | 'zone'> {
 }
 
 /** Whether the cluster was created with `--recover`, and `ostraka recover` is still to come. */
-export async function awaitsRecovery({ kv }: Connection, list: HostList): Promise<boolean> {
+export async function awaitsRecovery({ kv }: HostConnection, list: HostList): Promise<boolean> {
   return list.plan.recovers === true && (await findRegistry(kv)) === undefined;
 }
 
@@ -66,7 +66,7 @@ export async function importStore(
 }
 
 /** A witness was on the system disk. The pool creates a new one in its place. */
-async function removeLostWitnesses(store: Client): Promise<void> {
+async function removeLostWitnesses(store: DaemonClient): Promise<void> {
   const { disks } = await requestStatus(store);
   for (const { role, present, number } of disks) {
     if (role !== 'witness' || present) continue;
@@ -75,7 +75,7 @@ async function removeLostWitnesses(store: Client): Promise<void> {
 }
 
 /** The store's access keys may have other secrets than the list, from which the supervisor creates them again. */
-async function takeStore(host: Host, store: Client): Promise<Host> {
+async function takeStore(host: Host, store: DaemonClient): Promise<Host> {
   // Without the keys, only the settings tell a repeated command the id.
   await writeHost(host);
   for (const { access_key: id } of await keysOfHosts(store)) await store.request({ verb: 'key-delete', id });
@@ -88,7 +88,7 @@ async function takeStore(host: Host, store: Client): Promise<Host> {
 }
 
 /** Returns the id of the host whose shards a store has, without a list of hosts. */
-async function formerId(host: Host, store: Client): Promise<Uuid | undefined> {
+async function formerId(host: Host, store: DaemonClient): Promise<Uuid | undefined> {
   const keys = await keysOfHosts(store);
   const known = keys.flatMap(({ access_key: id }) => (isUuid(id) ? { id } : []));
   const [owner] = await ownersOfShards(store, [host, ...known]);
@@ -96,14 +96,14 @@ async function formerId(host: Host, store: Client): Promise<Uuid | undefined> {
 }
 
 /** Whether a cluster that has lost its list may need this host's store. Before the recovery, nothing rules that out. */
-async function isAwaited({ kv, host }: Connection, id: string): Promise<boolean> {
+async function isAwaited({ kv, host }: HostConnection, id: string): Promise<boolean> {
   if ((await findRegistry(kv)) === undefined) return true;
   const { membership } = await readPartition(kv, host.cluster, 0);
-  return dataPlaces(membership.members).some((address) => isStoreOf(address, id));
+  return dataPlaces(membership.members).some((address) => isHostStore(address, id));
 }
 
 /** Does the work of `resumeIdentity` for the first host of a cluster that has lost all its system disks. */
-export async function resumeFounder(host: Host, store: Client): Promise<Host> {
+export async function resumeFounder(host: Host, store: DaemonClient): Promise<Host> {
   const id = (await formerId(host, store)) ?? refuseWithoutData(host.cluster);
   return takeStore({ ...host, id }, store);
 }
@@ -112,7 +112,7 @@ export async function resumeFounder(host: Host, store: Client): Promise<Host> {
  * Gives a machine that has the disks of a host the identity of that host, so that the partitions use its store again.
  * @param store a connection to that store
  */
-export async function resumeIdentity(connection: Connection, store: Client, wanted: Naming): Promise<Host> {
+export async function resumeIdentity(connection: HostConnection, store: DaemonClient, wanted: Naming): Promise<Host> {
   const { host, kv } = connection;
   const { list } = await connection.hosts();
   const owners = await ownersOfShards(store, presentHosts(list));
@@ -141,7 +141,7 @@ export async function resumeIdentity(connection: Connection, store: Client, want
   }
   await connection.until(() => checkMayJoin(kv));
   await connection.until(() => checkDead(connection, old));
-  if (!isSamePlace(old, host)) await checkNodesFollowMoves(kv, old.name);
+  if (!isSameAddress(old, host)) await checkNodesFollowMoves(kv, old.name);
   const resumed = { ...host, id: old.id, name: old.name, secret: old.secret, zone: old.zone };
   await writeMoves(resumed, await planMoves(resumed, list, new Map([[old, host]])));
   return takeStore(resumed, store);

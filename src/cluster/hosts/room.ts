@@ -1,17 +1,17 @@
 /** Works out whether the hosts that stay can hold the data of one that goes. */
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { POOL_FREE_BYTES_MIN } from '../../admin/monitoring/limits.js';
-import type { Client } from '../../admin/operations.js';
+import type { DaemonClient } from '../../admin/operations.js';
 import { onHost } from '../../admin/partition-answers.js';
 import { must } from '../../base/assert.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { type Code, parseCode } from '../../base/values/code.js';
 import { formatBytes } from '../../base/values/readable.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
-import { checkCode } from '../../pool/config/code.js';
-import { storeIn } from '../registry/host-stores.js';
+import { checkCodeFitsDisks } from '../../pool/config/code.js';
+import { findHostStore } from '../registry/host-stores.js';
 import { type HostRecord, presentHosts } from '../registry/hosts.js';
-import type { Connection } from './machine/connection.js';
+import type { HostConnection } from './machine/connection.js';
 import { RETIREMENT_MARGIN } from './machine/limits.js';
 import { askPool } from './machine/pools.js';
 
@@ -19,13 +19,13 @@ export const ROOM_HINT = 'Add disks or a host, or delete data, and run the comma
 
 /** The partitions count their shards only from time to time, so the store is asked first. */
 async function shardBytesOn(
-  { host }: Connection,
+  { host }: HostConnection,
   partitions: readonly StatusReport[],
   other: HostRecord,
 ): Promise<number> {
-  const ask = (client: Client): Promise<StatusReport> => onHost(client, other.name).request({ verb: 'status' });
+  const ask = (client: DaemonClient): Promise<StatusReport> => onHost(client, other.name).request({ verb: 'status' });
   const store = await askPool(host, host.cluster, ask).catch(ignoreFailure);
-  return store?.used_bytes ?? partitions.reduce((sum, each) => sum + (storeIn(each, other)?.shard_bytes ?? 0), 0);
+  return store?.used_bytes ?? partitions.reduce((sum, each) => sum + (findHostStore(each, other)?.shard_bytes ?? 0), 0);
 }
 
 /** @throws OperatingError EINVAL if a zone would hold more shards of a blob than the code can lose */
@@ -34,7 +34,7 @@ export function checkZones(code: Code, staying: readonly Pick<HostRecord, 'zone'
   if (staying.length < code.k + code.m) return;
   const zones = staying.map(({ zone }) => zone);
   try {
-    checkCode(code, zones);
+    checkCodeFitsDisks(code, zones);
   } catch (thrown) {
     refuse(
       'EINVAL',
@@ -45,8 +45,8 @@ export function checkZones(code: Code, staying: readonly Pick<HostRecord, 'zone'
 }
 
 /** The figures are in the terms of the standard class. @throws OperatingError ENOSPC, EBUSY */
-export async function checkRoom(
-  connection: Connection,
+export async function checkHostRoom(
+  connection: HostConnection,
   partitions: readonly StatusReport[],
   old: HostRecord,
 ): Promise<void> {
@@ -56,7 +56,7 @@ export async function checkRoom(
   const staying: ForecastDisk[] = [];
   let shardBytes = 0;
   for (const each of presentHosts(list)) {
-    const store = storeIn(first, each);
+    const store = findHostStore(first, each);
     if (store === undefined) continue;
     const ownBytes = await shardBytesOn(connection, partitions, each);
     shardBytes += ownBytes;

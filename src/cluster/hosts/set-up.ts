@@ -8,48 +8,48 @@ import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { tryPort } from '../../base/net/ports.js';
 import { parseCode } from '../../base/values/code.js';
-import { checkCode } from '../../pool/config/code.js';
-import type { Operation } from '../api/key-value.js';
+import { checkCodeFitsDisks } from '../../pool/config/code.js';
+import type { KeyValueOperation } from '../api/key-value.js';
 import { HOSTS_KEY } from '../api/keys.js';
 import type { ClusterEncryption, ClusterSlots } from '../node/partition/create-partition.js';
 import { readPartition } from '../node/partition/read-partition.js';
 import { activeHosts, type HostList, hostNamed, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
-import { encodeRecord } from '../registry/records.js';
+import { encodeRegistryRecord } from '../registry/records.js';
 import { findRegistry, readRegistry } from '../registry/registry.js';
 import { putScope } from '../registry/scope.js';
 import { NO_SUPERBLOCK } from '../../data/disk/identity/superblock-file.js';
 import { createCluster } from '../node/membership.js';
 import { checkPorts } from './machine/admission.js';
-import type { Connection, Waiting } from './machine/connection.js';
-import { memberOf } from './etcd/member.js';
+import type { HostConnection, Waiting } from './machine/connection.js';
+import { findEtcdMember } from './etcd/member.js';
 import { ensureEtcd, hasEtcdData } from './etcd/process.js';
 import { checkMayJoin } from './etcd/releases.js';
 import {
   etcdFolder,
   type Host,
-  isSamePlace,
-  portOf,
+  isSameAddress,
+  servicePort,
   refuseRemoved,
   rememberHosts,
   storeAddress,
-  urlOf,
+  serviceUrl,
 } from './machine/host.js';
 import { putFirstSlots } from './machine/keys.js';
 import { PORT_MS, SCRUB_DAYS } from './machine/limits.js';
 import { askPool, partitionStates } from './machine/pools.js';
-import type { Store } from './preparation.js';
-import { awaitRedundancy, awaitServices, refuseHalted, waitingFor } from './readiness.js';
+import type { PreparedStore } from './preparation.js';
+import { awaitRedundancy, awaitServices, refuseHalted, withWaitNotice } from './readiness.js';
 import { finishRemoval, releaseDead } from './removal.js';
 import { awaitsRecovery, refuseWithoutData } from './returning.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { isStoreOf, storeIn, storesIn } from '../registry/host-stores.js';
+import { isHostStore, findHostStore, listHostStores } from '../registry/host-stores.js';
 
-function recordOf({ id, name, host, port, secret, zone }: Host, { code, disks }: Store): HostRecord {
+function recordOf({ id, name, host, port, secret, zone }: Host, { code, disks }: PreparedStore): HostRecord {
   return { id, name, host, port, secret, zone, code, disks, state: 'active' };
 }
 
-function putFirstList(connection: Connection, list: HostList, slots?: ClusterSlots): Promise<void> {
-  const puts: Operation[] = [{ put: HOSTS_KEY, value: encodeRecord(list) }, putScope('all')];
+function putFirstList(connection: HostConnection, list: HostList, slots?: ClusterSlots): Promise<void> {
+  const puts: KeyValueOperation[] = [{ put: HOSTS_KEY, value: encodeRegistryRecord(list) }, putScope('all')];
   if (slots !== undefined) puts.push(putFirstSlots(slots));
   return connection.until(async () => {
     await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts);
@@ -58,9 +58,9 @@ function putFirstList(connection: Connection, list: HostList, slots?: ClusterSlo
 
 /** Writes the first list of hosts into the etcd that the founder has started, unless an earlier attempt has. */
 export async function foundCluster(
-  connection: Connection,
+  connection: HostConnection,
   plan: HostList['plan'],
-  store: Store,
+  store: PreparedStore,
   slots: ClusterSlots | undefined,
 ): Promise<void> {
   const { host } = connection;
@@ -81,13 +81,13 @@ export async function foundCluster(
  * Starts an empty etcd in place of a lost one, with the list that this host saw last. The others join it when they
  * start.
  */
-export async function refoundEtcd(connection: Connection, list: HostList): Promise<void> {
+export async function refoundEtcd(connection: HostConnection, list: HostList): Promise<void> {
   const { host } = connection;
   const dataFolder = dirname(etcdFolder(host));
   const hint = `On every host, run "ostraka cluster stop ${host.cluster}", and move ${dataFolder} away.`;
   if (await hasEtcdData(host)) refuse('EEXIST', "this host's member of etcd still has data", hint);
   for (const other of presentHosts(list)) {
-    const connectFailure = await tryPort(other.host, portOf(other, 'admission'), PORT_MS);
+    const connectFailure = await tryPort(other.host, servicePort(other, 'admission'), PORT_MS);
     if (connectFailure === undefined) {
       refuse('EBUSY', `host "${other.name}" is running`, hint);
     }
@@ -95,7 +95,7 @@ export async function refoundEtcd(connection: Connection, list: HostList): Promi
 
   // The other hosts look for etcd only where it was.
   const members = await readFile(host.files.members, 'utf8');
-  if (!members.split('\n').includes(urlOf(host, 'etcd'))) {
+  if (!members.split('\n').includes(serviceUrl(host, 'etcd'))) {
     refuse('EINVAL', 'this host was no member of etcd', 'Run the command on one that was.');
   }
 
@@ -104,7 +104,7 @@ export async function refoundEtcd(connection: Connection, list: HostList): Promi
 }
 
 /** The caller holds the lock. */
-async function changeOwnRecord(connection: Connection, change: Partial<HostRecord>): Promise<void> {
+async function changeOwnRecord(connection: HostConnection, change: Partial<HostRecord>): Promise<void> {
   const { list } = await connection.hosts();
   const own = list.hosts.find(({ id }) => id === connection.host.id);
   if (own === undefined) return;
@@ -113,14 +113,14 @@ async function changeOwnRecord(connection: Connection, change: Partial<HostRecor
 }
 
 /** Returns the host's zone. In a recovered cluster that is the zone of its store, to which it corrects the list. */
-export async function restoreZone(connection: Connection): Promise<string | undefined> {
+export async function restoreZone(connection: HostConnection): Promise<string | undefined> {
   const { host, kv } = connection;
   const { list } = await connection.hosts();
   const listed = list.hosts.find(({ id }) => id === host.id)?.zone;
   if (list.plan.recovers !== true) return listed;
 
   const { membership } = await readPartition(kv, host.cluster, 0);
-  const store = membership.members.findLast(({ directory }) => isStoreOf(directory, host.id));
+  const store = membership.members.findLast(({ directory }) => isHostStore(directory, host.id));
   if (store === undefined || store.zone === listed) return listed;
   await connection.exclusively(() => changeOwnRecord(connection, { zone: store.zone }));
   return store.zone;
@@ -136,11 +136,11 @@ function checkSamePredecessor(cluster: string, list: HostList, own: HostRecord, 
 }
 
 function hasSameNameOrAddress(host: Host, other: HostRecord): boolean {
-  return other.name === host.name || isSamePlace(other, host);
+  return other.name === host.name || isSameAddress(other, host);
 }
 
 /** @throws OperatingError unless a machine with empty disks may join */
-export async function checkNewcomer(connection: Connection, replaces: string | undefined): Promise<void> {
+export async function checkNewcomer(connection: HostConnection, replaces: string | undefined): Promise<void> {
   const { host } = connection;
   const { list } = await connection.hosts();
   if (await awaitsRecovery(connection, list)) refuseWithoutData(host.cluster);
@@ -162,9 +162,9 @@ function checkPlaceIsFree(host: Host, list: HostList, replaces: string | undefin
 
 /** @param first the hosts as they were read before the lock is taken */
 async function addOwnRecord(
-  connection: Connection,
+  connection: HostConnection,
   first: Hosts,
-  store: Store,
+  store: PreparedStore,
   replaces: string | undefined,
 ): Promise<void> {
   const { host, etcd } = connection;
@@ -180,7 +180,7 @@ async function addOwnRecord(
   const members = await etcd.members();
   for (const other of presentHosts(first.list)) {
     if (other !== old && !hasSameNameOrAddress(host, other) && first.states.has(other.id)) {
-      const runsEtcd = memberOf(members, other) !== undefined;
+      const runsEtcd = findEtcdMember(members, other) !== undefined;
       await checkPorts(other, 'this machine', runsEtcd ? ['admission', 'etcd', 'etcdPeers'] : ['admission']);
     }
   }
@@ -204,7 +204,11 @@ async function addOwnRecord(
 }
 
 /** Puts the host into the list. @param replaces the name of a dead host */
-export async function enlist(connection: Connection, store: Store, replaces: string | undefined): Promise<void> {
+export async function enlist(
+  connection: HostConnection,
+  store: PreparedStore,
+  replaces: string | undefined,
+): Promise<void> {
   const { host } = connection;
   const first = await connection.hosts();
   const own = first.list.hosts.find(({ id }) => id === host.id);
@@ -234,7 +238,7 @@ export async function enlist(connection: Connection, store: Store, replaces: str
 /**
  * Creates the partitions on the stores of all hosts, once enough have joined. Resolves with whether the cluster exists.
  */
-async function formCluster(connection: Connection, { warn, encryption }: Joining): Promise<boolean> {
+async function formCluster(connection: HostConnection, { warn, encryption }: Joining): Promise<boolean> {
   const { kv, host } = connection;
   if ((await findRegistry(kv)) !== undefined) return true;
   const { list } = await connection.hosts();
@@ -250,7 +254,7 @@ async function formCluster(connection: Connection, { warn, encryption }: Joining
     );
   }
   try {
-    checkCode(
+    checkCodeFitsDisks(
       parseCode(code),
       disks.map(({ zone }) => zone),
     );
@@ -281,7 +285,7 @@ function isEmptyStore(offlineReason: string | null): boolean {
  * is empty again.
  */
 async function addStore(
-  connection: Connection,
+  connection: HostConnection,
   old: HostRecord | undefined,
   { warn, force }: Joining,
 ): Promise<Waiting | void> {
@@ -290,18 +294,18 @@ async function addStore(
   const { rollback } = await readRegistry(connection.kv);
   refuseHalted(rollback);
   const states = await partitionStates(connection);
-  const status = states.find((each) => storeIn(each, host)?.present !== true);
+  const status = states.find((each) => findHostStore(each, host)?.present !== true);
   if (status === undefined) return;
-  const own = storeIn(status, host);
+  const own = findHostStore(status, host);
   if (own !== undefined && !isEmptyStore(own.reason)) {
-    return waitingFor("this host's store is not online", status);
+    return withWaitNotice("this host's store is not online", status);
   }
 
   // The partition that is asked changes last, so the first that needs the change tells what all need.
   const directory = own?.path.replace(/\/partition-\d+\?/, '?') ?? storeAddress(cluster, host);
   const { list } = await connection.hosts();
   const zone = list.hosts.find(({ id }) => id === host.id)?.zone ?? null;
-  const oldStore = old === undefined ? undefined : storeIn(status, old);
+  const oldStore = old === undefined ? undefined : findHostStore(status, old);
   const disk = own ?? oldStore;
   const answer = await askPool(host, status.pool, (client) =>
     disk
@@ -328,7 +332,7 @@ interface Joining {
 }
 
 /** Makes the running host's store a part of the cluster. Resolves with false if the cluster waits for more hosts. */
-export async function completeJoin(connection: Connection, joining: Joining): Promise<boolean> {
+export async function completeJoin(connection: HostConnection, joining: Joining): Promise<boolean> {
   const { host } = connection;
   const registry = await findRegistry(connection.kv).catch(ignoreFailure);
   await awaitServices(connection, { ignoresEtcd: registry !== undefined });
@@ -351,7 +355,7 @@ export async function completeJoin(connection: Connection, joining: Joining): Pr
         return;
       }
       const partitions = await partitionStates(connection);
-      rebuilds = partitions.some((status) => storesIn(status, host).length > 1);
+      rebuilds = partitions.some((status) => listHostStores(status, host).length > 1);
     });
   }
 
@@ -363,12 +367,12 @@ export async function completeJoin(connection: Connection, joining: Joining): Pr
 }
 
 /** Only a host with one of the first stores does this, because a later one would undo what the operator has set. */
-async function scheduleScrubs(connection: Connection): Promise<void> {
+async function scheduleScrubs(connection: HostConnection): Promise<void> {
   const { host } = connection;
   const { list } = await connection.hosts();
   if (list.plan.recovers === true) return;
   for (const status of await partitionStates(connection)) {
-    const store = storeIn(status, host);
+    const store = findHostStore(status, host);
     if (store === undefined || store.number > list.plan.hosts) continue;
     await askPool(host, status.pool, async (client) => {
       const { days, is_preset: isPreset } = await client.request({ verb: 'scrub-schedule' });

@@ -1,7 +1,7 @@
 /** Follows the status of a host's store. A healthy one is asked for that only after a change, because it is costly. */
 import { requestStatus } from '../../admin/client/pool-status.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
-import type { Client } from '../../admin/operations.js';
+import type { DaemonClient } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
 import { within } from '../../base/async/waiting.js';
 import { ignoreFailure } from '../../base/errors.js';
@@ -16,7 +16,7 @@ interface Answer {
   readonly atMs: number;
 }
 
-export class StoreWatch {
+export class HostStoreWatch {
   /** The last answer, if the store was healthy. */
   #good: Answer | undefined;
   #askedMs = -Infinity;
@@ -36,7 +36,7 @@ export class StoreWatch {
     return answer?.status;
   }
 
-  async #ask(client: Client): Promise<Answer> {
+  async #ask(client: DaemonClient): Promise<Answer> {
     const atMs = systemClock.monotonicMs();
     const last = this.#good;
     // The store of an earlier release lacks this operation.

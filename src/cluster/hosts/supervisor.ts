@@ -11,20 +11,20 @@ import { smartWarnings } from '../../admin/monitoring/events/conditions.js';
 import { systemClock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { Condition, within } from '../../base/async/waiting.js';
+import { ConditionVariable, within } from '../../base/async/waiting.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import type { Log } from '../../base/log.js';
 import { steady } from '../../base/tasks/backoff.js';
 import { Task } from '../../base/tasks/task.js';
-import { type Lease, prefixEnd } from '../api/key-value.js';
+import { type Lease, textPrefixEnd } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_PREFIX } from '../api/keys.js';
 import { partitionName, storePool } from '../../pool/config/partition-name.js';
 import { RegularRead, watchKeys } from '../api/regular-read.js';
 import { activeHosts, type HostList, type HostState } from '../registry/hosts.js';
-import { encodeRecord } from '../registry/records.js';
-import { findRegistry, partitionsOf, readRegistry } from '../registry/registry.js';
+import { encodeRegistryRecord } from '../registry/records.js';
+import { findRegistry, listPartitions, readRegistry } from '../registry/registry.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { findDefinition, storeS3Settings } from '../../pool/config/pool-definition.js';
 import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
@@ -32,9 +32,9 @@ import { onStopSignal } from '../../pool/process/stop-signals.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { joinCluster } from '../node/membership.js';
 import { takeLocalLock } from '../node/partition/local-lock.js';
-import { keyPairOf, serveAdmission } from './machine/admission.js';
+import { readHostKeyPair, serveAdmission } from './machine/admission.js';
 import { ensureCertificate, revokeHosts } from './machine/certificates.js';
-import { Connection } from './machine/connection.js';
+import { HostConnection } from './machine/connection.js';
 import { LossScrubs } from './loss-scrubs.js';
 import { releaseDeadMember } from './etcd/dead-member.js';
 import { checkMember, checkRelease, followMembers, needsVote, otherVoters, reclaimSpace } from './etcd/member.js';
@@ -45,11 +45,11 @@ import {
   etcdSettings,
   type Host,
   knownHosts,
-  type Place,
-  portOf,
+  type HostAddress,
+  servicePort,
   readHost,
   rememberHosts,
-  urlOf,
+  serviceUrl,
 } from './machine/host.js';
 import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile, type StoredKey } from './machine/keys.js';
 import {
@@ -65,11 +65,11 @@ import {
   UNLOCK_RETRY_MS,
   USAGE_REPORT_MS,
 } from './machine/limits.js';
-import { applyMoves, followMoves, type Move, pendingMoves, writeMoves } from './moves.js';
+import { applyMoves, followMoves, type HostMove, pendingMoves, writeMoves } from './moves.js';
 import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './machine/pools.js';
 import { findProcess, mayBeRunning, pidFile } from './machine/processes.js';
 import { restoreZone } from './set-up.js';
-import { StoreWatch } from './store-watch.js';
+import { HostStoreWatch } from './store-watch.js';
 
 /** Stops the services in the order in which they need each other. */
 export async function stopServices(host: Host): Promise<void> {
@@ -113,7 +113,7 @@ class Supervisor {
   /** The store's finding that it has lost data. */
   #loss: string | undefined;
   readonly #scrubs = new LossScrubs(systemClock);
-  readonly #store: StoreWatch;
+  readonly #store: HostStoreWatch;
   #reported = { text: '', atMs: 0 };
   #certificateCheckedMs = -Infinity;
   #etcd: { readonly pid?: number | undefined; readonly checkedMs: number } = { checkedMs: -Infinity };
@@ -125,13 +125,13 @@ class Supervisor {
 
   constructor(
     private readonly host: Host,
-    private readonly connection: Connection,
+    private readonly connection: HostConnection,
     private list: HostList | undefined,
-    private moves: readonly Move[],
+    private moves: readonly HostMove[],
     private readonly storedKey: StoredKey,
     private readonly log: Log,
   ) {
-    this.#store = new StoreWatch(host);
+    this.#store = new HostStoreWatch(host);
     this.#hostsRead = new RegularRead(connection.kv, systemClock);
     this.#renewal = new RegularRead(connection.kv, systemClock, HOST_RENEWAL_MS);
     const task = (what: string, step: () => Promise<unknown>, everyMs = ROUND_MS): Task =>
@@ -164,7 +164,7 @@ class Supervisor {
 
   /** Starts the tasks. @param signal ends the watch of the hosts */
   start(signal: AbortSignal): void {
-    const keys = { start: HOSTS_PREFIX, end: prefixEnd(HOSTS_PREFIX) };
+    const keys = { start: HOSTS_PREFIX, end: textPrefixEnd(HOSTS_PREFIX) };
     void watchKeys({ kv: this.connection.kv, clock: systemClock, ...keys, signal }, () => this.#hostsRead.expire());
     for (const task of this.tasks) task.start(0);
   }
@@ -188,7 +188,7 @@ class Supervisor {
     const wasRenewed = await ensureCertificate(host, nowMs);
     if (wasRenewed) {
       this.log('info', "the host's certificate was renewed");
-      this.admission?.setSecureContext(await keyPairOf(host));
+      this.admission?.setSecureContext(await readHostKeyPair(host));
     }
     this.admission ??= await serveAdmission(host, this.log);
     this.#certificateCheckedMs = systemClock.monotonicMs();
@@ -236,11 +236,11 @@ class Supervisor {
     this.moves = left;
   }
 
-  #placeOfPeer(url: string): Place | undefined {
-    const isAt = (place: Place): boolean => urlOf(place, 'etcdPeers') === url;
+  #placeOfPeer(url: string): HostAddress | undefined {
+    const isAt = (place: HostAddress): boolean => serviceUrl(place, 'etcdPeers') === url;
     const move = this.moves.find(({ from, to }) => isAt(from) || isAt(to));
     const place = move?.to ?? this.list?.hosts.find(isAt);
-    return place && { host: place.host, port: portOf(place, 'etcdPeers') };
+    return place && { host: place.host, port: servicePort(place, 'etcdPeers') };
   }
 
   /** Restarts the member while all others answer. The caller holds the lock. */
@@ -338,7 +338,7 @@ class Supervisor {
     const own = definition?.cluster?.node;
     const hasJoined = definition?.s3 !== undefined && node?.id === own?.id;
     if (!hasJoined && this.state !== 'active') return;
-    const port = portOf(host, 'node');
+    const port = servicePort(host, 'node');
     const listen = { host: host.bind, port };
     const hasAddress = node?.host === host.host && node.port === port && isDeepStrictEqual(own?.listen, listen);
     if (!hasJoined || !hasAddress) {
@@ -381,7 +381,7 @@ class Supervisor {
         this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
       });
     };
-    completeAnswers(await fanOut({ partitions: () => partitionsOf(config), order: 'together' }, scrub));
+    completeAnswers(await fanOut({ partitions: () => listPartitions(config), order: 'together' }, scrub));
   }
 
   #describe(status: StatusReport | undefined): HostState {
@@ -425,7 +425,7 @@ class Supervisor {
     const atMs = systemClock.monotonicMs();
     if (text === this.#reported.text && atMs - this.#reported.atMs < USAGE_REPORT_MS) return;
     const { lease } = this;
-    const put = { put: HOST_STATES_PREFIX + host.id, value: encodeRecord(state) };
+    const put = { put: HOST_STATES_PREFIX + host.id, value: encodeRegistryRecord(state) };
     await connection.kv.transact([], [lease === undefined ? put : { ...put, lease }]);
     this.#reported = { text, atMs };
   }
@@ -443,7 +443,7 @@ export async function superviseHost(
 ): Promise<void> {
   let stopping = false;
   let startsPools = false;
-  const changed = new Condition();
+  const changed = new ConditionVariable();
   onStopSignal(() => {
     stopping = true;
     changed.notify();
@@ -458,7 +458,7 @@ export async function superviseHost(
   const moves = await pendingMoves(stored);
   const host = await applyMoves(stored, moves);
   await ensureCertificate(host, systemClock.now().seconds * 1000);
-  const connection = await Connection.open(host);
+  const connection = await HostConnection.open(host);
   const supervisor = new Supervisor(host, connection, await knownHosts(host), moves, storedKey, log);
   const keyServer = await receiveKeys(host, (keys) => (supervisor.keys = keys));
   await writeFile(pidFile(host, 'host'), `${process.pid}\n`);

@@ -5,11 +5,11 @@
 import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Code } from '../../base/values/code.js';
 import type { LoanService, OtherStores } from '../../engine/namespace/api/loans.js';
-import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
+import { PartitionCaller, serveCalls, type CallServer } from '../partitions/calls.js';
 import { type ParityService, spreadParity } from '../partitions/shared-parity.js';
 import type { Peers } from '../peers/peers.js';
-import { partitionsOf } from '../registry/registry.js';
-import type { Leadership } from '../api/leadership.js';
+import { listPartitions } from '../registry/registry.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import { proveLoss, type LostFileOptions } from '../../engine/durability/recover/lost-file.js';
 
 const LOAN_SERVICE = 'loans';
@@ -18,7 +18,7 @@ export interface LoanServiceOptions {
   readonly pool: Omit<LostFileOptions, 'clock'> & {
     readonly members?: (ParityService & { parityOfOthers: number | undefined }) | undefined;
   };
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   readonly stores: OtherStores & { close(): void };
   readonly peers: Peers;
   readonly socketOf: (service: string) => string;
@@ -36,10 +36,10 @@ export async function serveLoans({
   const { partition } = leadership;
   const confirm = (): Promise<unknown> => Promise.all([pool.index.durable(), leadership.confirm()]);
   const { service } = loans;
-  const caller = new Caller<LoanService>(peers, LOAN_SERVICE);
+  const caller = new PartitionCaller<LoanService>(peers, LOAN_SERVICE);
   loans.connect({
     partition,
-    partitions: () => partitionsOf(peers.view),
+    partitions: () => listPartitions(peers.view),
     call: (to, name, argument) => caller.call(to, name, argument),
     stores,
     proveLoss: (location) => proveLoss(pool, location),
@@ -65,7 +65,7 @@ export async function serveLoans({
   loans.start();
   const ownCode = (): Code | undefined =>
     pool.namespace.metadataStore.classes.areUsed ? pool.diskSet.membership : undefined;
-  const parity = new Caller<ParityService>(peers, LOAN_SERVICE);
+  const parity = new PartitionCaller<ParityService>(peers, LOAN_SERVICE);
   const { members } = pool;
   const noteConfirmed = (m: number): void => {
     if (members !== undefined) members.parityOfOthers = Math.max(m, members.parityOfOthers ?? 0);

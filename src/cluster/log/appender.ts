@@ -16,12 +16,12 @@ import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { ownPoint } from '../../metadata/quorum/api/point.js';
 import type { QuorumOptions } from '../../metadata/quorum/api/quorum-log.js';
 import type { EntryKind, LogPoint } from '../../metadata/quorum/api/state-machine.js';
-import { encodeRecord as encodeEntry, type LogRecord } from '../../metadata/quorum/format/record.js';
-import { Gate, Waiters } from '../../metadata/quorum/leader/waiters.js';
+import { encodeLogRecord as encodeEntry, type LogRecord } from '../../metadata/quorum/format/record.js';
+import { WaiterGate, Waiters } from '../../metadata/quorum/leader/waiters.js';
 import { FLUSH_ROUNDS_MAX } from '../../metadata/quorum/limits.js';
-import type { Operation } from '../api/key-value.js';
-import type { Leadership } from '../api/leadership.js';
-import { encodeRecord } from '../registry/records.js';
+import type { KeyValueOperation } from '../api/key-value.js';
+import type { PartitionLeadership } from '../api/leadership.js';
+import { encodeRegistryRecord } from '../registry/records.js';
 import {
   batchKey,
   endsKey,
@@ -30,7 +30,7 @@ import {
   replaceOnce,
   storedPoint,
   type Head,
-  type LogState,
+  type PartitionLogState,
   type StoredPoint,
 } from './layout.js';
 import {
@@ -53,7 +53,7 @@ export type AppenderOptions = Pick<
 
 /** The log in etcd, as its leader reaches it. */
 export interface LedLog {
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   readonly seen: SeenPoint;
   /** The factor by which the operator has stretched the time limits of etcd. */
   readonly timeoutFactor?: number | undefined;
@@ -62,7 +62,7 @@ export interface LedLog {
 export class Appender {
   readonly epoch: number;
   /** Opens when a caller that waits for room should ask again. */
-  readonly room = new Gate();
+  readonly room = new WaiterGate();
   readonly #options: AppenderOptions;
   readonly #led: LedLog;
   readonly #waiters = new Waiters();
@@ -70,7 +70,7 @@ export class Appender {
   readonly #backlog: LogRecord[] = [];
   #backlogBytes = 0;
   /** What the first batch writes besides its entries. */
-  #takeover: Operation[];
+  #takeover: KeyValueOperation[];
   #point: LogPoint;
   #head: Head;
   #headRevision: number;
@@ -82,14 +82,14 @@ export class Appender {
   #closing = false;
 
   /** @param state what etcd holds, and the working replica has applied */
-  constructor(options: AppenderOptions, led: LedLog, state: Pick<LogState, 'head' | 'headRevision' | 'ends'>) {
+  constructor(options: AppenderOptions, led: LedLog, state: Pick<PartitionLogState, 'head' | 'headRevision' | 'ends'>) {
     const { leadership } = led;
     const { head, ends } = state;
     this.#options = options;
     this.#led = led;
     // After a recovery the head's point does not end its epoch, whose later entries the operator has given up.
     const ended = head.point.epoch === head.epoch ? [...ends, head.point].slice(-EPOCH_ENDS_MAX) : ends;
-    this.#takeover = [{ put: endsKey(leadership.partition), value: encodeRecord(ended) }];
+    this.#takeover = [{ put: endsKey(leadership.partition), value: encodeRegistryRecord(ended) }];
     this.#head = state.head;
     this.#headRevision = state.headRevision;
     this.#point = logPoint(state.head.point);
@@ -250,7 +250,7 @@ export class Appender {
       put: batchKey(partition, point.position),
       value: Buffer.concat(records.map((record) => record.bytes)),
     };
-    const change = { key: headKey(partition), revision: this.#headRevision, value: encodeRecord(head) };
+    const change = { key: headKey(partition), revision: this.#headRevision, value: encodeRegistryRecord(head) };
     const operations = [batch, ...this.#takeover];
     const revision = await this.#persist(() => replaceOnce(leadership, change, operations));
     if (revision === undefined) return false;

@@ -7,13 +7,13 @@ import { isErrno, OperatingError } from '../../base/errors.js';
 import { compareAdvance, ownPoint, samePoint } from '../../metadata/quorum/api/point.js';
 import { followsPoint } from '../../metadata/quorum/format/record.js';
 import type { StoredValue } from '../api/key-value.js';
-import { positionOf, readCheckpoint } from './checkpoint-record.js';
-import { decodeBatch, logPoint, nextLimit, storedPoint, type LogState } from './layout.js';
-import { restore, type RestoreOptions } from './restore.js';
+import { checkpointPosition, readCheckpoint } from './checkpoint-record.js';
+import { decodeBatch, logPoint, nextLimit, storedPoint, type PartitionLogState } from './layout.js';
+import { restoreReplica, type ReplicaRestoreOptions } from './restore.js';
 import { readCheckedLog, type CheckedLogSource } from './rollback-check.js';
 import { checkSignal } from './run-rows.js';
 
-export interface CatchUpOptions extends CheckedLogSource, RestoreOptions {
+export interface CatchUpOptions extends CheckedLogSource, ReplicaRestoreOptions {
   /** Called when the replica turns out to be far behind. */
   readonly behind?: () => void;
   /**
@@ -45,7 +45,7 @@ export async function applyBatch(options: CatchUpOptions, batch: StoredValue): P
  * @throws OperatingError ENOENT if etcd lacks the log; EBADMSG if the log is damaged; EIO if no checkpoint can be read;
  *   ESTALE if etcd has gone back in time
  */
-export async function catchUp(options: CatchUpOptions): Promise<LogState> {
+export async function catchUp(options: CatchUpOptions): Promise<PartitionLogState> {
   const { replica } = options;
   let restoredAt: number | undefined;
   for (let limit = 1; ;) {
@@ -70,12 +70,12 @@ export async function catchUp(options: CatchUpOptions): Promise<LogState> {
         hint: 'Keys of the cluster were changed or deleted. Run "ostraka recover" with an empty etcd.',
       });
     }
-    await restore(options, state, checkpoint);
+    await restoreReplica(options, state, checkpoint);
     restoredAt = checkpoint.revision;
   }
 }
 
-async function applyPage(options: CatchUpOptions, { batches }: LogState): Promise<void> {
+async function applyPage(options: CatchUpOptions, { batches }: PartitionLogState): Promise<void> {
   try {
     for (const batch of batches) {
       if (!(await applyBatch(options, batch))) return;
@@ -84,6 +84,6 @@ async function applyPage(options: CatchUpOptions, { batches }: LogState): Promis
   } catch (thrown) {
     if (!isErrno(thrown, 'EBADMSG')) throw thrown;
     // A checkpoint leads past damage that precedes it.
-    if (positionOf(await readCheckpoint(options)) <= (options.replica.point?.position ?? 0)) throw thrown;
+    if (checkpointPosition(await readCheckpoint(options)) <= (options.replica.point?.position ?? 0)) throw thrown;
   }
 }

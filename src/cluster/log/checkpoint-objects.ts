@@ -6,8 +6,8 @@ import { Buffer } from 'node:buffer';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import type { ListedPage, ObjectClient } from '../../data/disk/object/object-client.js';
-import { decodeRecord, encodeRecord } from '../registry/records.js';
-import { manifestSchema, type Manifest } from './layout.js';
+import { decodeRegistryRecord, encodeRegistryRecord } from '../registry/records.js';
+import { manifestSchema, type CheckpointManifest } from './layout.js';
 import { CHECKPOINT_PART_BYTES } from './limits.js';
 
 export type ConnectStore = (address: string) => Promise<ObjectClient>;
@@ -54,7 +54,7 @@ async function get(client: ObjectClient, key: string, signal?: AbortSignal): Pro
 }
 
 /** Groups the pieces of an export into parts. */
-export async function* partsOf(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+export async function* groupIntoParts(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let waiting: Buffer[] = [];
   let bytes = 0;
   for await (const piece of pieces) {
@@ -77,13 +77,17 @@ export function readPart(client: ObjectClient, name: string, part: number, signa
 }
 
 /** The manifest is written last, and makes the copy complete. */
-export function writeManifest(client: ObjectClient, manifest: Manifest): Promise<void> {
-  return put(client, manifestKey(manifest.name), encodeRecord(manifest));
+export function writeManifest(client: ObjectClient, manifest: CheckpointManifest): Promise<void> {
+  return put(client, manifestKey(manifest.name), encodeRegistryRecord(manifest));
 }
 
-export async function readManifest(client: ObjectClient, name: string, signal?: AbortSignal): Promise<Manifest> {
+export async function readCheckpointManifest(
+  client: ObjectClient,
+  name: string,
+  signal?: AbortSignal,
+): Promise<CheckpointManifest> {
   const key = manifestKey(name);
-  return decodeRecord(manifestSchema, {
+  return decodeRegistryRecord(manifestSchema, {
     key,
     value: await get(client, key, signal),
     createRevision: 0,
@@ -113,7 +117,7 @@ export async function deleteRun(client: ObjectClient, name: string): Promise<voi
  */
 export async function* readParts(
   connect: ConnectStore,
-  { name, parts, stores }: Pick<Manifest, 'name' | 'parts'> & { readonly stores: readonly string[] },
+  { name, parts, stores }: Pick<CheckpointManifest, 'name' | 'parts'> & { readonly stores: readonly string[] },
   signal?: AbortSignal,
 ): AsyncGenerator<Buffer, void, undefined> {
   const clients: ObjectClient[] = [];
@@ -123,7 +127,7 @@ export async function* readParts(
   };
   try {
     for (const address of stores) await connect(address).then((client) => clients.push(client), note);
-    const asked = clients.map((client) => readManifest(client, name, signal).then(() => client));
+    const asked = clients.map((client) => readCheckpointManifest(client, name, signal).then(() => client));
     for (const each of asked) each.catch(ignoreFailure);
     let preferred = await Promise.any(asked).catch(ignoreFailure);
     for (let part = 0; part < parts; part++) {

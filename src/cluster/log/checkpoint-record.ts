@@ -6,18 +6,18 @@ import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { OperatingError } from '../../base/errors.js';
-import { prefixEnd, type Operation } from '../api/key-value.js';
-import type { Leadership } from '../api/leadership.js';
-import { decodeRecord, encodeRecord } from '../registry/records.js';
+import { textPrefixEnd, type KeyValueOperation } from '../api/key-value.js';
+import type { PartitionLeadership } from '../api/leadership.js';
+import { decodeRegistryRecord, encodeRegistryRecord } from '../registry/records.js';
 import {
   batchKey,
   checkpointsKey,
   replaceOnce,
   runKey,
-  runPrefix,
+  checkpointRunsPrefix,
   runSchema,
-  type LogSource,
-  type Run,
+  type PartitionLogSource,
+  type CheckpointRun,
 } from './layout.js';
 
 const recordSchema = v.union([
@@ -27,11 +27,11 @@ const recordSchema = v.union([
 ]);
 
 /** A copy of a partition's index in the stores, behind which the log is trimmed. */
-export interface Checkpoint {
+export interface LogCheckpoint {
   /** A full run, and the increments that continue it. */
-  readonly runs: readonly Run[];
+  readonly runs: readonly CheckpointRun[];
   /** The log in etcd continues the point of this run, or begins at position 1. */
-  readonly trimmed: Run | null;
+  readonly trimmed: CheckpointRun | null;
   /**
    * Otherwise the record has the form of release 0.2.0: it has no increments, and the stores keep the run `trimmed`
    * too.
@@ -40,27 +40,27 @@ export interface Checkpoint {
 }
 
 /** A checkpoint with the revision of its record in etcd. */
-export interface RecordedCheckpoint extends Checkpoint {
+export interface RecordedCheckpoint extends LogCheckpoint {
   readonly revision: number;
 }
 
 /** Returns the runs that the stores must keep. */
-export function keptRuns({ runs, trimmed, incremental }: Checkpoint): readonly Run[] {
+export function keptRuns({ runs, trimmed, incremental }: LogCheckpoint): readonly CheckpointRun[] {
   return incremental || trimmed === null || trimmed.name === runs[0]?.name ? runs : [...runs, trimmed];
 }
 
-export const hasRun = (runs: readonly Run[], { name }: Pick<Run, 'name'>): boolean =>
+export const hasRun = (runs: readonly CheckpointRun[], { name }: Pick<CheckpointRun, 'name'>): boolean =>
   runs.some((each) => each.name === name);
 
 /** The last log entry that the checkpoint holds, or 0. */
-export const positionOf = ({ runs }: Checkpoint): number => runs.at(-1)?.point.position ?? 0;
+export const checkpointPosition = ({ runs }: LogCheckpoint): number => runs.at(-1)?.point.position ?? 0;
 
 /** Returns false if keys of the runs were changed or deleted in etcd. */
-export function isComplete(checkpoint: Checkpoint): boolean {
+export function isCheckpointComplete(checkpoint: LogCheckpoint): boolean {
   const { runs, trimmed } = checkpoint;
   return (
     runs.every(({ from }, at) => from?.chain === runs[at - 1]?.point.chain) &&
-    positionOf(checkpoint) >= (trimmed?.point.position ?? 0)
+    checkpointPosition(checkpoint) >= (trimmed?.point.position ?? 0)
   );
 }
 
@@ -68,20 +68,23 @@ export const incompleteError = (): OperatingError =>
   new OperatingError('EBADMSG', "the list of the checkpoint's runs in etcd has a gap");
 
 /** @throws OperatingError EBADMSG, and the errors of etcd */
-export async function readCheckpoint({ kv, partition }: Omit<LogSource, 'poolId'>): Promise<RecordedCheckpoint> {
-  const prefix = runPrefix(partition);
+export async function readCheckpoint({
+  kv,
+  partition,
+}: Omit<PartitionLogSource, 'poolId'>): Promise<RecordedCheckpoint> {
+  const prefix = checkpointRunsPrefix(partition);
   const { values } = await kv.transact(
     [],
-    [{ get: checkpointsKey(partition) }, { get: prefix, end: prefixEnd(prefix) }],
+    [{ get: checkpointsKey(partition) }, { get: prefix, end: textPrefixEnd(prefix) }],
   );
   const [[stored] = [], runs = []] = values;
-  const record = stored === undefined ? { base: null, newest: null } : decodeRecord(recordSchema, stored);
+  const record = stored === undefined ? { base: null, newest: null } : decodeRegistryRecord(recordSchema, stored);
   const revision = stored?.modRevision ?? 0;
   if ('base' in record) {
     return { runs: record.newest === null ? [] : [record.newest], trimmed: record.base, incremental: false, revision };
   }
   return {
-    runs: runs.map((each) => decodeRecord(runSchema, each)),
+    runs: runs.map((each) => decodeRegistryRecord(runSchema, each)),
     trimmed: record.trimmed,
     incremental: true,
     revision,
@@ -89,24 +92,24 @@ export async function readCheckpoint({ kv, partition }: Omit<LogSource, 'poolId'
 }
 
 /** @param lastAdded makes each value differ from all earlier ones */
-function encodeCheckpoint({ runs, trimmed, incremental }: Checkpoint, lastAdded: string): Buffer {
-  return encodeRecord(incremental ? { trimmed, lastAdded } : { base: trimmed, newest: runs[0] ?? null });
+function encodeCheckpoint({ runs, trimmed, incremental }: LogCheckpoint, lastAdded: string): Buffer {
+  return encodeRegistryRecord(incremental ? { trimmed, lastAdded } : { base: trimmed, newest: runs[0] ?? null });
 }
 
-const putRun = (partition: number, run: Run): Operation => ({
+const putRun = (partition: number, run: CheckpointRun): KeyValueOperation => ({
   put: runKey(partition, run.point.position),
-  value: encodeRecord(run),
+  value: encodeRegistryRecord(run),
 });
 
 /** Returns the operations that record these runs for a partition that has no log. They need not share a transaction. */
-export function seedOperations(partition: number, runs: readonly Run[]): Operation[] {
+export function seedOperations(partition: number, runs: readonly CheckpointRun[]): KeyValueOperation[] {
   const incremental = runs.length > 1;
   const value = encodeCheckpoint({ runs, trimmed: runs.at(-1) ?? null, incremental }, '');
   return [...(incremental ? runs.map((run) => putRun(partition, run)) : []), { put: checkpointsKey(partition), value }];
 }
 
 /** Returns the runs after one was added. It replaces all that end within its range of the log. */
-export function withRun(runs: readonly Run[], added: Run): Run[] {
+export function withRun(runs: readonly CheckpointRun[], added: CheckpointRun): CheckpointRun[] {
   const start = added.from?.position ?? -1;
   const end = added.point.position;
   return [
@@ -121,10 +124,10 @@ export function withRun(runs: readonly Run[], added: Run): Run[] {
  * @throws OperatingError as `replaceOnce`
  */
 export async function recordRun(
-  leadership: Leadership,
+  leadership: PartitionLeadership,
   before: RecordedCheckpoint,
-  added: Run,
-  trimmed: Run | null,
+  added: CheckpointRun,
+  trimmed: CheckpointRun | null,
 ): Promise<RecordedCheckpoint> {
   const { partition } = leadership;
   const next = {
@@ -132,7 +135,7 @@ export async function recordRun(
     trimmed,
     incremental: before.incremental || added.from !== undefined,
   };
-  const operations: Operation[] = [
+  const operations: KeyValueOperation[] = [
     { delete: batchKey(partition, 0), end: batchKey(partition, (trimmed?.point.position ?? 0) + 1) },
   ];
   const first = (added.from?.position ?? -1) + 1;

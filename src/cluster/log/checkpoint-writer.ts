@@ -1,14 +1,14 @@
 /** Chooses the stores for a run of a checkpoint, and writes the run to them. */
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
-import type { Member, Membership } from '../../data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
-import { deleteRun, partsOf, writeManifest, writePart } from './checkpoint-objects.js';
-import type { Run } from './layout.js';
+import { deleteRun, groupIntoParts, writeManifest, writePart } from './checkpoint-objects.js';
+import type { CheckpointRun } from './layout.js';
 import { checkSignal, exportRun, type RunAccess, type RunContent } from './run-rows.js';
 
 /** Orders stores so that each zone has one before any has two. */
-export function acrossZones(stores: readonly Member[]): Member[] {
-  const rank = (store: Member): number =>
+export function acrossZones(stores: readonly PoolMember[]): PoolMember[] {
+  const rank = (store: PoolMember): number =>
     store.zone === undefined
       ? 0
       : stores.filter(({ zone, number }) => zone === store.zone && number < store.number).length;
@@ -41,7 +41,7 @@ export interface RunWriting extends RunAccess {
 }
 
 /** Resolves with the run, whose `stores` are those that have all of it. There may be none. */
-export async function writeRun(options: RunWriting): Promise<Run> {
+export async function writeRun(options: RunWriting): Promise<CheckpointRun> {
   const { name, content, membership, connect, clock, signal, failed, keep = (_, client) => client.close() } = options;
   const { from, point, level, seconds, logBytes } = content;
   const startMs = clock.monotonicMs();
@@ -84,7 +84,7 @@ export async function writeRun(options: RunWriting): Promise<Run> {
         (thrown: unknown) => failed(address, asOperatingError(thrown)),
       );
     }
-    for await (const part of partsOf(exportRun(options, membership, content, manifest))) {
+    for await (const part of groupIntoParts(exportRun(options, membership, content, manifest))) {
       const number = manifest.parts++;
       manifest.bytes += part.length;
       await onAll((client) => writePart(client, name, number, part));

@@ -9,29 +9,29 @@
  * increment.
  */
 import { setMaxListeners } from 'node:events';
-import { InFlight } from '../../base/async/in-flight.js';
+import { PendingWork } from '../../base/async/in-flight.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { undecidedEpoch } from '../../engine/durability/space/older-index.js';
 import type { KeyValueStore } from '../api/key-value.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import type { Appender } from './appender.js';
 import type { CatchUpOptions } from './catch-up.js';
 import {
   hasRun,
-  isComplete,
+  isCheckpointComplete,
   keptRuns,
-  positionOf,
+  checkpointPosition,
   readCheckpoint,
   recordRun,
   type RecordedCheckpoint,
 } from './checkpoint-record.js';
 import { HistoryCompactor } from './history-compactor.js';
-import type { Run } from './layout.js';
+import type { CheckpointRun } from './layout.js';
 import {
   CHECKPOINT_INTERVAL_FACTOR,
   CHECKPOINT_INTERVAL_MS,
@@ -50,7 +50,7 @@ import { RunStores, type RunStoresOptions } from './run-stores.js';
 
 export interface CheckpointerOptions extends RunStoresOptions, Pick<CatchUpOptions, 'partition' | 'replica'> {
   readonly kv: KeyValueStore;
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   /** The most that this partition's log may take in etcd. It shrinks when partitions are added. */
   readonly logBytesMax: () => number;
   /** The further etcd that holds the log, if one does. */
@@ -63,7 +63,7 @@ export interface CheckpointerOptions extends RunStoresOptions, Pick<CatchUpOptio
 
 export interface FullRunRequest {
   /** The members that may get a copy. The default is the current membership. */
-  readonly members?: readonly Member[];
+  readonly members?: readonly PoolMember[];
   /** Trims the whole log. */
   readonly alone?: boolean;
 }
@@ -77,7 +77,7 @@ interface Attempts {
 
 interface MergeAttempts extends Attempts {
   /** The runs that are being read. */
-  inputs: readonly Run[];
+  inputs: readonly CheckpointRun[];
   /** The attempts in a row that could not read them. */
   unreadable: number;
 }
@@ -89,7 +89,7 @@ export class Checkpointer {
   readonly #appender: Appender;
   readonly #stores: RunStores;
   readonly #compactor: HistoryCompactor;
-  readonly #background = new InFlight();
+  readonly #background = new PendingWork();
   readonly #stopping = new AbortController();
   readonly #taking = new Mutex();
   readonly #recording = new Mutex();
@@ -141,7 +141,7 @@ export class Checkpointer {
     return failed?.failure ?? this.#stores.incomplete ?? this.#compactor.trouble;
   }
 
-  get holders(): Member[][] {
+  get holders(): PoolMember[][] {
     const { runs, trimmed } = this.#checkpoint;
     // Until the log is first trimmed, etcd has the whole index.
     return trimmed === null ? [] : runs.map((run) => this.#stores.holders(run));
@@ -183,7 +183,7 @@ export class Checkpointer {
   }
 
   /** Whether these members have as many copies of the checkpoint as they could have, in as many zones. */
-  isCoveredBy(members: readonly Member[]): boolean {
+  isCoveredBy(members: readonly PoolMember[]): boolean {
     const { runs } = this.#checkpoint;
     return runs.length > 0 && this.#stores.uncovered(runs, members).length === 0;
   }
@@ -194,7 +194,7 @@ export class Checkpointer {
     return this.#take(async () => {
       await this.#appender.durable(position);
       await this.#recording.enqueue(() => this.#refresh());
-      while (this.#isFullRunDue || positionOf(this.#checkpoint) < position) {
+      while (this.#isFullRunDue || checkpointPosition(this.#checkpoint) < position) {
         const increment = await this.#nextIncrement();
         if (increment === undefined) await this.#writeFull({});
         else await this.#stores.write(increment, (run) => this.#record(run));
@@ -215,7 +215,7 @@ export class Checkpointer {
   }
 
   get #isFullRunDue(): boolean {
-    return this.#needsFullRun || this.#checkpoint.runs.length >= RUNS_MAX || !isComplete(this.#checkpoint);
+    return this.#needsFullRun || this.#checkpoint.runs.length >= RUNS_MAX || !isCheckpointComplete(this.#checkpoint);
   }
 
   /**
@@ -319,11 +319,13 @@ export class Checkpointer {
     if (uncovered.length === 0) this.#stores.incomplete = undefined;
     // A merge of a single run gives it the copies that it lacks. It also gets a later name, so one that stays
     // incomplete holds up no other.
-    const held = (run: Run): number => this.#stores.holders(run).length;
+    const held = (run: CheckpointRun): number => this.#stores.holders(run).length;
     const copies = uncovered
       .sort((a, b) => held(a) - held(b) || (a.name < b.name ? -1 : 1))
       .map((run) => ({ runs: [run], level: run.level }));
-    const due = isComplete(this.#checkpoint) ? [...dueMerges(runs, clock.now().seconds, mergeRuns), ...copies] : [];
+    const due = isCheckpointComplete(this.#checkpoint)
+      ? [...dueMerges(runs, clock.now().seconds, mergeRuns), ...copies]
+      : [];
     const unused = new Set(this.#merges.keys());
     for (const merge of due) {
       const mergeKind = merge.runs[0]?.from === undefined ? 'full' : merge.level;
@@ -396,8 +398,8 @@ export class Checkpointer {
 
   /** Records a run, unless it no longer fits the checkpoint. @param replaces the inputs of a merge */
   #record(
-    run: Run,
-    { alone = false, replaces }: { alone?: boolean | undefined; replaces?: readonly Run[] } = {},
+    run: CheckpointRun,
+    { alone = false, replaces }: { alone?: boolean | undefined; replaces?: readonly CheckpointRun[] } = {},
   ): Promise<void> {
     const { leadership, logBytesMax } = this.#options;
     return this.#recording.enqueue(async () => {
@@ -427,7 +429,7 @@ export class Checkpointer {
    * The log keeps the entries of the last few runs if it has room, so that a follower which is slightly behind needs no
    * store.
    */
-  #trimmedWith(added: Run): Run | null {
+  #trimmedWith(added: CheckpointRun): CheckpointRun | null {
     const { runs, trimmed } = this.#checkpoint;
     const older = runs.at(added.from === undefined ? -1 : -UNTRIMMED_RUNS);
     const usual = older !== undefined && older.point.position > (trimmed?.point.position ?? 0) ? older : trimmed;

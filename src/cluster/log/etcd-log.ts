@@ -7,7 +7,7 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import type { AuditedPart, AuditOptions } from '../../metadata/quorum/api/audit.js';
 import type {
   ExternalLog,
@@ -111,7 +111,7 @@ class EtcdLog implements QuorumLog, ExternalLog {
     return this.#checkpointer.trouble;
   }
 
-  get checkpointHolders(): Member[][] {
+  get checkpointHolders(): PoolMember[][] {
     return this.#checkpointer.holders;
   }
 
@@ -182,7 +182,7 @@ class EtcdLog implements QuorumLog, ExternalLog {
     return Promise.reject(new OperatingError('EINVAL', ONLY_VOTER));
   }
 
-  async prepareMembers(members: readonly Member[]): Promise<void> {
+  async prepareMembers(members: readonly PoolMember[]): Promise<void> {
     for (const { number, role, state, voter, directory } of members) {
       if (number === this.#witness ? state !== 'active' || !voter : voter || role !== 'data') {
         refuse('EINVAL', ONLY_VOTER);

@@ -6,7 +6,7 @@ import { setMaxListeners } from 'node:events';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
-import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { STEADY_READ_MS } from '../limits.js';
 import { applyBatch, catchUp, type CatchUpOptions } from './catch-up.js';
 import { batchPrefix } from './layout.js';
@@ -104,7 +104,7 @@ export class Follower {
     const dueMs = clock.monotonicMs() + STEADY_READ_MS;
     const mayContinue = (): boolean => kv.isSteady === true && this.caughtUp && clock.monotonicMs() < dueMs;
     const applyChanges = async (ended: AbortSignal): Promise<void> => {
-      for await (const changes of kv.watch(prefix, prefixEnd(prefix), revision + 1, ended)) {
+      for await (const changes of kv.watch(prefix, textPrefixEnd(prefix), revision + 1, ended)) {
         for (const change of changes) {
           if (ended.aborted || (!change.deleted && !(await applyBatch(options, change)))) return;
         }

@@ -6,7 +6,7 @@ import { Deferred } from '../../base/async/waiting.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { CONFIRMATION_MS_MAX, STORE_GRACE_MS } from './limits.js';
 
@@ -36,7 +36,7 @@ export function guarded(
  * still be stopped between the confirmation and its request. That is harmless, because it deletes only what the durable
  * log no longer refers to, and writes only under new keys.
  */
-export function fencedStores(connect: ConnectStore, leadership: Leadership, clock: Clock): ConnectStore {
+export function fencedStores(connect: ConnectStore, leadership: PartitionLeadership, clock: Clock): ConnectStore {
   let confirmedMs = -Infinity;
   void leadership.lost.then(() => (confirmedMs = -Infinity));
   const confirm = async (): Promise<void> => {

@@ -20,11 +20,11 @@ import type { DiskSet } from '../../data/disk/disk-set.js';
 import type { Membership } from '../../data/disk/identity/membership.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { storesNeeded } from './checkpoint-writer.js';
 import { guarded } from './guarded-stores.js';
-import type { LogState, StoredPoint } from './layout.js';
+import type { PartitionLogState, StoredPoint } from './layout.js';
 import { MARK_CLOSE_MS, MARK_INTERVAL_MS, MARKS_KEPT_MAX } from './limits.js';
 import { markKey, readMarks } from './mark-objects.js';
 import { halt, hasForked, lacksPoint, readCheckedLog, sameHead, type CheckedLogSource } from './rollback-check.js';
@@ -33,7 +33,7 @@ import { halt, hasForked, lacksPoint, readCheckedLog, sameHead, type CheckedLogS
 const MARK_CONTENT = Buffer.from('\n');
 
 export interface MarksOptions extends CheckedLogSource {
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   /** The stores that may have marks. */
   readonly addresses: readonly string[];
   readonly membership: Pick<Membership, 'm' | 'members'>;
@@ -66,7 +66,7 @@ function disconnect(store: StoreState): void {
 export class HighWaterMarks {
   readonly #options: MarksOptions;
   /** What etcd held when the leadership began. */
-  readonly #state: LogState;
+  readonly #state: PartitionLogState;
   readonly #stores = new Map<string, StoreState>();
   /** Set once a store had a mark that etcd lacks. */
   #halting: Promise<never> | undefined;
@@ -74,7 +74,7 @@ export class HighWaterMarks {
   #stopMarking: Cancel | undefined;
   #closed = false;
 
-  private constructor(options: MarksOptions, state: LogState) {
+  private constructor(options: MarksOptions, state: PartitionLogState) {
     this.#options = options;
     this.#state = state;
   }

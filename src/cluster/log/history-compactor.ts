@@ -9,7 +9,7 @@ import type { Log } from '../../base/log.js';
 import { COMPACTION_HINT, type KeyValueStore } from '../api/key-value.js';
 import { CHECKPOINT_BACKOFF, UNCOMPACTED_MS_MAX } from './limits.js';
 
-export interface CompactorOptions {
+export interface EtcdCompactorOptions {
   readonly kv: Pick<KeyValueStore, 'compact' | 'isCompacted'>;
   /** The history may grow by this much without a compaction. */
   readonly logBytesMax: () => number;
@@ -27,13 +27,13 @@ interface Due {
 export class HistoryCompactor {
   /** Why the history is growing. */
   trouble: OperatingError | undefined;
-  readonly #options: CompactorOptions;
+  readonly #options: EtcdCompactorOptions;
   /** The first and the last of the compactions that have not happened. */
   #pending: { readonly first: Due; readonly last: Due } | undefined;
   #retryMs = Infinity;
   #warned = false;
 
-  constructor(options: CompactorOptions) {
+  constructor(options: EtcdCompactorOptions) {
     this.#options = options;
   }
 

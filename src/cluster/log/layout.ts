@@ -7,11 +7,11 @@ import { integer, uuid } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { compareAdvance } from '../../metadata/quorum/api/point.js';
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
-import { decodeRecord as decodeEntry, type LogRecord } from '../../metadata/quorum/format/record.js';
-import type { KeyValueStore, Operation, StoredValue } from '../api/key-value.js';
+import { decodeLogRecord as decodeEntry, type LogRecord } from '../../metadata/quorum/format/record.js';
+import type { KeyValueStore, KeyValueOperation, StoredValue } from '../api/key-value.js';
 import { partitionPrefix } from '../api/keys.js';
-import type { Leadership } from '../api/leadership.js';
-import { decodeRecord } from '../registry/records.js';
+import type { PartitionLeadership } from '../api/leadership.js';
+import { decodeRegistryRecord } from '../registry/records.js';
 import { BATCH_ENTRIES_MAX, READ_BATCHES_MAX, READ_BYTES } from './limits.js';
 
 export const headKey = (partition: number): string => `${partitionPrefix(partition)}head`;
@@ -20,13 +20,13 @@ export const endsKey = (partition: number): string => `${partitionPrefix(partiti
 /** The key exists if the log continued after a rollback, before the cluster was halted. */
 export const forkedKey = (partition: number): string => `${partitionPrefix(partition)}forked`;
 export const batchPrefix = (partition: number): string => `${partitionPrefix(partition)}log/`;
-export const runPrefix = (partition: number): string => `${partitionPrefix(partition)}runs/`;
+export const checkpointRunsPrefix = (partition: number): string => `${partitionPrefix(partition)}runs/`;
 
 /** A batch is named after its last entry, so the first key at or after a position holds that position. */
 export const batchKey = (partition: number, position: number): string =>
   batchPrefix(partition) + String(position).padStart(16, '0');
 export const runKey = (partition: number, position: number): string =>
-  runPrefix(partition) + String(position).padStart(16, '0');
+  checkpointRunsPrefix(partition) + String(position).padStart(16, '0');
 
 export const pointSchema = v.object({
   position: integer(0),
@@ -78,9 +78,9 @@ export type StoredPoint = v.InferOutput<typeof pointSchema>;
 /** The record in etcd of the point that a partition's log has reached. */
 export type Head = v.InferOutput<typeof headSchema>;
 /** The description of a run of a checkpoint: the point that it reaches, its level and its size. */
-export type Manifest = v.InferOutput<typeof manifestSchema>;
+export type CheckpointManifest = v.InferOutput<typeof manifestSchema>;
 /** A run of a checkpoint: its manifest, and the stores that hold a copy. */
-export type Run = v.InferOutput<typeof runSchema>;
+export type CheckpointRun = v.InferOutput<typeof runSchema>;
 
 export function storedPoint({ position, epoch, chain }: LogPoint): StoredPoint {
   return { position, epoch, chain: Buffer.from(chain).toString('hex') };
@@ -94,14 +94,14 @@ export function logPoint({ position, epoch, chain }: StoredPoint): LogPoint {
 export const compareStored = (a: StoredPoint, b: StoredPoint): number => compareAdvance(logPoint(a), logPoint(b));
 
 /** Identifies a log, and gives access to it. */
-export interface LogSource {
+export interface PartitionLogSource {
   readonly kv: Pick<KeyValueStore, 'transact' | 'logEtcds' | 'isSteady'>;
   readonly partition: number;
   readonly poolId: string;
 }
 
 /** What etcd held at one revision. */
-export interface LogState {
+export interface PartitionLogState {
   readonly revision: number;
   readonly head: Head;
   readonly headRevision: number;
@@ -118,11 +118,11 @@ export interface LogState {
  * @throws OperatingError ENOENT if etcd does not hold the log of this pool
  */
 export async function readLog(
-  { kv, partition, poolId }: LogSource,
+  { kv, partition, poolId }: PartitionLogSource,
   after?: number,
   limit = READ_BATCHES_MAX,
-): Promise<LogState> {
-  const operations: Operation[] = [{ get: headKey(partition) }, { get: endsKey(partition) }];
+): Promise<PartitionLogState> {
+  const operations: KeyValueOperation[] = [{ get: headKey(partition) }, { get: endsKey(partition) }];
   // etcd's cost grows with the keys in the range, whatever the limit.
   if (after !== undefined) {
     operations.push({
@@ -133,7 +133,7 @@ export async function readLog(
   }
   const { revision, values } = await kv.transact([], operations);
   const [[storedHead] = [], [storedEnds] = [], batches = []] = values;
-  const head = storedHead && decodeRecord(headSchema, storedHead);
+  const head = storedHead && decodeRegistryRecord(headSchema, storedHead);
   if (storedHead === undefined || head?.poolId !== poolId) {
     throw new OperatingError(
       'ENOENT',
@@ -143,15 +143,15 @@ export async function readLog(
       },
     );
   }
-  const ends = storedEnds === undefined ? [] : decodeRecord(v.array(pointSchema), storedEnds);
+  const ends = storedEnds === undefined ? [] : decodeRegistryRecord(v.array(pointSchema), storedEnds);
   const { modRevision: headRevision, createRevision: headCreated } = storedHead;
   return { revision, head, headRevision, headCreated, ends, batches };
 }
 
 /** Returns the head of whichever pool's log an etcd has for a partition. */
-export async function findHead(kv: LogSource['kv'], partition: number): Promise<Head | undefined> {
+export async function findHead(kv: PartitionLogSource['kv'], partition: number): Promise<Head | undefined> {
   const stored = (await kv.transact([], [{ get: headKey(partition) }])).values[0]?.[0];
-  return stored && decodeRecord(headSchema, stored);
+  return stored && decodeRegistryRecord(headSchema, stored);
 }
 
 /**
@@ -179,12 +179,13 @@ export function decodeBatch({ key, value }: StoredValue, cipher: MessageCipher |
  * Replaces a value that has `revision`, together with other operations, and resolves with its new revision. The call
  * may be repeated after any failure: at most one attempt takes effect, however late it arrives. No key may be given the
  * same value twice.
- * @throws OperatingError ECANCELED if the key has been given another value; the errors of `Leadership.transact`
+ * @throws OperatingError ECANCELED if the key has been given another value; the errors of
+ * `PartitionLeadership.transact`
  */
 export async function replaceOnce(
-  leadership: Leadership,
+  leadership: PartitionLeadership,
   { key, revision, value }: { readonly key: string; readonly revision: number; readonly value: Buffer },
-  operations: readonly Operation[],
+  operations: readonly KeyValueOperation[],
 ): Promise<number> {
   const outcome = await leadership.transact([...operations, { put: key, value }], [{ key, modRevision: revision }]);
   if (outcome.succeeded) return outcome.revision;

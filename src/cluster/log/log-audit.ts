@@ -5,26 +5,33 @@
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import {
   afterRepair,
-  failureOf,
-  outcomeOf,
+  attemptRepair,
+  runVerification,
   type AuditedPart,
   type AuditOptions,
 } from '../../metadata/quorum/api/audit.js';
 import { originPoint, ownPoint } from '../../metadata/quorum/api/point.js';
-import type { Pause } from '../../metadata/quorum/api/state-machine.js';
+import type { VerificationPause } from '../../metadata/quorum/api/state-machine.js';
 import { followsPoint } from '../../metadata/quorum/format/record.js';
-import { readManifest, readPart, withStore } from './checkpoint-objects.js';
-import { hasRun, incompleteError, isComplete, keptRuns, positionOf, readCheckpoint } from './checkpoint-record.js';
+import { readCheckpointManifest, readPart, withStore } from './checkpoint-objects.js';
+import {
+  hasRun,
+  incompleteError,
+  isCheckpointComplete,
+  keptRuns,
+  checkpointPosition,
+  readCheckpoint,
+} from './checkpoint-record.js';
 import type { Checkpointer, CheckpointerOptions } from './checkpointer.js';
-import { decodeBatch, logPoint, readLog, type Run } from './layout.js';
+import { decodeBatch, logPoint, readLog, type CheckpointRun } from './layout.js';
 import { AUDIT_ROUNDS_MAX } from './limits.js';
 
-async function verifyLog(options: CheckpointerOptions, pause: Pause): Promise<string | undefined> {
+async function verifyLog(options: CheckpointerOptions, pause: VerificationPause): Promise<string | undefined> {
   const end = (await readLog(options)).head.point.position;
   for (let point = originPoint; point.position < end;) {
     const { batches } = await readLog(options, point.position);
     const checkpoint = await readCheckpoint(options);
-    if (!isComplete(checkpoint)) return incompleteError().message;
+    if (!isCheckpointComplete(checkpoint)) return incompleteError().message;
     if (checkpoint.trimmed !== null && checkpoint.trimmed.point.position > point.position) {
       point = logPoint(checkpoint.trimmed.point);
       continue;
@@ -49,13 +56,13 @@ async function verifyLog(options: CheckpointerOptions, pause: Pause): Promise<st
 
 async function verifyCopy(
   options: CheckpointerOptions,
-  { name, parts }: Run,
+  { name, parts }: CheckpointRun,
   address: string,
-  pause: Pause,
+  pause: VerificationPause,
 ): Promise<string | undefined> {
   try {
     await withStore(options.connect, address, async (client) => {
-      await readManifest(client, name);
+      await readCheckpointManifest(client, name);
       for (let part = 0; part < parts; part++) await pause((await readPart(client, name, part)).length);
     });
     return undefined;
@@ -73,9 +80,9 @@ async function verifyCopies(
   options: CheckpointerOptions,
   end: number,
   address: string,
-  pause: Pause,
+  pause: VerificationPause,
 ): Promise<string | undefined> {
-  const verified: Run[] = [];
+  const verified: CheckpointRun[] = [];
   for (let round = 0; round < AUDIT_ROUNDS_MAX; round++) {
     const runs = keptRuns(await readCheckpoint(options));
     const left = runs.filter(
@@ -91,11 +98,15 @@ async function verifyCopies(
   throw new OperatingError('EAGAIN', 'its checkpoints were replaced faster than they could be read');
 }
 
-async function verifyShared(options: CheckpointerOptions, witness: number, pause: Pause): Promise<AuditedPart[]> {
+async function verifyShared(
+  options: CheckpointerOptions,
+  witness: number,
+  pause: VerificationPause,
+): Promise<AuditedPart[]> {
   const { disks } = options;
-  const log = await outcomeOf(() => verifyLog(options, pause));
+  const log = await runVerification(() => verifyLog(options, pause));
   const parts: AuditedPart[] = [{ part: 'log', disk: witness, ...log }];
-  const failure = await failureOf(async () => {
+  const failure = await attemptRepair(async () => {
     const checkpoint = await readCheckpoint(options);
     // Until the first checkpoint, the log is the whole index.
     if (checkpoint.runs.length === 0) {
@@ -104,9 +115,9 @@ async function verifyShared(options: CheckpointerOptions, witness: number, pause
     }
     for (const { number, directory, state } of disks.membership.members) {
       if (state === 'failed' || !keptRuns(checkpoint).some(({ stores }) => stores.includes(directory))) continue;
-      const outcome = await outcomeOf(() => {
+      const outcome = await runVerification(() => {
         if (disks.disk(number) === undefined) throw new OperatingError('ENODEV', 'the store is offline');
-        return verifyCopies(options, positionOf(checkpoint), directory, pause);
+        return verifyCopies(options, checkpointPosition(checkpoint), directory, pause);
       });
       parts.push({ part: 'replica', disk: number, ...outcome });
     }
@@ -126,14 +137,14 @@ export async function auditLog(
   const working: AuditedPart = {
     part: 'working-replica',
     disk: null,
-    ...(await outcomeOf(() => options.replica.verify(pause))),
+    ...(await runVerification(() => options.replica.verify(pause))),
   };
   if (!logs && working.state !== 'damaged') return [working];
   const parts = await verifyShared(options, witness, pause);
   if (!repair || working.state !== 'verified' || !parts.some(({ state }) => state === 'damaged')) {
     return [...parts, working];
   }
-  const failure = await failureOf(() => checkpointer.takeFull({ alone: true }));
+  const failure = await attemptRepair(() => checkpointer.takeFull({ alone: true }));
   const left = (await verifyShared(options, witness, pause)).find(({ state }) => state !== 'verified');
   const again = left ?? { state: failure === undefined ? 'verified' : 'damaged', message: null };
   return [

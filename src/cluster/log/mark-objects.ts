@@ -3,7 +3,7 @@
  */
 import { asOperatingError } from '../../base/errors.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
-import { listRuns, listPages, readManifest } from './checkpoint-objects.js';
+import { listRuns, listPages, readCheckpointManifest } from './checkpoint-objects.js';
 import type { StoredPoint } from './layout.js';
 
 const markPrefix = (poolId: string): string => `high-water/${poolId}/`;
@@ -37,7 +37,7 @@ export async function readMarks(client: ObjectClient, poolId: string): Promise<S
 /** Release 0.2.0 writes no marks, so its checkpoints are the only evidence in its stores. */
 async function newestCheckpoint(client: ObjectClient, poolId: string): Promise<StoredPoint | undefined> {
   for (const name of (await listRuns(client)).toReversed()) {
-    const manifest = await readManifest(client, name).catch((thrown: unknown) => {
+    const manifest = await readCheckpointManifest(client, name).catch((thrown: unknown) => {
       if (!['ENOENT', 'EBADMSG'].includes(asOperatingError(thrown).code)) throw thrown;
     });
     if (manifest?.poolId === poolId) return manifest.point;

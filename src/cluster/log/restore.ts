@@ -10,16 +10,22 @@ import { plural } from '../../base/plural.js';
 import { encodeWrites, writeBytes, type DecodedWrite, type Writes } from '../../metadata/index/kv/entry.js';
 import type { ReadableReplica } from '../../metadata/index/kv/readable-replica.js';
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
-import { incompleteError, isComplete, keptRuns, positionOf, type Checkpoint } from './checkpoint-record.js';
-import { logPoint, storedPoint, type LogState, type Run } from './layout.js';
-import { checkSignal, readRun, verifyRun, type RunAccess } from './run-rows.js';
+import {
+  incompleteError,
+  isCheckpointComplete,
+  keptRuns,
+  checkpointPosition,
+  type LogCheckpoint,
+} from './checkpoint-record.js';
+import { logPoint, storedPoint, type PartitionLogState, type CheckpointRun } from './layout.js';
+import { checkSignal, readCheckpointRun, verifyRun, type RunAccess } from './run-rows.js';
 
 export interface RestorableReplica extends ReadableReplica {
   /** Declares that the rows applied so far are the state at `point`. */
   resumeAt(point: LogPoint): Promise<void>;
 }
 
-export interface RestoreOptions extends RunAccess {
+export interface ReplicaRestoreOptions extends RunAccess {
   readonly replica: RestorableReplica;
   readonly log: Log;
 }
@@ -50,8 +56,8 @@ function reachedBy(point: LogPoint): Reached {
 /** Returns the entry up to which the replica has the log, unless it may have entries that the log lacks. */
 function reachedInLog(
   point: LogPoint | undefined,
-  { head, ends }: LogState,
-  { runs }: Checkpoint,
+  { head, ends }: PartitionLogState,
+  { runs }: LogCheckpoint,
 ): Reached | undefined {
   if (point === undefined) return undefined;
   const reached = reachedBy(point);
@@ -78,13 +84,17 @@ function payloadOf(rows: readonly DecodedWrite[]): Buffer {
  * range.
  * @param reached how far the replica is, or undefined for a full run
  */
-async function applyRun(options: RestoreOptions, run: Run, reached: Reached | undefined): Promise<void> {
+async function applyRun(
+  options: ReplicaRestoreOptions,
+  run: CheckpointRun,
+  reached: Reached | undefined,
+): Promise<void> {
   const { replica } = options;
   const chain = reached === undefined ? RESTORING_CHAIN : chainBehind(reached);
   const begin = (): Promise<void> =>
     reached === undefined ? replica.rebuildFrom(undefined) : replica.resumeAt({ position: 0, epoch: 0, chain });
   let position = 0;
-  for await (const rows of readRun(options, run)) {
+  for await (const rows of readCheckpointRun(options, run)) {
     if (position === 0) await begin();
     for (let room = replica.room(); room !== undefined; room = replica.room()) await room;
     position++;
@@ -99,12 +109,13 @@ async function applyRun(options: RestoreOptions, run: Run, reached: Reached | un
  * @param trimmed the log has the entries after this run
  */
 async function applyRuns(
-  options: RestoreOptions,
-  runs: readonly Run[],
-  trimmed: Run | null,
+  options: ReplicaRestoreOptions,
+  runs: readonly CheckpointRun[],
+  trimmed: CheckpointRun | null,
   reached?: Reached,
 ): Promise<void> {
-  const isNeeded = ({ from }: Run): boolean => from === undefined || from.position < (trimmed?.point.position ?? 0);
+  const isNeeded = ({ from }: CheckpointRun): boolean =>
+    from === undefined || from.position < (trimmed?.point.position ?? 0);
   if ((options.replica.point?.epoch ?? 0) > 0) {
     for (const run of runs.filter(isNeeded)) await verifyRun(options, run);
   }
@@ -125,28 +136,38 @@ async function applyRuns(
  * durable.
  * @param forked two histories may have used the same epoch
  */
-export function continuesReplica({ from, point: end }: Run, point: LogPoint, forked: boolean): boolean {
+export function continuesReplica({ from, point: end }: CheckpointRun, point: LogPoint, forked: boolean): boolean {
   const { epoch, position } = reachedBy(point);
   if (from === undefined || position < from.position || position >= end.position) return false;
   if (position === from.position && point.epoch > 0) return from.chain === storedPoint(point).chain;
   return !forked && epoch === (position === from.position ? from : end).epoch;
 }
 
-/** The first of the runs must continue the replica, which is at `point`. @throws OperatingError as `readRun` */
-export async function applyIncrements(options: RestoreOptions, runs: readonly Run[], point: LogPoint): Promise<void> {
+/**
+ * The first of the runs must continue the replica, which is at `point`. @throws OperatingError as `readCheckpointRun`
+ */
+export async function applyIncrements(
+  options: ReplicaRestoreOptions,
+  runs: readonly CheckpointRun[],
+  point: LogPoint,
+): Promise<void> {
   for (const [at, run] of runs.entries()) await applyRun(options, run, runs[at - 1]?.point ?? reachedBy(point));
 }
 
 /**
  * Afterwards the log in etcd continues the replica, unless it was trimmed meanwhile.
- * @throws OperatingError as `readRun`
+ * @throws OperatingError as `readCheckpointRun`
  */
-export async function restore(options: RestoreOptions, state: LogState, checkpoint: Checkpoint): Promise<void> {
+export async function restoreReplica(
+  options: ReplicaRestoreOptions,
+  state: PartitionLogState,
+  checkpoint: LogCheckpoint,
+): Promise<void> {
   const { replica, log } = options;
   const { runs, trimmed } = checkpoint;
-  if (!isComplete(checkpoint)) throw incompleteError();
+  if (!isCheckpointComplete(checkpoint)) throw incompleteError();
   const reached = reachedInLog(replica.point, state, checkpoint);
-  const lacking = runs.filter(({ point }) => point.position > (reached?.position ?? positionOf(checkpoint)));
+  const lacking = runs.filter(({ point }) => point.position > (reached?.position ?? checkpointPosition(checkpoint)));
   try {
     if (lacking[0]?.from === undefined) await applyRuns(options, runs, trimmed);
     else await applyRuns(options, lacking, trimmed, reached);

@@ -3,10 +3,18 @@
  * time (I14).
  */
 import { isErrno, OperatingError } from '../../base/errors.js';
-import type { Condition, Operation, Outcome } from '../api/key-value.js';
+import type { RevisionCondition, KeyValueOperation, KeyValueOutcome } from '../api/key-value.js';
 import type { RollbackRecord } from '../registry/records.js';
 import { haltOperations, rollbackError } from '../registry/rollback.js';
-import { batchPrefix, forkedKey, headKey, readLog, type LogSource, type LogState, type StoredPoint } from './layout.js';
+import {
+  batchPrefix,
+  forkedKey,
+  headKey,
+  readLog,
+  type PartitionLogSource,
+  type PartitionLogState,
+  type StoredPoint,
+} from './layout.js';
 
 /** The latest point of a log that a node has seen in etcd. It outlives the node's processes. */
 export interface SeenPoint {
@@ -17,18 +25,21 @@ export interface SeenPoint {
   saved(): Promise<void>;
 }
 
-export interface CheckedLogSource extends LogSource {
+export interface CheckedLogSource extends PartitionLogSource {
   readonly seen: SeenPoint;
 }
 
-/** Runs a transaction, as `Leadership.transact` does. */
-type Transact = (operations: readonly Operation[], conditions: readonly Condition[]) => Promise<Outcome>;
+/** Runs a transaction, as `PartitionLeadership.transact` does. */
+type Transact = (
+  operations: readonly KeyValueOperation[],
+  conditions: readonly RevisionCondition[],
+) => Promise<KeyValueOutcome>;
 
 /**
  * Returns true if the history in etcd is known to lack a point that was durable before `state` was read. A recovery
  * discards the ends of the earlier epochs, so the points that the operator has given up no longer count.
  */
-export function lacksPoint({ head, ends }: LogState, point: StoredPoint): boolean {
+export function lacksPoint({ head, ends }: PartitionLogState, point: StoredPoint): boolean {
   if (point.epoch > head.epoch) return true;
   const end = point.epoch === head.epoch ? head.point : ends.find(({ epoch }) => epoch === point.epoch);
   return (
@@ -41,12 +52,12 @@ export function lacksPoint({ head, ends }: LogState, point: StoredPoint): boolea
  * Holds while the head is the one that was read. Some releases of etcd can answer a read with an old state, which must
  * halt nothing.
  */
-export function sameHead(partition: number, { headRevision }: LogState): Condition {
+export function sameHead(partition: number, { headRevision }: PartitionLogState): RevisionCondition {
   return { key: headKey(partition), modRevision: headRevision };
 }
 
 /** Returns true if the log has continued without a point that it lacks, so that there are two histories. */
-export function hasForked({ head }: LogState, lacking: StoredPoint): boolean {
+export function hasForked({ head }: PartitionLogState, lacking: StoredPoint): boolean {
   return lacking.epoch < head.epoch;
 }
 
@@ -55,9 +66,9 @@ export function hasForked({ head }: LogState, lacking: StoredPoint): boolean {
  * @throws OperatingError always: ESTALE, or EAGAIN if a condition has failed, or the error of etcd
  */
 export async function halt(
-  kv: LogSource['kv'],
+  kv: PartitionLogSource['kv'],
   transact: Transact,
-  conditions: readonly Condition[],
+  conditions: readonly RevisionCondition[],
   {
     point,
     forked,
@@ -80,7 +91,11 @@ export async function halt(
  * Works like `readLog`, but halts the cluster if the log lacks what this node has seen.
  * @throws OperatingError as `readLog` and `halt`
  */
-export async function readCheckedLog(source: CheckedLogSource, after?: number, limit?: number): Promise<LogState> {
+export async function readCheckedLog(
+  source: CheckedLogSource,
+  after?: number,
+  limit?: number,
+): Promise<PartitionLogState> {
   const { kv, partition, seen } = source;
   const { point } = seen;
   const transact: Transact = (operations, conditions) => kv.transact(conditions, operations);

@@ -1,13 +1,13 @@
 /**
  * Decides which runs of a checkpoint to merge, and which checkpoints the runs in the stores make up. It does no I/O.
  */
-import { compareStored, type Run } from './layout.js';
+import { compareStored, type CheckpointRun } from './layout.js';
 import { DELETED_SHARE_MAX, FULL_MERGE_AGE_SECONDS, MERGE_RUNS, UNMERGED_RUNS } from './limits.js';
 
 /** A planned merge of runs of a checkpoint. */
 export interface Merge {
   /** The runs to merge, which are consecutive. */
-  readonly runs: readonly Run[];
+  readonly runs: readonly CheckpointRun[];
   readonly level: number;
 }
 
@@ -16,7 +16,7 @@ export interface Merge {
  * again only if that drops many deleted rows.
  * @param fanIn the most runs in one merge
  */
-export function dueMerges(runs: readonly Run[], nowSeconds: number, fanIn = MERGE_RUNS): Merge[] {
+export function dueMerges(runs: readonly CheckpointRun[], nowSeconds: number, fanIn = MERGE_RUNS): Merge[] {
   const merges: Merge[] = [];
   for (let start = 1, end = 1; start < runs.length; start = end) {
     const level = runs[start]?.level ?? 0;
@@ -40,17 +40,20 @@ export function dueMerges(runs: readonly Run[], nowSeconds: number, fanIn = MERG
 }
 
 /** A state of the index that the stores can restore. It has the name, the point and the time of its last run. */
-export interface Chain extends Pick<Run, 'name' | 'point' | 'seconds'> {
-  readonly runs: readonly Run[];
+export interface Chain extends Pick<CheckpointRun, 'name' | 'point' | 'seconds'> {
+  readonly runs: readonly CheckpointRun[];
 }
 
 /**
  * Returns the shortest chain that ends with each run, if there is one. The most advanced comes first.
  * @param isFirst tells which runs may begin a chain
  */
-export function chainsOf(runs: readonly Run[], isFirst = ({ from }: Run): boolean => from === undefined): Chain[] {
+export function findRunChains(
+  runs: readonly CheckpointRun[],
+  isFirst = ({ from }: CheckpointRun): boolean => from === undefined,
+): Chain[] {
   const chains: Chain[] = [];
-  const shortest = new Map<string, readonly Run[]>();
+  const shortest = new Map<string, readonly CheckpointRun[]>();
   for (const run of runs.toSorted((a, b) => a.point.position - b.point.position)) {
     const { name, from, point, seconds } = run;
     const before = isFirst(run) ? [] : from && shortest.get(from.chain);

@@ -22,9 +22,9 @@ import {
   nextLimit,
   readLog,
   storedPoint,
-  type LogSource,
-  type Manifest,
-  type Run,
+  type PartitionLogSource,
+  type CheckpointManifest,
+  type CheckpointRun,
 } from './layout.js';
 import { BATCH_OVERHEAD_BYTES, INCREMENT_LOG_BYTES_MAX, INCREMENT_ROWS_MAX } from './limits.js';
 
@@ -48,7 +48,7 @@ export interface RunAccess {
 type Pages = AsyncIterable<readonly DecodedWrite[]> | Iterable<readonly DecodedWrite[]>;
 
 /** What a new run will hold. */
-export interface RunContent extends Pick<Run, 'from' | 'point' | 'level' | 'seconds' | 'logBytes'> {
+export interface RunContent extends Pick<CheckpointRun, 'from' | 'point' | 'level' | 'seconds' | 'logBytes'> {
   /** Each call begins with the first row. */
   pages(): Pages;
 }
@@ -58,7 +58,7 @@ const PRESENT = Buffer.of(1);
 const DELETED = Buffer.alloc(0);
 
 /** The export of an increment names its start, so it cannot be imported as an index or be applied at another point. */
-const ownerOf = (poolId: string, { from }: Pick<Run, 'from'>): string =>
+const ownerOf = (poolId: string, { from }: Pick<CheckpointRun, 'from'>): string =>
   from === undefined ? poolId : `${poolId}+${from.chain}`;
 
 /** Throws ECANCELED if the work was aborted. */
@@ -76,7 +76,7 @@ export function exportRun(
   access: RunAccess,
   membership: Membership,
   content: RunContent,
-  counts: Pick<Manifest, 'rows' | 'deletions'> = { rows: 0, deletions: 0 },
+  counts: Pick<CheckpointManifest, 'rows' | 'deletions'> = { rows: 0, deletions: 0 },
 ): AsyncGenerator<Buffer> {
   async function* stored(): AsyncGenerator<Row[]> {
     for await (const page of content.pages()) {
@@ -99,7 +99,10 @@ export function exportRun(
 }
 
 /** @throws OperatingError EIO if no store has a part intact; EBADMSG if the parts hold something else */
-export async function* readRun(access: RunAccess, run: Run): AsyncGenerator<readonly DecodedWrite[], void> {
+export async function* readCheckpointRun(
+  access: RunAccess,
+  run: CheckpointRun,
+): AsyncGenerator<readonly DecodedWrite[], void> {
   const { name, from, point } = run;
   const parts = readParts(access.connect, run, access.signal);
   try {
@@ -119,10 +122,10 @@ export async function* readRun(access: RunAccess, run: Run): AsyncGenerator<read
   }
 }
 
-/** @throws OperatingError as `readRun` */
-export async function verifyRun(access: RunAccess, run: Run): Promise<void> {
+/** @throws OperatingError as `readCheckpointRun` */
+export async function verifyRun(access: RunAccess, run: CheckpointRun): Promise<void> {
   // Reading a page verifies it.
-  const pages = readRun(access, run);
+  const pages = readCheckpointRun(access, run);
   let page = await pages.next();
   while (page.done !== true) page = await pages.next();
 }
@@ -164,7 +167,7 @@ async function* mergePages(
 }
 
 /** Returns the run that has the effect of several consecutive ones. */
-export function mergedContent(access: RunAccess, runs: readonly Run[], level = 0): RunContent {
+export function mergedContent(access: RunAccess, runs: readonly CheckpointRun[], level = 0): RunContent {
   const { point, seconds, logBytes } = must(runs.at(-1), 'the list of runs is not empty');
   return {
     from: runs[0]?.from,
@@ -172,7 +175,7 @@ export function mergedContent(access: RunAccess, runs: readonly Run[], level = 0
     seconds,
     logBytes,
     level,
-    pages: () => mergePages(runs.map((run) => readRun(access, run))),
+    pages: () => mergePages(runs.map((run) => readCheckpointRun(access, run))),
   };
 }
 
@@ -192,7 +195,7 @@ export function fullContent(view: ReplicaView, clock: Clock, logBytes = 0): RunC
  * size of an increment.
  * @throws OperatingError EBADMSG if the log is damaged, or has no such entry
  */
-export async function incrementAfter(source: LogSource & RunAccess, last: Run): Promise<RunContent> {
+export async function incrementAfter(source: PartitionLogSource & RunAccess, last: CheckpointRun): Promise<RunContent> {
   const changes = new Map<string, DecodedWrite>();
   const { seconds } = source.clock.now();
   let point = logPoint(last.point);

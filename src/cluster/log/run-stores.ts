@@ -2,18 +2,18 @@
  * The runs of one leader in the stores: it places new ones, knows which lack copies, and deletes those that no leader
  * can need.
  */
-import { InFlight } from '../../base/async/in-flight.js';
+import { PendingWork } from '../../base/async/in-flight.js';
 import { ignoreFailure, OperatingError, asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import type { Appender } from './appender.js';
 import { deleteRun, listRuns, runName, withStore } from './checkpoint-objects.js';
 import { hasRun } from './checkpoint-record.js';
 import { acrossZones, storesNeeded, writeRun } from './checkpoint-writer.js';
-import type { Run } from './layout.js';
+import type { CheckpointRun } from './layout.js';
 import { checkSignal, type RunAccess, type RunContent } from './run-rows.js';
 
 export interface RunStoresOptions extends RunAccess {
@@ -26,7 +26,7 @@ export interface RunStoresOptions extends RunAccess {
  * later names.
  */
 interface Kept {
-  readonly runs: readonly Run[];
+  readonly runs: readonly CheckpointRun[];
   readonly inProgress: readonly string[];
   readonly lastName: string;
   /** The runs of earlier epochs stay too. */
@@ -36,14 +36,14 @@ interface Kept {
 export class RunStores {
   /** Why the last run is missing from a store that is online. */
   incomplete: OperatingError | undefined;
-  readonly #pruning = new InFlight();
+  readonly #pruning = new PendingWork();
   readonly #inProgress = new Set<string>();
   /** The stores that were compared with the record since a run was last given up. */
   readonly #compared = new Set<string>();
   /** The stores that are being compared, with their clients. */
   readonly #comparing = new Map<string, ObjectClient | undefined>();
   /** For each store, the runs that it should have and lacks. */
-  readonly #lacking = new Map<string, readonly Run[]>();
+  readonly #lacking = new Map<string, readonly CheckpointRun[]>();
   /** One client for each store waits for the next run, because a new one must load its credentials and connect. */
   readonly #idle = new Map<string, ObjectClient>();
   #kept: Kept | undefined;
@@ -56,17 +56,18 @@ export class RunStores {
   ) {}
 
   /** Returns those of the members that are online and have the run. */
-  holders(run: Run, members = this.options.disks.membership.members): Member[] {
+  holders(run: CheckpointRun, members = this.options.disks.membership.members): PoolMember[] {
     const has = (address: string): boolean =>
       run.stores.includes(address) && !hasRun(this.#lacking.get(address) ?? [], run);
     return members.filter(({ number, directory }) => has(directory) && this.options.disks.disk(number) !== undefined);
   }
 
   /** Returns the runs of which these members could have more copies, or copies in more zones. */
-  uncovered(runs: readonly Run[], members = this.options.disks.membership.members): Run[] {
+  uncovered(runs: readonly CheckpointRun[], members = this.options.disks.membership.members): CheckpointRun[] {
     const candidates = this.#candidates(members);
     const ideal = candidates.slice(0, this.options.disks.membership.m + 1);
-    const zones = (stores: readonly Member[]): number => new Set(stores.map(({ zone, number }) => zone ?? number)).size;
+    const zones = (stores: readonly PoolMember[]): number =>
+      new Set(stores.map(({ zone, number }) => zone ?? number)).size;
     return runs.filter((run) => {
       const holders = this.holders(run, candidates);
       return holders.length < ideal.length || zones(holders) < zones(ideal);
@@ -79,9 +80,9 @@ export class RunStores {
    */
   async write(
     content: RunContent,
-    record: (run: Run) => Promise<void>,
+    record: (run: CheckpointRun) => Promise<void>,
     members = this.options.disks.membership.members,
-  ): Promise<Run> {
+  ): Promise<CheckpointRun> {
     const { membership } = this.options.disks;
     const { m } = membership;
     const needed = storesNeeded({ m, members }, this.appender.missingStores);
@@ -114,7 +115,7 @@ export class RunStores {
   }
 
   /** etcd has accepted a record that names these runs, and the caller has sent no later one. */
-  recorded(runs: readonly Run[], sparedBelow: number): void {
+  recorded(runs: readonly CheckpointRun[], sparedBelow: number): void {
     const before = this.#kept;
     if (this.#hasLeftovers || before?.sparedBelow !== sparedBelow || before.runs.some((run) => !hasRun(runs, run))) {
       this.#compared.clear();
@@ -202,7 +203,7 @@ export class RunStores {
     }
   }
 
-  #candidates(members: readonly Member[]): Member[] {
+  #candidates(members: readonly PoolMember[]): PoolMember[] {
     const { disks } = this.options;
     return acrossZones(
       members.filter(

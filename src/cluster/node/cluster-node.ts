@@ -7,15 +7,15 @@ import { setMaxListeners } from 'node:events';
 import { rm } from 'node:fs/promises';
 import { withoutReach } from '../../admin/api/reach.js';
 import { RECEIVERS_MAX } from '../../admin/monitoring/alerts/limits.js';
-import { send } from '../../admin/monitoring/alerts/send.js';
+import { sendAlert } from '../../admin/monitoring/alerts/send.js';
 import type { NodeAddress } from '../api/cluster-view.js';
 import { OUTAGE_CHECK_MS } from '../limits.js';
 import { Heartbeats } from '../peers/heartbeats.js';
 import { OutageAlert } from './outage-alert.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
-import type { Origin, Service, StopProgress } from '../../admin/api/host.js';
-import { type Call, isChange } from '../../admin/api/operation.js';
+import type { Origin, ControlService, StopProgress } from '../../admin/api/host.js';
+import { type OperationCall, isChange } from '../../admin/api/operation.js';
 import { nodeMountpoint } from '../../admin/client/node-mount-client.js';
 import { operations } from '../../admin/operations.js';
 import { ControlClient } from '../../admin/socket/control-client.js';
@@ -25,7 +25,7 @@ import { stayReachable } from '../../admin/socket/reachable.js';
 import { must } from '../../base/assert.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { cipherFor } from '../../base/crypto/message-cipher.js';
+import { createCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { packageVersion } from '../../base/package-root.js';
@@ -39,11 +39,11 @@ import { Peers } from '../peers/peers.js';
 import { heartbeatMs, watchForDeadLeaders } from '../registry/dead-leaders.js';
 import { NODE_FEATURES, nodesWithout, rememberFeatures } from '../registry/node-features.js';
 import type { AliveRecord } from '../registry/records.js';
-import { partitionsOf } from '../registry/registry.js';
+import { listPartitions } from '../registry/registry.js';
 import { ReplicaPlacer } from '../registry/replica-placer.js';
 import { readClusterReport } from '../registry/report.js';
 import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js';
-import { scopeOf } from '../registry/scope.js';
+import { readClusterScope } from '../registry/scope.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../../pool/config/folders.js';
@@ -61,7 +61,7 @@ import {
   hasPartitionReplica,
   type PartitionOnNode,
 } from './partition/follow.js';
-import { partitionOf } from './partition/front.js';
+import { routeToPartition } from './partition/front.js';
 import { takeLocalLock } from './partition/local-lock.js';
 import { partitionKeys } from './partition/partition-keys.js';
 import { saveReplica } from './partition/save-replica.js';
@@ -276,7 +276,7 @@ export class ClusterNode {
       view,
       clock: systemClock,
       receivers: () => sharedReceivers(view.registry, keys),
-      send: (receiver, event) => send(receiver, definition, event, stopping.signal),
+      send: (receiver, event) => sendAlert(receiver, definition, event, stopping.signal),
     });
     const step = (): Promise<void> => alert.check();
     const task = new Task(
@@ -446,7 +446,7 @@ export class ClusterNode {
   async #updateDefinitions(): Promise<void> {
     const { folders, cluster } = this.#options;
     const { kv, view } = must(this.#components, 'the node is running');
-    for (const partition of partitionsOf(view)) {
+    for (const partition of listPartitions(view)) {
       await updateDefinition(folders, kv, cluster, partition).catch(ignoreFailure);
     }
   }
@@ -460,7 +460,7 @@ export class ClusterNode {
   }
 
   /** @param asked the partition on whose socket the request arrived */
-  async #handle(asked: number, call: Call): Promise<unknown> {
+  async #handle(asked: number, call: OperationCall): Promise<unknown> {
     const { view, buckets } = must(this.#components, 'the node is running');
     const { operation, request } = call;
     if (this.#stopping && operation.whileStopping !== true) {
@@ -477,12 +477,12 @@ export class ClusterNode {
     if (operation.route === 'stores') {
       return changeStores(request, asked, view, ask).finally(() => this.#updateDefinitions());
     }
-    const owner = await partitionOf(call, buckets);
+    const owner = await routeToPartition(call, buckets);
     return ask(owner ?? asked, (leader) => leader.forward(request));
   }
 
   /** Answers a request for all partitions, or for the store of a host. */
-  #reach(asked: number, call: Call): Promise<unknown> {
+  #reach(asked: number, call: OperationCall): Promise<unknown> {
     const { view, whole } = must(this.#components, 'the node is running');
     const { all_partitions: isForAll, on_host: host } = call.request;
     const plain = { ...call, request: withoutReach(call.request) };
@@ -499,7 +499,7 @@ export class ClusterNode {
     return whole.tasks.begin(plain, (ended) => ({
       count: () => view.partitions,
       hasOlderNodes: nodesWithout(view.registry, 'fan-out').length > 0,
-      isScopeOne: scopeOf(view.registry) === 'one',
+      isScopeOne: readClusterScope(view.registry) === 'one',
       ask: (partition, request) => {
         const operation = must(operations.get(request.verb), 'the request has an operation');
         return this.#handle(partition, { operation, request, connection: ended, caller: call.caller });
@@ -526,7 +526,7 @@ export class ClusterNode {
     }
   }
 
-  #service(asked: number): Service {
+  #service(asked: number): ControlService {
     const { kv, view, router, web, whole } = must(this.#components, 'the node is running');
     return {
       status: async (origin) => {
@@ -562,10 +562,10 @@ export class ClusterNode {
   }
 
   /** Records a request that the node carries out itself. The leaders record the others. */
-  #runAudited(call: Call, action: () => unknown): Promise<unknown> {
+  #runAudited(call: OperationCall, action: () => unknown): Promise<unknown> {
     const { folders, cluster, keys, log } = this.#options;
     const failed = ({ message }: OperatingError): void => log('warn', `the audit log cannot be written: ${message}`);
-    const cipher = cipherFor('audit', { keys, random: systemRandom });
+    const cipher = createCipher('audit', { keys, random: systemRandom });
     const adminLog = new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher);
     return new ControlAudit(adminLog).run(call, action);
   }

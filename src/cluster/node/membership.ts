@@ -10,7 +10,7 @@ import { PARTITIONS_MAX } from '../../pool/config/limits.js';
 import { partitionName, partitionNames } from '../../pool/config/partition-name.js';
 import { clusterExists, createConfig, registerNode } from '../registry/changes.js';
 import type { NodeRecord } from '../registry/records.js';
-import { findRegistry, partitionsOf, readRegistry } from '../registry/registry.js';
+import { findRegistry, listPartitions, readRegistry } from '../registry/registry.js';
 import type { ClusterSettings } from '../../pool/config/cluster-settings.js';
 import { poolPaths, type Folders } from '../../pool/config/folders.js';
 import { checkPoolName, definedPools, definitionPath, findDefinition } from '../../pool/config/pool-definition.js';
@@ -47,7 +47,7 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
 
   const created: number[] = [];
   try {
-    for (const partition of partitionsOf(wanted)) {
+    for (const partition of listPartitions(wanted)) {
       progress(partition);
       await createPartition({ kv, name, partition, partitions, leaseSeconds, code, disks, ...encryption });
       created.push(partition);
@@ -76,7 +76,7 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
   const { cluster, etcd, name, listen, ...address } = wanted;
   const { config } = await readRegistry(kv);
   await checkEtcdVersion(kv);
-  for (const partition of partitionsOf(config)) {
+  for (const partition of listPartitions(config)) {
     const present = await findDefinition(folders, partitionName(cluster, partition));
     if (present === undefined) continue;
     const { definition } = await readPartition(kv, cluster, partition);
@@ -95,7 +95,7 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
     const id = earlier?.id ?? newUuid(systemRandom);
     await registerNode(kv, name, { id, ...address, features: [...NODE_FEATURES] });
     const settings = { name: cluster, partition: 0, etcd, node: { name, id, listen } };
-    for (const partition of partitionsOf(config)) await updateDefinition(folders, kv, settings, partition);
+    for (const partition of listPartitions(config)) await updateDefinition(folders, kv, settings, partition);
   });
 }
 

@@ -8,12 +8,12 @@ import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js'
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { NO_LEADER_MS } from '../peers/limits.js';
 import type { Peers } from '../peers/peers.js';
-import { partitionsOf } from '../registry/registry.js';
+import { listPartitions } from '../registry/registry.js';
 import type { WatchedCluster } from '../registry/watch-cluster.js';
 import { startRouter, type RouterOptions } from '../routing/router.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
 import type { S3Server } from '../../frontend/s3/api/server.js';
-import { type ConsoleRunnerOptions, ConsoleRunner, hostNamesOf } from '../../admin/servers/console-runner.js';
+import { type ConsoleRunnerOptions, ConsoleRunner, listConsoleHostNames } from '../../admin/servers/console-runner.js';
 
 export interface NodeConsoleOptions extends ConsoleRunnerOptions, Pick<RouterOptions, 'buckets'> {
   readonly self: string;
@@ -48,7 +48,7 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
   #isServing(): boolean {
     const { view, routes } = this.#options;
     const nowMs = systemClock.monotonicMs();
-    const isLed = partitionsOf(view).some((partition) => view.leaderOf(partition) !== undefined);
+    const isLed = listPartitions(view).some((partition) => view.leaderOf(partition) !== undefined);
     this.#leaderlessSinceMs = isLed ? undefined : (this.#leaderlessSinceMs ?? nowMs);
     const leaderlessForMs = nowMs - (this.#leaderlessSinceMs ?? nowMs);
     return routes() && view.failure === undefined && leaderlessForMs < NO_LEADER_MS;
@@ -69,7 +69,7 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
       metricsTokenSha256: () => this.settings?.metricsTokenSha256,
     };
 
-    const names = [settings.host, ...hostNamesOf(settings)];
+    const names = [settings.host, ...listConsoleHostNames(settings)];
     const { host, port, tls, trustedProxies } = settings;
 
     return startRouter({

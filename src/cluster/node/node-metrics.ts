@@ -5,7 +5,7 @@ import { addClusterMetrics } from '../../admin/monitoring/metrics/cluster-metric
 import { ControlClient } from '../../admin/socket/control-client.js';
 import { orElse } from '../../base/errors.js';
 import type { Peers } from '../peers/peers.js';
-import { partitionsOf } from '../registry/registry.js';
+import { listPartitions } from '../registry/registry.js';
 import type { WatchedCluster } from '../registry/watch-cluster.js';
 import { STATUS_WAIT_MS } from '../../admin/monitoring/metrics/limits.js';
 import { Scrape, type Series } from '../../admin/monitoring/metrics/scrape.js';
@@ -49,7 +49,7 @@ export class NodeMetrics {
   async #render(): Promise<Rendered> {
     const { name, self, view } = this.sources;
     const { nodes, alive } = view.registry;
-    const partitions = partitionsOf(view);
+    const partitions = listPartitions(view);
     const leads = (partition: number): boolean => view.leaderOf(partition)?.name === self;
     const perPartition = (value: (partition: number) => boolean): Series[] =>
       partitions.map((partition) => [{ partition }, value(partition)]);

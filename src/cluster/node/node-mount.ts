@@ -23,7 +23,7 @@ import { partitionFolders, serviceSocket } from '../../pool/config/cluster-setti
 import { ensureFolder } from '../../pool/config/folders.js';
 import type { MountOptions } from '../../pool/config/mount-options.js';
 import type { Mount } from '../../frontend/api/mount.js';
-import { mountBy } from '../../frontend/bindings.js';
+import { mountWithBinding } from '../../frontend/bindings.js';
 import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
 import type { StrayFiles } from '../../frontend/fuse/stray-files.js';
 import { closeAll, type Closing } from '../../pool/pool.js';
@@ -163,7 +163,7 @@ export class NodeMount {
       this.notices.push(message);
     };
     // Every request waits for the network, so polling for the next one would only take time from the leader.
-    const mount = await mountBy(binding, {
+    const mount = await mountWithBinding(binding, {
       readOnly,
       noExec,
       noAtime,

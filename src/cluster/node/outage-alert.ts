@@ -1,19 +1,19 @@
 /** Alerts the cluster's receivers while no partition has a leader, which would send all other alerts. */
-import type { Receiver } from '../../admin/monitoring/alerts/receivers.js';
+import type { AlertReceiver } from '../../admin/monitoring/alerts/receivers.js';
 import type { EventReport } from '../../admin/monitoring/api/event-report.js';
 import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { OUTAGE_ALERT_MS } from '../limits.js';
-import { partitionsOf } from '../registry/registry.js';
+import { listPartitions } from '../registry/registry.js';
 import type { WatchedCluster } from '../registry/watch-cluster.js';
 
 export interface OutageAlertOptions {
   readonly node: string;
   readonly view: Pick<WatchedCluster, 'failure' | 'partitions' | 'leaderOf' | 'whyLeaderless'>;
   readonly clock: Pick<Clock, 'now' | 'monotonicMs'>;
-  readonly receivers: () => readonly Receiver[];
+  readonly receivers: () => readonly AlertReceiver[];
   /** Resolves with the reason for a failure, or with null. */
-  readonly send: (receiver: Receiver, event: EventReport) => Promise<string | null>;
+  readonly send: (receiver: AlertReceiver, event: EventReport) => Promise<string | null>;
 }
 
 export class OutageAlert {
@@ -33,7 +33,7 @@ export class OutageAlert {
     const isDue = this.#sinceMs === undefined ? this.#told.size > 0 : nowMs - this.#sinceMs >= OUTAGE_ALERT_MS;
     if (!isDue) return;
 
-    const tell = async (receiver: Receiver): Promise<string[]> => {
+    const tell = async (receiver: AlertReceiver): Promise<string[]> => {
       const failure = await send(receiver, this.#event(cause));
       if (failure !== null) return [`receiver ${receiver.id}: ${failure}`];
       if (isDown) this.#told.add(receiver.id);
@@ -49,7 +49,7 @@ export class OutageAlert {
   #cause(): string | undefined {
     const { view } = this.options;
     if (view.failure !== undefined) return view.failure.message;
-    if (partitionsOf(view).some((each) => view.leaderOf(each) !== undefined)) return undefined;
+    if (listPartitions(view).some((each) => view.leaderOf(each) !== undefined)) return undefined;
     return view.whyLeaderless(0)?.message ?? 'no partition has a leader';
   }
 

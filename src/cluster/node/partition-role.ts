@@ -10,13 +10,13 @@
  * and saves its replica to the stores.
  */
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { Condition } from '../../base/async/waiting.js';
+import { ConditionVariable } from '../../base/async/waiting.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { planLeaders } from '../registry/leader-plan.js';
 import { resign, type NodeSession } from '../registry/node-session.js';
-import { holdersOf, isRelieved, isUpToDate, lineOfSuccession } from '../registry/replica-plan.js';
+import { listReplicaHolders, isRelieved, isUpToDate, lineOfSuccession } from '../registry/replica-plan.js';
 import type { LeaderProcess } from './leader-process.js';
 import type { Presence } from './presence.js';
 import type { Replica } from './replica.js';
@@ -72,7 +72,7 @@ interface Term {
 export class PartitionRole {
   readonly #options: RoleOptions;
   readonly #running: Promise<void>;
-  readonly #changed = new Condition();
+  readonly #changed = new ConditionVariable();
   #stopping = false;
   #leads = false;
   #serves = false;
@@ -142,7 +142,7 @@ export class PartitionRole {
 
   get #isHolder(): boolean {
     const { view, partition, self } = this.#options;
-    return holdersOf(view.registry, partition).includes(self);
+    return listReplicaHolders(view.registry, partition).includes(self);
   }
 
   get #isRelieved(): boolean {

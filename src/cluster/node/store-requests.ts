@@ -10,7 +10,7 @@ import type { ControlClient } from '../../admin/socket/control-client.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { siblingAddress } from '../../pool/config/partition-name.js';
 import { checkNodesKnow } from '../registry/node-features.js';
-import { partitionsOf } from '../registry/registry.js';
+import { listPartitions } from '../registry/registry.js';
 import type { WatchedCluster } from '../registry/watch-cluster.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { normaliseStoreAddress, parseStoreAddress, storesOverlap } from '../../data/disk/s3/address.js';
@@ -76,7 +76,7 @@ export async function changeStores(
     return isAdded || isRemoved ? {} : apply(partition, disk);
   };
   const last = [...new Set([0, named])];
-  const order = [...partitionsOf({ partitions }).filter((each) => !last.includes(each)), ...last];
+  const order = [...listPartitions({ partitions }).filter((each) => !last.includes(each)), ...last];
   const coverage = await fanOut({ partitions: () => order, order: 'in-turn', stopsAt: always }, applyIfNeeded);
   const answers = completeAnswers(coverage, 'Repeat it for the others.') as Partial<DiskAnswer>[];
   const answer = answers.at(-1);

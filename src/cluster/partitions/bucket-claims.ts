@@ -11,12 +11,12 @@ import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Buckets } from '../../engine/namespace/api/object-store.js';
 import type { BucketNames } from '../../engine/objects/bucket-store.js';
 import type { StoredValue } from '../api/key-value.js';
-import type { Leadership } from '../api/leadership.js';
-import { hasLayout, partitionIn, type BucketMap } from './bucket-map.js';
+import type { PartitionLeadership } from '../api/leadership.js';
+import { hasLayout, parsePrimaryPartition, type BucketMap } from './bucket-map.js';
 
 export interface BucketClaimsOptions {
   readonly map: BucketMap;
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   readonly buckets: Pick<Buckets, 'get' | 'all'>;
   /** Resolves when all that was committed is durable. */
   readonly durable: () => Promise<void>;
@@ -55,7 +55,9 @@ export class BucketClaims implements BucketNames {
         const key = map.keyOf(name) ?? '';
         const entry = entries.get(key);
         entries.delete(key);
-        if (entry !== undefined && (hasLayout(entry) || partitionIn(entry) === leadership.partition)) continue;
+        if (entry !== undefined && (hasLayout(entry) || parsePrimaryPartition(entry) === leadership.partition)) {
+          continue;
+        }
         await this.#claim(name).catch((error: unknown) => {
           if (!(error instanceof Misdirected)) throw error;
           log('error', `a bucket is hidden by one of the same name in partition ${error.partition}`, { bucket: name });
@@ -74,8 +76,8 @@ export class BucketClaims implements BucketNames {
     for (let entry: StoredValue | undefined; ;) {
       if ((await leadership.transact([put], [{ key, modRevision: entry?.modRevision ?? 0 }])).succeeded) return;
       entry = await map.entryOf(name);
-      if (entry !== undefined && partitionIn(entry) !== leadership.partition) {
-        throw new Misdirected(name, partitionIn(entry));
+      if (entry !== undefined && parsePrimaryPartition(entry) !== leadership.partition) {
+        throw new Misdirected(name, parsePrimaryPartition(entry));
       }
       if (entry !== undefined && hasLayout(entry)) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
     }
@@ -92,7 +94,7 @@ export class BucketClaims implements BucketNames {
   async #remove(entry: StoredValue): Promise<void> {
     const { leadership } = this.options;
     const { key, modRevision } = entry;
-    if (partitionIn(entry) === leadership.partition && !hasLayout(entry)) {
+    if (parsePrimaryPartition(entry) === leadership.partition && !hasLayout(entry)) {
       await leadership.transact([{ delete: key }], [{ key, modRevision }]);
     }
   }

@@ -1,17 +1,17 @@
 /** The map in etcd that assigns each bucket to its partitions, and the copy of it that a router follows. */
 import { Buffer } from 'node:buffer';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
-import { cipherFor, type MessageCipher } from '../../base/crypto/message-cipher.js';
+import { createCipher, type MessageCipher } from '../../base/crypto/message-cipher.js';
 import { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { isSplit, layoutSchema, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
+import { isSplit, layoutSchema, findKeyPartition, type BucketLayout } from '../../base/data/bucket-layout.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { toBytes } from '../../engine/objects/keys.js';
 import type { ClusterView } from '../api/cluster-view.js';
-import { prefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
 import { BUCKETS_PREFIX } from '../api/keys.js';
-import { decodeRecord, encodeRecord } from '../registry/records.js';
-import { partitionsOf } from '../registry/registry.js';
+import { decodeRegistryRecord, encodeRegistryRecord } from '../registry/records.js';
+import { listPartitions } from '../registry/registry.js';
 import { MAP_PAGE_ENTRIES, MAP_RETRY_MS } from './limits.js';
 
 export interface BucketMapOptions {
@@ -35,7 +35,8 @@ export interface BucketLocator {
 }
 
 /** Returns the primary partition. */
-export const partitionIn = ({ value }: StoredValue): number => Number.parseInt(value.toString('latin1', 0, 8), 10);
+export const parsePrimaryPartition = ({ value }: StoredValue): number =>
+  Number.parseInt(value.toString('latin1', 0, 8), 10);
 /** The layout of a split bucket follows on a second line. */
 export const hasLayout = ({ value }: StoredValue): boolean => value.includes('\n');
 
@@ -46,22 +47,22 @@ export class BucketMap {
 
   constructor(readonly options: BucketMapOptions) {
     this.#keys = options.masterKey && new PoolKeys(options.masterKey);
-    this.#cipher = cipherFor('bucket-layout', { keys: this.#keys, random: systemRandom });
+    this.#cipher = createCipher('bucket-layout', { keys: this.#keys, random: systemRandom });
   }
 
   /** Returns undefined unless the bucket is split. @throws OperatingError EBADMSG */
-  layoutIn(entry: StoredValue): Layout | undefined {
+  layoutIn(entry: StoredValue): BucketLayout | undefined {
     if (!hasLayout(entry)) return undefined;
     const stored = Buffer.from(entry.value.subarray(entry.value.indexOf('\n') + 1));
     const value =
       this.#cipher === undefined ? stored : (this.#cipher.unseal(stored, Buffer.from(entry.key)) ?? Buffer.alloc(0));
-    return decodeRecord(layoutSchema, { ...entry, value });
+    return decodeRegistryRecord(layoutSchema, { ...entry, value });
   }
 
   /** A layout names keys, so an encrypted cluster seals it (I13). */
-  encode(layout: Layout): Buffer {
+  encode(layout: BucketLayout): Buffer {
     if (!isSplit(layout)) return Buffer.from(String(layout.primary));
-    const plain = encodeRecord(layout);
+    const plain = encodeRegistryRecord(layout);
     const record = this.#cipher?.seal(plain, Buffer.from(this.keyOf(layout.name) ?? '')) ?? plain;
     return Buffer.concat([Buffer.from(`${layout.primary}\n`), record]);
   }
@@ -70,7 +71,7 @@ export class BucketMap {
   async byLoad(partitions: readonly number[]): Promise<number[]> {
     const counts = new Map<number, number>();
     for (const entry of (await this.readAll()).entries) {
-      for (const { partition } of this.layoutIn(entry)?.ranges ?? [{ partition: partitionIn(entry) }]) {
+      for (const { partition } of this.layoutIn(entry)?.ranges ?? [{ partition: parsePrimaryPartition(entry) }]) {
         counts.set(partition, (counts.get(partition) ?? 0) + 1);
       }
     }
@@ -94,7 +95,7 @@ export class BucketMap {
   /** Returns the bucket's partition as etcd has it now. */
   async lookUp(bucket: string): Promise<number | undefined> {
     const entry = await this.entryOf(bucket);
-    return entry && partitionIn(entry);
+    return entry && parsePrimaryPartition(entry);
   }
 
   /** Returns all entries, and a revision that is not later than any of the reads. */
@@ -104,7 +105,7 @@ export class BucketMap {
     for (let start = BUCKETS_PREFIX; ;) {
       const outcome = await this.options.kv.transact(
         [],
-        [{ get: start, end: prefixEnd(BUCKETS_PREFIX), limit: MAP_PAGE_ENTRIES }],
+        [{ get: start, end: textPrefixEnd(BUCKETS_PREFIX), limit: MAP_PAGE_ENTRIES }],
       );
       const page = outcome.values[0] ?? [];
       revision ??= outcome.revision;
@@ -118,18 +119,18 @@ export class BucketMap {
 export class WatchedBuckets extends BucketMap implements BucketLocator {
   readonly #closed = new AbortController();
   readonly #partitions = new Map<string, number>();
-  readonly #layouts = new Map<string, Layout>();
+  readonly #layouts = new Map<string, BucketLayout>();
   readonly #counts = new Map<number, number>();
   #revision = 0;
 
   partitionOf(bucket: string, key = ''): number | undefined {
     const entry = this.keyOf(bucket) ?? '';
     const layout = this.#layouts.get(entry);
-    return layout === undefined ? this.#partitions.get(entry) : ownerOf(layout, toBytes(key));
+    return layout === undefined ? this.#partitions.get(entry) : findKeyPartition(layout, toBytes(key));
   }
 
   choose(view: Pick<ClusterView, 'leaderOf' | 'partitions'>, creates: boolean): number {
-    const led = partitionsOf(view).filter((partition) => view.leaderOf(partition) !== undefined);
+    const led = listPartitions(view).filter((partition) => view.leaderOf(partition) !== undefined);
     const fewest = Math.min(...led.map((partition) => this.#count(partition)));
     const candidates = creates ? led.filter((partition) => this.#count(partition) === fewest) : led;
     // Buckets that are created at the same time see the same counts.
@@ -157,7 +158,7 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
         if (failures > 0) await this.load();
         for await (const changes of this.options.kv.watch(
           BUCKETS_PREFIX,
-          prefixEnd(BUCKETS_PREFIX),
+          textPrefixEnd(BUCKETS_PREFIX),
           this.#revision + 1,
           signal,
         )) {
@@ -178,7 +179,7 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
   }
 
   #set(key: string, entry: StoredValue | undefined): void {
-    const partition = entry && partitionIn(entry);
+    const partition = entry && parsePrimaryPartition(entry);
     const layout = entry && this.layoutIn(entry);
     if (layout === undefined) this.#layouts.delete(key);
     else this.#layouts.set(key, layout);

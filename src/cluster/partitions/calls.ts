@@ -4,7 +4,7 @@
  */
 import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
-import { InFlight } from '../../base/async/in-flight.js';
+import { PendingWork } from '../../base/async/in-flight.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
@@ -44,7 +44,7 @@ export async function serveCalls<M extends Methods<M>>(
   callsMax = CALLS_MAX,
 ): Promise<CallServer> {
   const sockets = new Set<Socket>();
-  const running = new InFlight();
+  const running = new PendingWork();
   const slots = new Semaphore(callsMax);
   const answer = async ({ name, argument }: { name: keyof M; argument: never }): Promise<Answer> => {
     try {
@@ -112,7 +112,7 @@ export function callsOver<M extends Methods<M>>(socket: Socket): Calling<M> {
   return (name, argument) => exchange(messages, name, argument).then(resultOf) as Promise<never>;
 }
 
-export class Caller<M extends Methods<M>> {
+export class PartitionCaller<M extends Methods<M>> {
   /** For each partition, the idle connections, each with the cancellation of its expiry. */
   readonly #idle = new Map<number, Map<Socket, () => void>>();
   readonly #streams = new WeakMap<Socket, CompatibleStream>();

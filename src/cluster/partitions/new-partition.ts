@@ -1,7 +1,7 @@
 /** What the leader of a partition that was added to a running cluster does before it serves for the first time. */
 import { systemClock } from '../../base/async/clock.js';
 import { newPartitionKey } from '../api/keys.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import { COUNT_POLL_MS } from './limits.js';
 
 /** Reads and stores the definitions that every partition has a copy of. */
@@ -17,7 +17,7 @@ export interface Templates {
  * @param countOf asks a leader how many partitions it knows
  */
 export async function introduceIfNew(
-  leadership: Leadership,
+  leadership: PartitionLeadership,
   countOf: (partition: number) => Promise<number>,
   copyTemplate: () => Promise<void>,
 ): Promise<void> {

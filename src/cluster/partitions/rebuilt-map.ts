@@ -1,8 +1,8 @@
 /** Derives the bucket map from the recovered indexes, which are of different times. */
-import { holdersOf, wholeLayout, type Layout } from '../../base/data/bucket-layout.js';
+import { listLayoutHolders, wholeLayout, type BucketLayout } from '../../base/data/bucket-layout.js';
 
 export interface RebuiltMap {
-  readonly layouts: readonly Layout[];
+  readonly layouts: readonly BucketLayout[];
   /**
    * A bucket that was deleted and created again can be in two indexes. These are the copies that the map does not lead
    * to.
@@ -15,15 +15,15 @@ export interface RebuiltMap {
  * the layout.
  */
 export function rebuiltMap(
-  partitions: readonly { readonly buckets: readonly string[]; readonly layouts: readonly Layout[] }[],
+  partitions: readonly { readonly buckets: readonly string[]; readonly layouts: readonly BucketLayout[] }[],
 ): RebuiltMap {
-  const newest = new Map<string, Layout>();
+  const newest = new Map<string, BucketLayout>();
   for (const [partition, { buckets, layouts }] of partitions.entries()) {
     for (const layout of [...layouts, ...buckets.map((name) => wholeLayout(name, partition))]) {
       if (layout.generation > (newest.get(layout.name)?.generation ?? -1)) newest.set(layout.name, layout);
     }
   }
-  const holders = new Map([...newest].map(([name, layout]) => [name, holdersOf(layout)]));
+  const holders = new Map([...newest].map(([name, layout]) => [name, listLayoutHolders(layout)]));
   const shadowed = partitions.flatMap(({ buckets }, partition) =>
     buckets.flatMap((bucket) => (holders.get(bucket)?.includes(partition) === true ? [] : { bucket, partition })),
   );

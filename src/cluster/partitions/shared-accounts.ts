@@ -11,7 +11,7 @@ import type { AccountStore } from '../../engine/objects/accounts/account-store.j
 import type { Tables } from '../../engine/objects/accounts/account-tables.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { partitionPrefix } from '../api/keys.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import { RegularRead, watchKeys } from '../api/regular-read.js';
 import type { AccountNotices } from '../registry/account-notices.js';
 import { ACCOUNTS_POLL_MS } from './limits.js';
@@ -23,7 +23,7 @@ export interface AccountsCopy {
   readonly tables: Tables;
 }
 
-async function readRevision(leadership: Leadership): Promise<number> {
+async function readRevision(leadership: PartitionLeadership): Promise<number> {
   return (await leadership.transact([{ get: ACCOUNTS_KEY }])).values[0]?.[0]?.modRevision ?? 0;
 }
 
@@ -34,7 +34,7 @@ export class OwnedAccounts {
 
   constructor(
     private readonly accounts: AccountStore,
-    private readonly leadership: Leadership,
+    private readonly leadership: PartitionLeadership,
     notices: AccountNotices,
     private readonly durable: () => Promise<void>,
   ) {
@@ -64,7 +64,7 @@ export class CopiedAccounts {
 
   constructor(
     private readonly accounts: AccountStore,
-    private readonly leadership: Leadership,
+    private readonly leadership: PartitionLeadership,
     private readonly notices: AccountNotices,
     private readonly fetch: () => Promise<AccountsCopy>,
   ) {

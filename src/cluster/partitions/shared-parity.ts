@@ -6,7 +6,7 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Code } from '../../base/values/code.js';
 import type { Peers } from '../peers/peers.js';
-import { partitionsOf } from '../registry/registry.js';
+import { listPartitions } from '../registry/registry.js';
 
 const POLL_MS = 1000;
 
@@ -32,12 +32,12 @@ export function spreadParity(
   const tellOne = async (partition: number, code: Code): Promise<void> => {
     await tell(partition, code);
     confirmed.set(partition, code.m);
-    const parities = partitionsOf(view).map((each) => confirmed.get(each) ?? 0);
+    const parities = listPartitions(view).map((each) => confirmed.get(each) ?? 0);
     onConfirmed(Math.min(...parities));
   };
   return repeatEvery(clock, POLL_MS, () => {
     const { k = 0, m = 0 } = ownCode() ?? {};
-    for (const partition of partitionsOf(view).filter((each) => (told.get(each) ?? 0) < m)) {
+    for (const partition of listPartitions(view).filter((each) => (told.get(each) ?? 0) < m)) {
       told.set(partition, m);
       tellOne(partition, { k, m }).catch((thrown: unknown) => {
         // The cluster's status reports a partition that cannot be changed.

@@ -2,7 +2,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
-import { ClusterError, summaryOf } from '../../frontend/s3/api/partition.js';
+import { ClusterError, findClusterSummary } from '../../frontend/s3/api/partition.js';
 import type { ClusterView } from '../api/cluster-view.js';
 import { BACKOFF, HOLD_MS, NO_ETCD_MS, NO_LEADER_MS } from './limits.js';
 
@@ -10,7 +10,7 @@ import { BACKOFF, HOLD_MS, NO_ETCD_MS, NO_LEADER_MS } from './limits.js';
 export function unreachable(what: string, cause: OperatingError | string): ClusterError {
   const { message, hint } = typeof cause === 'string' ? { message: cause, hint: undefined } : cause;
   return new ClusterError('ENOTCONN', message === what ? what : `${what}: ${message}`, {
-    summary: summaryOf(cause) ?? what,
+    summary: findClusterSummary(cause) ?? what,
     hint: hint ?? 'Run "ostraka cluster status" to see the nodes and the members of etcd.',
   });
 }

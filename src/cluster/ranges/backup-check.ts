@@ -2,7 +2,7 @@
  * Refuses a move that would leave keys without a backup, or stop one (I8). A backup belongs to a partition and stays
  * there.
  */
-import { intersection, overlaps, reassigned, type KeySpan, type Layout } from '../../base/data/bucket-layout.js';
+import { intersection, overlaps, reassigned, type KeySpan, type BucketLayout } from '../../base/data/bucket-layout.js';
 import { refuse } from '../../base/errors.js';
 import type { RangeContext } from './protocol.js';
 
@@ -13,7 +13,7 @@ import type { RangeContext } from './protocol.js';
  */
 export async function checkBackups(
   { call }: RangeContext,
-  layout: Layout,
+  layout: BucketLayout,
   move: KeySpan & { readonly to: number },
 ): Promise<void> {
   const { name } = layout;

@@ -2,9 +2,9 @@
  * Connects the parts of this folder for the leader of one partition. It knows no sockets, so the simulation runs it
  * too.
  */
-import { InFlight } from '../../base/async/in-flight.js';
+import { PendingWork } from '../../base/async/in-flight.js';
 import type { Clock } from '../../base/async/clock.js';
-import { membersOf, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
+import { listLayoutMembers, findKeyPartition, type BucketLayout } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Task } from '../../base/tasks/task.js';
@@ -13,24 +13,24 @@ import type { MovedBuckets } from '../../engine/namespace/api/snapshots.js';
 import { keyBytes, toBytes } from '../../engine/objects/keys.js';
 import { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
 import type { RangeDependencies } from '../../engine/partitioning/ranges/dependencies.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import type { BucketMap } from '../partitions/bucket-map.js';
 import { keyCalls } from './key-server.js';
 import { Layouts } from './layouts.js';
 import { FOLLOW_MS, STEP_FILES } from './limits.js';
-import { Member } from './member.js';
+import { RangeMember } from './member.js';
 import { movedBuckets } from './moved-buckets.js';
 import { Primary } from './primary.js';
 import type { RangeCall, RangeCalls, RangeContext } from './protocol.js';
 import { wholeStore } from './whole-store.js';
-import { answerOf, resultOf, type Answer, type Question } from './wire.js';
+import { encodeRangeAnswer, decodeRangeAnswer, type RangeCallAnswer, type RangeQuestion } from './wire.js';
 
 export interface BucketRangesOptions {
   readonly dependencies: RangeDependencies;
   readonly map: BucketMap;
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   /** Asks the leader of another partition to run `answer`. */
-  readonly ask: (partition: number, question: Question) => Promise<Answer>;
+  readonly ask: (partition: number, question: RangeQuestion) => Promise<RangeCallAnswer>;
   /** Resolves once a checkpoint has all that is committed. */
   readonly checkpoint: () => Promise<void>;
   readonly backups: RangeContext['backups'];
@@ -42,10 +42,10 @@ export interface BucketRangesOptions {
 export class BucketRanges {
   readonly store: ObjectStore;
   readonly #context: RangeContext;
-  readonly #member: Member;
+  readonly #member: RangeMember;
   readonly #primary: Primary;
   readonly #calls: RangeCalls;
-  readonly #background = new InFlight();
+  readonly #background = new PendingWork();
   /** The buckets whose settings are being copied, or whose move is running. */
   readonly #busy = new Set<string>();
   #task: Task | undefined;
@@ -59,11 +59,11 @@ export class BucketRanges {
     const call = (async (to, name, argument) =>
       to === partition
         ? this.#run({ name, argument })
-        : resultOf(await ask(to, { name, argument }), dependencies.metadataStore.classes)) as RangeCall;
+        : decodeRangeAnswer(await ask(to, { name, argument }), dependencies.metadataStore.classes)) as RangeCall;
     const copies = new BucketCopies(dependencies, partition, log);
     const layouts = new Layouts({ ...options, copies, checkRunning });
     this.#context = { partition, dependencies, copies, layouts, call, backups, clock, log, stepFiles, checkRunning };
-    this.#member = new Member(this.#context, options.checkpoint);
+    this.#member = new RangeMember(this.#context, options.checkpoint);
     this.#primary = new Primary(this.#context);
     this.#calls = { ...this.#member.calls(), ...keyCalls(this.#context) };
     this.store = wholeStore(this.#context);
@@ -105,7 +105,7 @@ export class BucketRanges {
     this.#background.track(work.catch(ignoreFailure).finally(() => this.#busy.delete(name)));
   }
 
-  async #run({ name, argument }: Question): Promise<unknown> {
+  async #run({ name, argument }: RangeQuestion): Promise<unknown> {
     if (!Object.hasOwn(this.#calls, name)) refuse('EPROTO', 'the nodes of the cluster run different versions');
     return this.#calls[name](argument as never);
   }
@@ -113,10 +113,10 @@ export class BucketRanges {
   /**
    * Like the answer to a client, it waits until what it shows is durable, and this process is known to be the leader.
    */
-  answer(question: Question): Promise<Answer> {
+  answer(question: RangeQuestion): Promise<RangeCallAnswer> {
     const { index, classes } = this.options.dependencies.metadataStore;
     const { leadership } = this.options;
-    return answerOf(
+    return encodeRangeAnswer(
       this.#run(question).finally(() => Promise.all([index.durable(), leadership.confirm()])),
       classes,
     );
@@ -128,8 +128,8 @@ export class BucketRanges {
    */
   async elsewhere(name: string, key = ''): Promise<number | undefined> {
     const { layouts, partition } = this.#context;
-    const other = (layout: Layout | undefined): number | undefined => {
-      const owner = layout && ownerOf(layout, toBytes(key));
+    const other = (layout: BucketLayout | undefined): number | undefined => {
+      const owner = layout && findKeyPartition(layout, toBytes(key));
       return owner === partition ? undefined : owner;
     };
     const known = layouts.known(name);
@@ -137,7 +137,7 @@ export class BucketRanges {
   }
 
   /** Only the primary knows why a move is held up. @throws ObjectError NoSuchBucket */
-  async status(name: string): Promise<{ layout: Layout; failure: OperatingError | undefined }> {
+  async status(name: string): Promise<{ layout: BucketLayout; failure: OperatingError | undefined }> {
     return { layout: (await this.#context.layouts.read(name)).layout, failure: this.#primary.failures.get(name) };
   }
 
@@ -157,7 +157,7 @@ export class BucketRanges {
   /** Returns none if this partition lacks the bucket. */
   membersOf(name: string): number[] {
     const layout = this.#context.layouts.known(name);
-    return layout === undefined ? [] : membersOf(layout);
+    return layout === undefined ? [] : listLayoutMembers(layout);
   }
 
   /** Returns the totals of each partition of a bucket. */

@@ -12,22 +12,22 @@ import {
   overlaps,
   reassigned,
   type KeySpan,
-  type Layout,
+  type BucketLayout,
   type OwnedSpan,
 } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import type { OptionalFeature } from '../../data/disk/identity/features.js';
-import { extentsIn } from '../../engine/partitioning/ranges/records.js';
+import { listMovedExtents } from '../../engine/partitioning/ranges/records.js';
 import { SpanReader } from '../../engine/partitioning/ranges/span-reader.js';
 import { SpanRows } from '../../engine/partitioning/ranges/span-rows.js';
 import { OUTBOX_WAIT_MS } from './limits.js';
-import { localBucket, waitFor, type RangeContext, type Transfer } from './protocol.js';
+import { localBucket, awaitCondition, type RangeContext, type RangeTransfer } from './protocol.js';
 
 /** The features that the rows of a key can need, apart from those of its bucket and its class. */
 const ROW_FEATURES: readonly OptionalFeature[] = ['locks', 'lost-data', 'outbox'];
 
 /** Returns the first keys of a move that its target lacks, with their owner. */
-export function nextToMove({ ranges, move }: Layout): OwnedSpan | undefined {
+export function nextToMove({ ranges, move }: BucketLayout): OwnedSpan | undefined {
   const range = move && ranges.find((each) => each.partition !== move.to && overlaps(each, move));
   return range && { ...range, ...intersection(range, move) };
 }
@@ -38,7 +38,7 @@ async function freeze(context: RangeContext, directory: number, span: KeySpan): 
   splitBuckets.freeze(directory, span, 'copy');
   const isIdle = (): boolean =>
     ![...splitBuckets.copying].some((use) => use.directory === directory && holds(span, use.key));
-  if (!(await waitFor(context, OUTBOX_WAIT_MS, isIdle))) {
+  if (!(await awaitCondition(context, OUTBOX_WAIT_MS, isIdle))) {
     refuse('EAGAIN', 'a key is being copied to a replication target');
   }
   // The lock lets a transaction that has passed its check commit first.
@@ -49,11 +49,11 @@ async function send(
   { dependencies, call, checkRunning }: RangeContext,
   reader: SpanReader,
   to: number,
-  transfer: Transfer,
+  transfer: RangeTransfer,
 ): Promise<void> {
   for await (const records of reader.batches()) {
     checkRunning();
-    const held = await reader.extents.hold(extentsIn(records));
+    const held = await reader.extents.hold(listMovedExtents(records));
     await call(to, 'add', { ...transfer, records, nextId: dependencies.metadataStore.counters.nextIno }).finally(() =>
       held.close(),
     );
@@ -71,7 +71,9 @@ export async function handOver(context: RangeContext, name: string): Promise<voi
   const next = nextToMove(layout);
   if (move === undefined || next?.partition !== partition) return;
   const { directory } = localBucket(context, name);
-  if (layout.ranges.length === 1) await waitFor(context, OUTBOX_WAIT_MS, () => dependencies.outbox.delayed === 0);
+  if (layout.ranges.length === 1) {
+    await awaitCondition(context, OUTBOX_WAIT_MS, () => dependencies.outbox.delayed === 0);
+  }
   const span = await new SpanRows(dependencies, directory, next).head(stepFiles);
   const transfer = await call(move.to, 'begin', {
     name,

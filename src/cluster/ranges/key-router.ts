@@ -1,8 +1,8 @@
 /** Runs an operation at the owner of its key, and repeats it while that key is moving. */
-import { intersection, isSplit, rangeOf, type OwnedSpan } from '../../base/data/bucket-layout.js';
+import { intersection, isSplit, findKeyRange, type OwnedSpan } from '../../base/data/bucket-layout.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
-import { ObjectError, type Bucket, type ListOptions } from '../../engine/namespace/api/object-store.js';
+import { ObjectError, type Bucket, type ObjectListOptions } from '../../engine/namespace/api/object-store.js';
 import { toBytes } from '../../engine/objects/keys.js';
 import { KEY_WAIT_MS, BACKOFF } from './limits.js';
 import type { ListRange } from './listings.js';
@@ -20,7 +20,7 @@ export class KeyRouter {
     );
   }
 
-  listing<Options extends ListOptions, Page>(
+  listing<Options extends ObjectListOptions, Page>(
     bucket: Bucket,
     local: (options: Options) => Promise<Page>,
     remote: (partition: number, options: Options) => Promise<Page>,
@@ -46,7 +46,7 @@ export class KeyRouter {
       if (layout === undefined || (!isSplit(layout) && layout.primary !== partition)) {
         throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
       }
-      const range = rangeOf(layout, key);
+      const range = findKeyRange(layout, key);
       try {
         return await attempt(range);
       } catch (thrown) {

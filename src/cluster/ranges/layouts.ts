@@ -5,26 +5,26 @@
  */
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
-import { holdersOf, isSplit, wholeLayout, type Layout } from '../../base/data/bucket-layout.js';
+import { listLayoutHolders, isSplit, wholeLayout, type BucketLayout } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import type { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
 import type { RangeDependencies } from '../../engine/partitioning/ranges/dependencies.js';
 import type { StoredValue } from '../api/key-value.js';
-import type { Leadership } from '../api/leadership.js';
-import { partitionIn, type BucketMap } from '../partitions/bucket-map.js';
+import type { PartitionLeadership } from '../api/leadership.js';
+import { parsePrimaryPartition, type BucketMap } from '../partitions/bucket-map.js';
 import { BACKOFF } from './limits.js';
 
 /** A bucket's layout with its revision in the bucket map. */
-export interface Entry {
-  readonly layout: Layout;
+export interface LayoutEntry {
+  readonly layout: BucketLayout;
   readonly revision: number;
 }
 
 export interface LayoutsOptions {
   readonly map: BucketMap;
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   readonly dependencies: RangeDependencies;
   readonly copies: BucketCopies;
   readonly clock: Clock;
@@ -38,7 +38,7 @@ export class Layouts {
   /** The names of the split buckets of which this partition may have a copy. */
   readonly shared = new Set<string>();
   /** The newest entry of each bucket whose layout has concerned this leader. */
-  readonly #newest = new Map<string, Entry>();
+  readonly #newest = new Map<string, LayoutEntry>();
 
   constructor(private readonly options: LayoutsOptions) {}
 
@@ -53,7 +53,7 @@ export class Layouts {
   }
 
   /** Returns the layout as this partition knows it, or undefined if it lacks the bucket. */
-  known(name: string): Layout | undefined {
+  known(name: string): BucketLayout | undefined {
     const { dependencies, leadership } = this.options;
     const bucket = dependencies.objects.buckets.get(name);
     return (
@@ -62,30 +62,30 @@ export class Layouts {
     );
   }
 
-  async find(name: string): Promise<Entry | undefined> {
+  async find(name: string): Promise<LayoutEntry | undefined> {
     const stored = await this.options.map.entryOf(name);
     if (stored === undefined) this.shared.delete(name);
     return stored && this.#adopt(this.#entryOf(name, stored));
   }
 
   /** @throws ObjectError NoSuchBucket */
-  async read(name: string): Promise<Entry> {
+  async read(name: string): Promise<LayoutEntry> {
     const entry = await this.find(name);
     if (entry === undefined) throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
     return entry;
   }
 
   /** The entry of a bucket that is not split has no generation, so that continues from this partition's copy. */
-  #entryOf(name: string, stored: StoredValue): Entry {
+  #entryOf(name: string, stored: StoredValue): LayoutEntry {
     const known = this.known(name);
     const generation = known === undefined ? 0 : known.generation + Number(isSplit(known));
     return {
-      layout: this.options.map.layoutIn(stored) ?? wholeLayout(name, partitionIn(stored), generation),
+      layout: this.options.map.layoutIn(stored) ?? wholeLayout(name, parsePrimaryPartition(stored), generation),
       revision: stored.modRevision,
     };
   }
 
-  async #adopt(read: Entry): Promise<Entry> {
+  async #adopt(read: LayoutEntry): Promise<LayoutEntry> {
     const { dependencies, copies, leadership } = this.options;
     const { splitBuckets, quotas } = dependencies.metadataStore;
     const { partition } = leadership;
@@ -95,7 +95,7 @@ export class Layouts {
     const entry = newest.revision < read.revision ? read : newest;
     const { layout } = entry;
     const before = bucket && splitBuckets.layoutOf(bucket.directory);
-    const isShared = isSplit(layout) && holdersOf(layout).includes(partition);
+    const isShared = isSplit(layout) && listLayoutHolders(layout).includes(partition);
     this.shared[isShared ? 'add' : 'delete'](name);
     if (isShared || before !== undefined || this.#newest.has(name)) this.#newest.set(name, entry);
     const isOrdinary = before === undefined && !isSplit(layout);
@@ -107,7 +107,7 @@ export class Layouts {
     return entry;
   }
 
-  async #write(layout: Layout, modRevision: number): Promise<Entry | undefined> {
+  async #write(layout: BucketLayout, modRevision: number): Promise<LayoutEntry | undefined> {
     const { map, leadership } = this.options;
     const key = must(map.keyOf(layout.name), 'the bucket has an entry');
     const { succeeded, revision } = await leadership.transact(
@@ -120,7 +120,7 @@ export class Layouts {
   }
 
   /** Writes the entry again, so that every change of it that is being prepared or on its way to etcd fails. */
-  async fence(name: string): Promise<Entry> {
+  async fence(name: string): Promise<LayoutEntry> {
     const { layout, revision } = await this.read(name);
     return (await this.#write(layout, revision)) ?? changedMeanwhile(name);
   }
@@ -129,7 +129,7 @@ export class Layouts {
    * Changes an entry. If it fails, this partition knows the outcome, or else is no longer the leader or is stopping.
    * @throws OperatingError EAGAIN if the entry has another revision
    */
-  async change({ layout, revision }: Entry, changes: Partial<Layout>): Promise<Layout> {
+  async change({ layout, revision }: LayoutEntry, changes: Partial<BucketLayout>): Promise<BucketLayout> {
     const { clock, checkRunning } = this.options;
     // The time lets the layouts of a new bucket outrank those of a deleted one with its name.
     const nowMs = Math.floor(toMs(clock.now()));

@@ -3,10 +3,10 @@
  */
 import type { Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { membersOf } from '../../base/data/bucket-layout.js';
+import { listLayoutMembers } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
-import type { EventRow, Outbox } from '../../engine/namespace/api/outbox.js';
+import type { EventRow, EventOutbox } from '../../engine/namespace/api/outbox.js';
 import { LISTEN_EVENTS_MAX, LISTEN_IDLE_MS, LISTEN_POLL_MS } from './limits.js';
 import type { RangeContext } from './protocol.js';
 
@@ -49,7 +49,7 @@ async function listen(
 ): Promise<Cancel> {
   const others = (): number[] =>
     [layouts.known(bucket.name)]
-      .flatMap((layout) => (layout ? membersOf(layout) : []))
+      .flatMap((layout) => (layout ? listLayoutMembers(layout) : []))
       .filter((each) => each !== partition);
   const ids = new Map(
     await Promise.all(others().map(async (each) => [each, await call(each, 'listen', { bucket })] as const)),
@@ -64,7 +64,7 @@ async function listen(
 }
 
 /** Returns an outbox whose listeners to a bucket hear the events of all its partitions. */
-export function wholeOutbox(context: RangeContext): Outbox {
+export function wholeOutbox(context: RangeContext): EventOutbox {
   const own = context.dependencies.outbox;
   return {
     targets: () => own.targets(),

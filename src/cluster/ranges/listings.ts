@@ -21,7 +21,7 @@ interface Joined<Item> {
 }
 
 async function join<
-  Options extends api.ListOptions,
+  Options extends api.ObjectListOptions,
   Page extends { prefixes: readonly string[]; next: unknown },
   Item extends { key: string },
 >(given: Options, list: ListRange<Options, Page>, itemsOf: (page: Page) => readonly Item[]): Promise<Joined<Item>> {
@@ -51,14 +51,14 @@ async function join<
 }
 
 export async function joinObjects(
-  options: api.ListOptions,
-  list: ListRange<api.ListOptions, api.Listing>,
-): Promise<api.Listing> {
+  options: api.ObjectListOptions,
+  list: ListRange<api.ObjectListOptions, api.ObjectListing>,
+): Promise<api.ObjectListing> {
   const { items, prefixes, last } = await join(options, list, (page) => page.objects);
   return { objects: items, prefixes, next: last?.key };
 }
 
-export async function joinVersions<T extends api.ListOptions>(
+export async function joinVersions<T extends api.ObjectListOptions>(
   options: T,
   list: ListRange<T, api.VersionListing>,
 ): Promise<api.VersionListing> {
@@ -66,7 +66,7 @@ export async function joinVersions<T extends api.ListOptions>(
   return { versions: items, prefixes, next: last && { key: last.key, version: last.item?.version } };
 }
 
-export async function joinUploads<T extends api.ListOptions>(
+export async function joinUploads<T extends api.ObjectListOptions>(
   options: T,
   list: ListRange<T, api.UploadListing>,
 ): Promise<api.UploadListing> {

@@ -2,24 +2,24 @@
  * What any partition does for a split bucket: it follows the primary's settings, receives keys, and deletes those that
  * it does not own.
  */
-import { gapsOf, isSplit, membersOf, wholeLayout } from '../../base/data/bucket-layout.js';
+import { listPartitionGaps, isSplit, listLayoutMembers, wholeLayout } from '../../base/data/bucket-layout.js';
 import { refuse } from '../../base/errors.js';
 import { undecidedEpoch } from '../../engine/durability/space/older-index.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
-import { backupsOf, mayBeRetained } from '../../engine/partitioning/ranges/bucket-backups.js';
+import { listBucketBackups, mayBeRetained } from '../../engine/partitioning/ranges/bucket-backups.js';
 import { removeSpan } from '../../engine/partitioning/ranges/span-removal.js';
 import { SpanRows } from '../../engine/partitioning/ranges/span-rows.js';
 import { SpanWriter } from '../../engine/partitioning/ranges/span-writer.js';
-import { NOTHING, usageOf, type Usage } from '../../engine/namespace/transactions/quotas.js';
+import { NOTHING, countedUsage, type QuotaCount } from '../../engine/namespace/transactions/quotas.js';
 import { BucketLocks } from './bucket-locks.js';
 import { handOver } from './handover.js';
-import type { Entry } from './layouts.js';
+import type { LayoutEntry } from './layouts.js';
 import { UPLOADS_WAIT_MS } from './limits.js';
-import { localBucket, waitFor, type MoveCalls, type RangeContext, type Transfer } from './protocol.js';
+import { localBucket, awaitCondition, type MoveCalls, type RangeContext, type RangeTransfer } from './protocol.js';
 
 type Argument<Name extends keyof MoveCalls> = Parameters<MoveCalls[Name]>[0];
 
-const sum = (all: readonly Usage[]): Usage =>
+const sum = (all: readonly QuotaCount[]): QuotaCount =>
   all.reduce((a, b) => ({ bytes: a.bytes + b.bytes, inodes: a.inodes + b.inodes }), NOTHING);
 
 /** An index that may be older than the data neither gives keys away nor deletes any (I14). */
@@ -32,7 +32,7 @@ export async function checkDecided({ dependencies, partition }: RangeContext): P
   );
 }
 
-export class Member {
+export class RangeMember {
   readonly #receiving = new BucketLocks();
   readonly #sending = new BucketLocks();
   readonly #transfers = new Map<
@@ -40,7 +40,7 @@ export class Member {
     { readonly revision: number; readonly generation: number; readonly writer: SpanWriter }
   >();
   /** For the buckets whose primary this is, what the other partitions have reported. */
-  readonly #usages = new Map<string, Map<number, Usage>>();
+  readonly #usages = new Map<string, Map<number, QuotaCount>>();
 
   /** @param checkpoint resolves once a checkpoint has all that is committed */
   constructor(
@@ -53,7 +53,7 @@ export class Member {
     const { dependencies, copies, layouts, clock } = context;
     return {
       admit: ({ name, classes, isNew }) => checkDecided(context).then(() => copies.admit(name, classes, isNew)),
-      backups: async (name) => backupsOf(dependencies, name, await context.backups()),
+      backups: async (name) => listBucketBackups(dependencies, name, await context.backups()),
       mayBeRetained: async ({ name, span }) => mayBeRetained(dependencies, localBucket(context, name), span),
       describe: (caller) => this.#describe(caller),
       follow: (name) => layouts.read(name).then(() => this.follow(name, true)),
@@ -82,10 +82,10 @@ export class Member {
     };
   }
 
-  #usage(name: string): Usage {
+  #usage(name: string): QuotaCount {
     const { objects, metadataStore } = this.context.dependencies;
     const quota = metadataStore.quotas.get(objects.buckets.get(name)?.directory ?? 0);
-    return quota === undefined ? NOTHING : usageOf(quota);
+    return quota === undefined ? NOTHING : countedUsage(quota);
   }
 
   async #describe({ name, partition: caller, usage }: Argument<'describe'>): ReturnType<MoveCalls['describe']> {
@@ -95,7 +95,7 @@ export class Member {
     if (bucket === undefined || layout === undefined) return undefined;
     const usages = new Map(
       [...(this.#usages.get(name) ?? []), [caller, usage] as const].filter(([each]) =>
-        membersOf(layout).includes(each),
+        listLayoutMembers(layout).includes(each),
       ),
     );
     if (layout.primary === partition && isSplit(layout)) {
@@ -136,7 +136,7 @@ export class Member {
   async #create(name: string): Promise<void> {
     const { layouts, copies, call, partition } = this.context;
     const entry = await layouts.read(name);
-    const members = membersOf(entry.layout);
+    const members = listLayoutMembers(entry.layout);
     if (!isSplit(entry.layout) || !members.includes(partition)) return;
     for (const other of members) {
       const shared = await call(other, 'describe', { name, partition, usage: NOTHING });
@@ -151,7 +151,7 @@ export class Member {
   }
 
   /** Ends every transfer to this partition, and deletes the rows of all keys that it does not own. */
-  async #clear(name: string): Promise<Entry> {
+  async #clear(name: string): Promise<LayoutEntry> {
     const { dependencies, layouts, copies, partition } = this.context;
     await checkDecided(this.context);
     const entry = await layouts.fence(name);
@@ -163,11 +163,11 @@ export class Member {
     await this.#transfers.get(name)?.writer.close();
     this.#transfers.delete(name);
     await copies.saveLayout(name);
-    for (const gap of gapsOf(entry.layout, partition)) await removeSpan(dependencies, bucket, gap);
+    for (const gap of listPartitionGaps(entry.layout, partition)) await removeSpan(dependencies, bucket, gap);
     return entry;
   }
 
-  async #begin({ name, from, generation, features }: Argument<'begin'>): Promise<Transfer> {
+  async #begin({ name, from, generation, features }: Argument<'begin'>): Promise<RangeTransfer> {
     const { dependencies } = this.context;
     const failed = this.#transfers.get(name);
     // Only a checkpoint trims a log, so attempts that keep failing at theirs would fill it, and the partition would
@@ -189,14 +189,14 @@ export class Member {
     return { name, revision };
   }
 
-  #writerOf({ name, revision }: Transfer): SpanWriter {
+  #writerOf({ name, revision }: RangeTransfer): SpanWriter {
     const transfer = this.#transfers.get(name);
     return transfer?.revision === revision
       ? transfer.writer
       : refuse('EAGAIN', `the move of "${name}" was interrupted`);
   }
 
-  async #finish(transfer: Transfer): Promise<void> {
+  async #finish(transfer: RangeTransfer): Promise<void> {
     await this.#checkpointAll(this.#writerOf(transfer));
     this.#transfers.delete(transfer.name);
   }
@@ -210,10 +210,10 @@ export class Member {
 
   async #tidy({ name, isLast }: Argument<'tidy'>): Promise<void> {
     const { dependencies, layouts, copies, partition } = this.context;
-    const leaves = ({ layout }: Entry): boolean => isLast && !membersOf(layout).includes(partition);
+    const leaves = ({ layout }: LayoutEntry): boolean => isLast && !listLayoutMembers(layout).includes(partition);
     // An upload needs the bucket here until it passes its content on.
     if (isLast && leaves(await layouts.read(name))) {
-      await waitFor(this.context, UPLOADS_WAIT_MS, () => !dependencies.objects.drafts.has(name));
+      await awaitCondition(this.context, UPLOADS_WAIT_MS, () => !dependencies.objects.drafts.has(name));
     }
     await this.#receiving.run(name, async () => {
       const bucket = dependencies.objects.buckets.get(name);

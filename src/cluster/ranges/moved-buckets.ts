@@ -1,13 +1,13 @@
 /** Writes the objects of a snapshot to the partitions that own their keys now. */
 import { isDeepStrictEqual } from 'node:util';
-import { isSplit, rangeOf } from '../../base/data/bucket-layout.js';
+import { isSplit, findKeyRange } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { ACL_ENTRY, type Bucket, type Metadata } from '../../engine/namespace/api/object-store.js';
 import type { MovedBuckets, SavedObject } from '../../engine/namespace/api/snapshots.js';
 import { isKeyAway } from '../../engine/namespace/transactions/split-buckets.js';
 import { toBytes } from '../../engine/objects/keys.js';
-import { draftOf, sendDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
+import { createMovedDraft, sendDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
 import { BACKOFF, KEY_WAIT_MS } from './limits.js';
 import type { RangeContext } from './protocol.js';
 
@@ -34,7 +34,7 @@ export function movedBuckets(
         'it was private in the mount, which it cannot be in a bucket that has moved; give --old-permissions, or --to with a directory',
       );
     }
-    const draft = await draftOf(dependencies, object);
+    const draft = await createMovedDraft(dependencies, object);
     try {
       const own = to === partition ? dependencies.objects.buckets.get(bucket.name) : undefined;
       if (own !== undefined) {
@@ -68,7 +68,7 @@ export function movedBuckets(
       for (let failures = 1; ; failures++) {
         try {
           return await write(
-            rangeOf((await layouts.read(bucket.name)).layout, toBytes(key)).partition,
+            findKeyRange((await layouts.read(bucket.name)).layout, toBytes(key)).partition,
             bucket,
             key,
             object,

@@ -6,13 +6,13 @@ import { SNAPSHOT_GAP_MS } from '../../admin/limits.js';
 import { must } from '../../base/assert.js';
 import {
   ALL_KEYS,
-  holdersOf,
+  listLayoutHolders,
   isSplit,
-  rangeOf,
-  rangesOf,
+  findKeyRange,
+  listPartitionRanges,
   reassigned,
   type KeySpan,
-  type Layout,
+  type BucketLayout,
 } from '../../base/data/bucket-layout.js';
 import { asOperatingError, refuse, type OperatingError } from '../../base/errors.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
@@ -22,10 +22,10 @@ import { toText } from '../../engine/objects/keys.js';
 import { checkBackups } from './backup-check.js';
 import { BucketLocks } from './bucket-locks.js';
 import { nextToMove } from './handover.js';
-import type { Entry } from './layouts.js';
+import type { LayoutEntry } from './layouts.js';
 import { RANGES_MAX } from './limits.js';
 import { checkDecided } from './member.js';
-import { localBucket, waitFor, type RangeContext } from './protocol.js';
+import { localBucket, awaitCondition, type RangeContext } from './protocol.js';
 
 export class Primary implements BucketSharing {
   /** Why the last step of a bucket's move has failed. */
@@ -37,7 +37,7 @@ export class Primary implements BucketSharing {
   constructor(private readonly context: RangeContext) {}
 
   /** @throws Misdirected unless this partition is the primary */
-  async #entry(name: string): Promise<Entry> {
+  async #entry(name: string): Promise<LayoutEntry> {
     const entry = await this.context.layouts.read(name);
     if (entry.layout.primary !== this.context.partition) throw new Misdirected(name, entry.layout.primary);
     return entry;
@@ -55,7 +55,7 @@ export class Primary implements BucketSharing {
   change<T>({ name }: Bucket, commit: () => Promise<T>, startsVersioning: boolean): Promise<T> {
     return this.#locks.run(name, async () => {
       if (!this.#isSplit(name)) return commit();
-      const others = holdersOf((await this.#entry(name)).layout).slice(1);
+      const others = listLayoutHolders((await this.#entry(name)).layout).slice(1);
       if (startsVersioning) await this.#tell(others, 'checkVersioning', name);
       const result = await commit();
       await this.#tell(others, 'follow', name);
@@ -83,8 +83,11 @@ export class Primary implements BucketSharing {
   }
 
   /** Starts the move of all keys, or of the range that holds one. It replaces an unfinished move. */
-  move(name: string, to: number, key: string | undefined, force: boolean): Promise<Layout> {
-    return this.#start(name, force, (layout) => ({ ...(key === undefined ? ALL_KEYS : rangeOf(layout, key)), to }));
+  move(name: string, to: number, key: string | undefined, force: boolean): Promise<BucketLayout> {
+    return this.#start(name, force, (layout) => ({
+      ...(key === undefined ? ALL_KEYS : findKeyRange(layout, key)),
+      to,
+    }));
   }
 
   /**
@@ -92,18 +95,23 @@ export class Primary implements BucketSharing {
    * versions.
    * @param candidates the possible targets, the best first; one that has no range of the bucket is preferred
    */
-  async split(name: string, given: string | undefined, candidates: readonly number[], force: boolean): Promise<Layout> {
-    const check = ({ move }: Layout): unknown =>
+  async split(
+    name: string,
+    given: string | undefined,
+    candidates: readonly number[],
+    force: boolean,
+  ): Promise<BucketLayout> {
+    const check = ({ move }: BucketLayout): unknown =>
       move && refuse('EBUSY', `the bucket "${name}" is moving`, 'Wait until "ostraka bucket show" reports no move.');
     const before = (await this.#entry(name)).layout;
     check(before);
     const start = given ?? (await this.#middle(before));
     return this.#start(name, force, (layout) => {
       check(layout);
-      const range = rangeOf(layout, start);
+      const range = findKeyRange(layout, start);
       if (range.start === start) refuse('EEXIST', `a range begins at ${JSON.stringify(toText(start))} already`);
       const others = candidates.filter((each) => each !== range.partition);
-      const to = others.find((each) => rangesOf(layout, each).length === 0) ?? others[0];
+      const to = others.find((each) => listPartitionRanges(layout, each).length === 0) ?? others[0];
       const hint = 'Name another with --to, or add one with "ostraka cluster partition add".';
       return {
         start,
@@ -113,7 +121,7 @@ export class Primary implements BucketSharing {
     });
   }
 
-  async #middle({ name, ranges }: Layout): Promise<string> {
+  async #middle({ name, ranges }: BucketLayout): Promise<string> {
     const found = await Promise.all(ranges.map((span) => this.context.call(span.partition, 'middle', { name, span })));
     const largest = found.sort((a, b) => b.count - a.count).find(({ key }) => key !== undefined);
     return (
@@ -123,13 +131,17 @@ export class Primary implements BucketSharing {
   }
 
   /** @param force skips `checkBackups` */
-  #start(name: string, force: boolean, plan: (layout: Layout) => KeySpan & { readonly to: number }): Promise<Layout> {
+  #start(
+    name: string,
+    force: boolean,
+    plan: (layout: BucketLayout) => KeySpan & { readonly to: number },
+  ): Promise<BucketLayout> {
     const { layouts, copies, dependencies, call } = this.context;
     return this.#locks.run(name, async () => {
       const { layout } = await this.#entry(name);
       const { start, end, to } = plan(layout);
       const old = layout.move;
-      const move = { start, end, to, from: holdersOf(layout).filter((each) => each !== to), files: 0 };
+      const move = { start, end, to, from: listLayoutHolders(layout).filter((each) => each !== to), files: 0 };
       this.failures.delete(name);
       if (
         old === undefined
@@ -146,7 +158,7 @@ export class Primary implements BucketSharing {
       await call(to, 'admit', {
         name,
         classes: dependencies.objects.classes.names(),
-        isNew: !holdersOf(layout).includes(to),
+        isNew: !listLayoutHolders(layout).includes(to),
       });
       return copies.release(localBucket(this.context, name), layout, async () =>
         layouts.change(await this.#entry(name), { move }),
@@ -187,7 +199,7 @@ export class Primary implements BucketSharing {
     if (move === undefined || layout.primary !== partition) return false;
     await checkDecided(this.context);
     if (next === undefined) {
-      if (rangesOf(layout, partition).length === 0) await this.#resign(layout);
+      if (listPartitionRanges(layout, partition).length === 0) await this.#resign(layout);
       else await this.#end(layout);
     } else {
       await this.#unlessChanged(layout, async () => {
@@ -200,7 +212,7 @@ export class Primary implements BucketSharing {
   }
 
   /** Runs a step under the lock, unless the operator has replaced the move. */
-  #unlessChanged({ name, generation }: Layout, step: (entry: Entry) => Promise<unknown>): Promise<void> {
+  #unlessChanged({ name, generation }: BucketLayout, step: (entry: LayoutEntry) => Promise<unknown>): Promise<void> {
     return this.#locks.run(name, async () => {
       const entry = await this.context.layouts.read(name);
       if (entry.layout.generation === generation) await step(entry);
@@ -211,19 +223,19 @@ export class Primary implements BucketSharing {
    * A snapshot of all partitions must find the keys in one of them, so the source keeps them if the target has just
    * taken its part.
    */
-  async #tidy({ name, move }: Layout, partition: number, isLast: boolean): Promise<void> {
+  async #tidy({ name, move }: BucketLayout, partition: number, isLast: boolean): Promise<void> {
     const { call } = this.context;
     const [ofTarget, own] = await Promise.all(
       [move?.to ?? partition, partition].map((each) => call(each, 'newestSnapshot', undefined)),
     );
     if (ofTarget !== undefined && ofTarget.name !== own?.name) {
-      await waitFor(this.context, SNAPSHOT_GAP_MS - Math.abs(ofTarget.ageMs), () => false);
+      await awaitCondition(this.context, SNAPSHOT_GAP_MS - Math.abs(ofTarget.ageMs), () => false);
     }
     await call(partition, 'tidy', { name, isLast });
   }
 
   /** A primary without keys hands its role to the target, which ends the move. */
-  async #resign(layout: Layout): Promise<void> {
+  async #resign(layout: BucketLayout): Promise<void> {
     const { layouts, call } = this.context;
     const { to } = must(layout.move, 'the bucket is moving');
     await this.#unlessChanged(layout, async (entry) => {
@@ -233,12 +245,12 @@ export class Primary implements BucketSharing {
     await call(to, 'follow', layout.name);
   }
 
-  async #end(layout: Layout): Promise<void> {
+  async #end(layout: BucketLayout): Promise<void> {
     const { layouts, call, partition, log } = this.context;
     // A recovery must find this layout, although the partitions that leave take their copies of it along.
     await call(partition, 'follow', layout.name);
     await call(partition, 'checkpoint', undefined);
-    for (const holder of holdersOf(layout)) await this.#tidy(layout, holder, true);
+    for (const holder of listLayoutHolders(layout)) await this.#tidy(layout, holder, true);
     await this.#unlessChanged(layout, async (entry) => {
       await layouts.change(entry, { move: undefined });
       log('info', `the move to partition ${layout.move?.to} has ended`, {

@@ -15,13 +15,13 @@ import type { BucketCopies } from '../../engine/partitioning/ranges/bucket-copie
 import type { MovedDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
 import type { RangeDependencies } from '../../engine/partitioning/ranges/dependencies.js';
 import type { MovedRecord, SharedBucket } from '../../engine/partitioning/ranges/records.js';
-import type { Usage } from '../../engine/namespace/transactions/quotas.js';
+import type { QuotaCount } from '../../engine/namespace/transactions/quotas.js';
 import type { SourceMethods } from '../partitions/remote-source.js';
 import type { Layouts } from './layouts.js';
 import { BACKOFF } from './limits.js';
 
 /** The revision of the bucket's entry identifies one attempt to send a span. */
-export interface Transfer {
+export interface RangeTransfer {
   readonly name: string;
   readonly revision: number;
 }
@@ -34,9 +34,9 @@ export interface MoveCalls {
   describe(caller: {
     readonly name: string;
     readonly partition: number;
-    readonly usage: Usage;
+    readonly usage: QuotaCount;
   }): Promise<
-    | (SharedBucket & { readonly elsewhere: Usage; readonly generation: number; readonly isUndecided: boolean })
+    | (SharedBucket & { readonly elsewhere: QuotaCount; readonly generation: number; readonly isUndecided: boolean })
     | undefined
   >;
   /** Makes the partition read the layout, and copy the primary's settings. */
@@ -51,10 +51,10 @@ export interface MoveCalls {
     readonly from: number;
     readonly generation: number;
     readonly features: readonly OptionalFeature[];
-  }): Promise<Transfer>;
-  add(batch: Transfer & { readonly records: readonly MovedRecord[]; readonly nextId: number }): Promise<void>;
+  }): Promise<RangeTransfer>;
+  add(batch: RangeTransfer & { readonly records: readonly MovedRecord[]; readonly nextId: number }): Promise<void>;
   /** Resolves when the rows and their loans would survive the loss of etcd. */
-  finish(transfer: Transfer): Promise<void>;
+  finish(transfer: RangeTransfer): Promise<void>;
   /**
    * Deletes the rows of other partitions' keys. At the end of a move, a partition that does not need the bucket also
    * removes it.
@@ -73,8 +73,8 @@ export type SentDraft = MovedDraft & { readonly from: number; readonly epoch: nu
 
 /** Each is answered by the partition itself, and fails with KeyMoved if that does not own the keys. */
 export interface KeyCalls extends SourceMethods {
-  list(wanted: OnBucket & api.ListOptions): Promise<api.Listing>;
-  listVersions(wanted: OnBucket & Parameters<api.Versions['list']>[1]): Promise<api.VersionListing>;
+  list(wanted: OnBucket & api.ObjectListOptions): Promise<api.ObjectListing>;
+  listVersions(wanted: OnBucket & Parameters<api.BucketVersions['list']>[1]): Promise<api.VersionListing>;
   listUploads(wanted: OnBucket & Parameters<api.MultipartUploads['list']>[1]): Promise<api.UploadListing>;
   versionsOf(
     wanted: OnKey & { readonly limit: number; readonly after: number | undefined },
@@ -84,7 +84,7 @@ export interface KeyCalls extends SourceMethods {
   put(
     wanted: OnKey & { readonly draft: SentDraft; readonly options: WithTerms<api.PutOptions> },
   ): Promise<api.ObjectSummary>;
-  upload(wanted: OnBucket & api.UploadName): Promise<api.Upload>;
+  upload(wanted: OnBucket & api.UploadName): Promise<api.MultipartUpload>;
   usage(wanted: OnBucket & api.UploadName): Promise<api.UploadUsage>;
   abort(wanted: OnBucket & api.UploadName): Promise<void>;
   putPart(
@@ -131,7 +131,7 @@ export function localBucket({ dependencies }: RangeContext, name: string): api.B
 }
 
 /** Resolves with false if the condition does not hold within the time. */
-export async function waitFor(
+export async function awaitCondition(
   { clock, checkRunning }: RangeContext,
   limitMs: number,
   holds: () => boolean,

@@ -1,15 +1,15 @@
 /** Carries the calls of `BucketRanges` between the leaders. */
 import { Semaphore } from '../../base/async/semaphore.js';
-import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
+import { PartitionCaller, serveCalls, type CallServer } from '../partitions/calls.js';
 import { CALLS_MAX } from '../partitions/limits.js';
 import type { Peers } from '../peers/peers.js';
 import { BucketRanges, type BucketRangesOptions } from './bucket-ranges.js';
-import { RANKS, UNREPEATABLE, type Answer, type Question } from './wire.js';
+import { RANKS, UNREPEATABLE, type RangeCallAnswer, type RangeQuestion } from './wire.js';
 
 const RANGE_SERVICE = 'ranges';
 
 interface Methods {
-  ask(question: Question): Promise<Answer>;
+  ask(question: RangeQuestion): Promise<RangeCallAnswer>;
 }
 
 export interface RangeServiceOptions extends Omit<BucketRangesOptions, 'ask'> {
@@ -19,12 +19,12 @@ export interface RangeServiceOptions extends Omit<BucketRangesOptions, 'ask'> {
 
 export class RangeService {
   readonly ranges: BucketRanges;
-  readonly #caller: Caller<Methods>;
+  readonly #caller: PartitionCaller<Methods>;
   readonly #slots: Semaphore[] = [];
   #server: CallServer | undefined;
 
   constructor(private readonly options: RangeServiceOptions) {
-    const caller = new Caller<Methods>(options.peers, RANGE_SERVICE);
+    const caller = new PartitionCaller<Methods>(options.peers, RANGE_SERVICE);
     this.#caller = caller;
     this.ranges = new BucketRanges({
       ...options,

@@ -6,7 +6,7 @@
 import { Semaphore } from '../../base/async/semaphore.js';
 import { isSplit } from '../../base/data/bucket-layout.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
-import type { Condition, WithTerms } from '../../frontend/s3/api/store.js';
+import type { WriteCondition, WithTerms } from '../../frontend/s3/api/store.js';
 import type * as api from '../../engine/namespace/api/object-store.js';
 import { toBytes } from '../../engine/objects/keys.js';
 import { sendDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
@@ -23,7 +23,7 @@ const on = ({ name, owner }: api.Bucket): OnBucket => ({ bucket: { name, owner }
 function withTerms<T extends { readonly precondition?: api.Precondition | undefined }>(
   options: T,
 ): WithTerms<T> | undefined {
-  const terms = (options.precondition as Partial<Condition> | undefined)?.terms;
+  const terms = (options.precondition as Partial<WriteCondition> | undefined)?.terms;
   return options.precondition !== undefined && terms === undefined ? undefined : { ...options, precondition: terms };
 }
 
@@ -54,7 +54,11 @@ function sourceOf({ call }: RangeContext, router: KeyRouter): SourceStore {
   );
 }
 
-function wholeVersions({ dependencies, call }: RangeContext, router: KeyRouter, source: SourceStore): api.Versions {
+function wholeVersions(
+  { dependencies, call }: RangeContext,
+  router: KeyRouter,
+  source: SourceStore,
+): api.BucketVersions {
   const own = dependencies.objects.versions;
   return {
     list: (bucket, given) =>
@@ -97,7 +101,7 @@ function wholeVersions({ dependencies, call }: RangeContext, router: KeyRouter, 
 }
 
 /** `usage` gets only an upload, so one of another partition carries the name of its bucket. */
-type FoundUpload = api.Upload & { readonly inBucket?: string };
+type FoundUpload = api.MultipartUpload & { readonly inBucket?: string };
 
 function wholeUploads(context: RangeContext, router: KeyRouter): api.MultipartUploads {
   const { dependencies, call } = context;
@@ -107,7 +111,7 @@ function wholeUploads(context: RangeContext, router: KeyRouter): api.MultipartUp
     key,
     id,
   });
-  const found = ({ name }: api.Bucket, upload: api.Upload): FoundUpload => ({ ...upload, inBucket: name });
+  const found = ({ name }: api.Bucket, upload: api.MultipartUpload): FoundUpload => ({ ...upload, inBucket: name });
   return {
     create: (bucket, upload) => router.at(bucket, upload.key, () => own.create(bucket, upload)),
     get: (bucket, name) =>

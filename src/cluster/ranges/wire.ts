@@ -3,19 +3,19 @@
  * for storage classes.
  */
 import { asOperatingError } from '../../base/errors.js';
-import { errorOf, failureOf, type Failure } from '../../frontend/s3/remote/failures.js';
+import { reviveFailure, serialiseFailure, type SerialisedFailure } from '../../frontend/s3/remote/failures.js';
 import type { ClassSet } from '../../engine/namespace/transactions/class-set.js';
 import type { RangeCalls } from './protocol.js';
 
 /** A call to another partition: the method's name and its argument. */
-export interface Question {
+export interface RangeQuestion {
   readonly name: keyof RangeCalls;
   readonly argument: unknown;
 }
 
 /** The result of a call to another partition, with the names of its storage classes, or the failure. */
-export type Answer =
-  { readonly value: unknown; readonly classes: ReadonlyMap<number, string> } | { readonly failure: Failure };
+export type RangeCallAnswer =
+  { readonly value: unknown; readonly classes: ReadonlyMap<number, string> } | { readonly failure: SerialisedFailure };
 
 /** The calls that must not run twice. */
 export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([
@@ -45,17 +45,17 @@ export const RANKS: Partial<Record<keyof RangeCalls, number>> = {
 };
 
 /** Awaits the result of a call, and converts it or its failure for another partition. */
-export async function answerOf(result: Promise<unknown>, classes: ClassSet): Promise<Answer> {
+export async function encodeRangeAnswer(result: Promise<unknown>, classes: ClassSet): Promise<RangeCallAnswer> {
   try {
     return { value: await result, classes: new Map(classes.all().map(({ number, name }) => [number, name])) };
   } catch (thrown) {
-    return { failure: failureOf(asOperatingError(thrown)) };
+    return { failure: serialiseFailure(asOperatingError(thrown)) };
   }
 }
 
 /** @throws OperatingError */
-export function resultOf(answer: Answer, classes: ClassSet): unknown {
-  if ('failure' in answer) throw errorOf(answer.failure);
+export function decodeRangeAnswer(answer: RangeCallAnswer, classes: ClassSet): unknown {
+  if ('failure' in answer) throw reviveFailure(answer.failure);
   const renumber = (value: unknown): void => {
     if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return;
     if ('storageClass' in value && typeof value.storageClass === 'number') {

@@ -2,19 +2,19 @@
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import type { KeyValueStore, Operation } from '../api/key-value.js';
+import type { KeyValueStore, KeyValueOperation } from '../api/key-value.js';
 import { ALIVE_PREFIX, CONFIG_KEY, NODES_PREFIX, PREFERRED_PREFIX } from '../api/keys.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import {
   CONFIG_VERSION,
   configSchema,
-  decodeRecord,
-  encodeRecord,
+  decodeRegistryRecord,
+  encodeRegistryRecord,
   NODES_MAX,
   type ClusterConfig,
   type NodeRecord,
 } from './records.js';
-import { readRegistry, type Registry } from './registry.js';
+import { readRegistry, type ClusterRegistry } from './registry.js';
 
 const SECRET_BYTES = 32;
 
@@ -37,7 +37,7 @@ export async function createConfig(
   const config: ClusterConfig = { version, ...wanted, secret: newSecret(random) };
   const { succeeded } = await kv.transact(
     [{ key: CONFIG_KEY, createRevision: 0 }],
-    [{ put: CONFIG_KEY, value: encodeRecord(config) }],
+    [{ put: CONFIG_KEY, value: encodeRegistryRecord(config) }],
   );
   if (!succeeded) throw clusterExists(wanted.name);
 }
@@ -47,14 +47,17 @@ export async function createConfig(
  * same time.
  */
 export async function changeConfig(
-  transact: Leadership['transact'],
+  transact: PartitionLeadership['transact'],
   fields: Partial<ClusterConfig>,
-  operations: readonly Operation[],
+  operations: readonly KeyValueOperation[],
 ): Promise<void> {
   for (;;) {
     const stored = (await transact([{ get: CONFIG_KEY }])).values[0]?.[0];
     if (stored === undefined) throw new OperatingError('ENOENT', 'etcd no longer holds the cluster');
-    const put = { put: CONFIG_KEY, value: encodeRecord({ ...decodeRecord(configSchema, stored), ...fields }) };
+    const put = {
+      put: CONFIG_KEY,
+      value: encodeRegistryRecord({ ...decodeRegistryRecord(configSchema, stored), ...fields }),
+    };
     if ((await transact([put, ...operations], [{ key: CONFIG_KEY, modRevision: stored.modRevision }])).succeeded) {
       return;
     }
@@ -79,7 +82,7 @@ export async function registerNode(kv: KeyValueStore, name: string, record: Node
     throw new OperatingError('ENOSPC', `cluster "${config.name}" already has ${NODES_MAX} nodes, which is the limit`);
   }
   const isFree = nodes.get(name)?.id === record.id ? [] : [{ key: ALIVE_PREFIX + name, createRevision: 0 }];
-  const { succeeded } = await kv.transact(isFree, [{ put: NODES_PREFIX + name, value: encodeRecord(record) }]);
+  const { succeeded } = await kv.transact(isFree, [{ put: NODES_PREFIX + name, value: encodeRegistryRecord(record) }]);
   if (!succeeded) {
     throw new OperatingError('EEXIST', `a node named "${name}" is already running`, {
       hint: 'Choose another name with --node.',
@@ -88,7 +91,7 @@ export async function registerNode(kv: KeyValueStore, name: string, record: Node
 }
 
 /** @throws OperatingError ENOENT unless the cluster has this node */
-export function checkNode({ nodes, config }: Registry, name: string): void {
+export function checkNode({ nodes, config }: ClusterRegistry, name: string): void {
   if (!nodes.has(name)) {
     throw new OperatingError('ENOENT', `cluster "${config.name}" has no node "${name}"`, {
       hint: `"ostraka cluster status ${config.name}" lists the nodes.`,
@@ -102,11 +105,12 @@ export function checkNode({ nodes, config }: Registry, name: string): void {
  */
 export async function removeNode(
   kv: KeyValueStore,
-  { preferred }: Registry,
+  { preferred }: ClusterRegistry,
   name: string,
   random: Random,
 ): Promise<void> {
-  const transact: Leadership['transact'] = (operations, conditions = []) => kv.transact(conditions, operations);
+  const transact: PartitionLeadership['transact'] = (operations, conditions = []) =>
+    kv.transact(conditions, operations);
   await changeConfig(transact, { secret: newSecret(random) }, [{ delete: NODES_PREFIX + name }]);
   for (const [partition, node] of preferred) {
     if (node === name) await preferNode(kv, partition, undefined);
@@ -116,6 +120,7 @@ export async function removeNode(
 /** Makes a node the leader of a partition whenever it is able to lead. Undefined leaves the choice to the cluster. */
 export async function preferNode(kv: KeyValueStore, partition: number, node: string | undefined): Promise<void> {
   const key = `${PREFERRED_PREFIX}${partition}`;
-  const operation: Operation = node === undefined ? { delete: key } : { put: key, value: encodeRecord({ node }) };
+  const operation: KeyValueOperation =
+    node === undefined ? { delete: key } : { put: key, value: encodeRegistryRecord({ node }) };
   await kv.transact([], [operation]);
 }

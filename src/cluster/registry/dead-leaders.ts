@@ -12,7 +12,7 @@ import type { Log } from '../../base/log.js';
 import type { NodeAddress } from '../api/cluster-view.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import type { NodeRecord } from './records.js';
-import type { Registry } from './registry.js';
+import type { ClusterRegistry } from './registry.js';
 
 /** How often a node sends a heartbeat and looks at those of others, and how often it reads a silent node's lease. */
 const HEARTBEATS_PER_LEASE = 12;
@@ -32,7 +32,7 @@ export const heartbeatMs = (leaseSeconds: number): number => (1000 * leaseSecond
 
 export interface DeadLeaderOptions {
   readonly kv: Pick<KeyValueStore, 'leaseOf'>;
-  readonly view: { readonly registry: Registry };
+  readonly view: { readonly registry: ClusterRegistry };
   /** The name of this node. */
   readonly self: string;
   /** Returns the time since a node's last heartbeat, if that is known. */

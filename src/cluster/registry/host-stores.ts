@@ -4,12 +4,14 @@ import type { HostRecord } from './hosts.js';
 
 export const STORE_BUCKET = 'shards';
 
-export const isStoreOf = (address: string, hostId: string): boolean =>
+export const isHostStore = (address: string, hostId: string): boolean =>
   address.startsWith(`s3://${STORE_BUCKET}/${hostId}/`);
 
 /** A store that was replaced in place shares its address with its successor, which comes later. */
-export const storesIn = ({ disks }: Pick<StatusReport, 'disks'>, { id }: Pick<HostRecord, 'id'>): DiskReport[] =>
-  disks.filter(({ path }) => isStoreOf(path, id));
+export const listHostStores = ({ disks }: Pick<StatusReport, 'disks'>, { id }: Pick<HostRecord, 'id'>): DiskReport[] =>
+  disks.filter(({ path }) => isHostStore(path, id));
 
-export const storeIn = (status: Pick<StatusReport, 'disks'>, host: Pick<HostRecord, 'id'>): DiskReport | undefined =>
-  storesIn(status, host).at(-1);
+export const findHostStore = (
+  status: Pick<StatusReport, 'disks'>,
+  host: Pick<HostRecord, 'id'>,
+): DiskReport | undefined => listHostStores(status, host).at(-1);

@@ -7,9 +7,9 @@ import { integer, uuid } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { hostDiskSchema, type HostReport } from '../../admin/monitoring/api/cluster-report.js';
 import { formatListen } from '../../pool/config/s3-settings.js';
-import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_KEY } from '../api/keys.js';
-import { decodeRecord, LEASE_SECONDS } from './records.js';
+import { decodeRegistryRecord, LEASE_SECONDS } from './records.js';
 
 /** A host that rewrites the list keeps the fields that it does not know. */
 export const hostEntries = {
@@ -80,14 +80,14 @@ export interface Hosts {
 
 /** Returns undefined for a cluster on an etcd and stores of the operator's. */
 export async function findHosts(kv: KeyValueStore): Promise<Hosts | undefined> {
-  const reads = [{ get: HOSTS_KEY }, { get: HOST_STATES_PREFIX, end: prefixEnd(HOST_STATES_PREFIX) }];
+  const reads = [{ get: HOSTS_KEY }, { get: HOST_STATES_PREFIX, end: textPrefixEnd(HOST_STATES_PREFIX) }];
   const [[stored] = [], states = []] = (await kv.transact([], reads)).values;
   if (stored === undefined) return undefined;
   return {
-    list: decodeRecord(hostListSchema, stored),
+    list: decodeRegistryRecord(hostListSchema, stored),
     revision: stored.modRevision,
     states: new Map(
-      states.map((each) => [each.key.slice(HOST_STATES_PREFIX.length), decodeRecord(hostStateSchema, each)]),
+      states.map((each) => [each.key.slice(HOST_STATES_PREFIX.length), decodeRegistryRecord(hostStateSchema, each)]),
     ),
   };
 }

@@ -2,19 +2,19 @@
  * Decides which node should lead each partition. Every node computes the plan from the same registry, so they agree
  * without talking to each other. The plan affects only speed and balance: the leader's key in etcd decides who leads.
  */
-import { partitionsOf, type Registry } from './registry.js';
+import { listPartitions, type ClusterRegistry } from './registry.js';
 import { runningNodes } from './replica-plan.js';
 
 type Plan = (string | undefined)[];
 
 /** Every partition of a node asks for the plan many times a second. */
-const plans = new WeakMap<Registry, Plan>();
+const plans = new WeakMap<ClusterRegistry, Plan>();
 
 /**
  * Returns the node for each partition, or undefined where no node is up to date. A partition goes to the node that the
  * operator prefers. Otherwise it stays with its leader, unless another node would lead at least two partitions fewer.
  */
-export function planLeaders(registry: Registry): Readonly<Plan> {
+export function planLeaders(registry: ClusterRegistry): Readonly<Plan> {
   const known = plans.get(registry);
   if (known !== undefined) return known;
   const plan = planSingleMoves(registry);
@@ -30,7 +30,7 @@ export function planLeaders(registry: Registry): Readonly<Plan> {
  * An idle node may hold no replica of a busy node's partitions. This finds the shortest chain of nodes between the two,
  * and lets each take one partition from the next. Returns false if there is no such chain.
  */
-function shiftAlongChain(registry: Registry, plan: Plan): boolean {
+function shiftAlongChain(registry: ClusterRegistry, plan: Plan): boolean {
   const running = runningNodes(registry);
   const load = new Map(running.map((name) => [name, plan.filter((planned) => planned === name).length]));
   const loadOf = (name: string): number => load.get(name) ?? 0;
@@ -55,12 +55,12 @@ function shiftAlongChain(registry: Registry, plan: Plan): boolean {
 }
 
 /** Plans the leaders by single moves. This is the whole plan of release 0.2.0, and must stay equal to it. */
-function planSingleMoves(registry: Registry): Plan {
+function planSingleMoves(registry: ClusterRegistry): Plan {
   const { config, nodes, alive, leaders, preferred } = registry;
   const running = runningNodes(registry);
   const isAble = (name: string | undefined, partition: number): name is string =>
     name !== undefined && nodes.has(name) && alive.get(name)?.upToDate.includes(partition) === true;
-  const partitions = partitionsOf(config);
+  const partitions = listPartitions(config);
   const plan = partitions.map((partition) =>
     [preferred.get(partition), leaders.get(partition)?.node].find((n) => isAble(n, partition)),
   );

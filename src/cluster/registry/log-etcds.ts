@@ -3,19 +3,19 @@ import { Buffer } from 'node:buffer';
 import { refuse } from '../../base/errors.js';
 import type { LogEtcdRecord } from '../api/key-value.js';
 import { LOG_ETCDS_KEY } from '../api/keys.js';
-import type { Leadership } from '../api/leadership.js';
-import { decodeLogEtcds, logEtcdOf } from '../api/log-etcds.js';
-import { encodeRecord } from './records.js';
-import { partitionsOf, type Registry } from './registry.js';
+import type { PartitionLeadership } from '../api/leadership.js';
+import { decodeLogEtcds, findLogEtcd } from '../api/log-etcds.js';
+import { encodeRegistryRecord } from './records.js';
+import { listPartitions, type ClusterRegistry } from './registry.js';
 
 /** @param change may be called again if another command changes the list at the same time */
 export async function changeLogEtcds(
-  transact: Leadership['transact'],
+  transact: PartitionLeadership['transact'],
   change: (records: readonly LogEtcdRecord[]) => readonly LogEtcdRecord[],
 ): Promise<void> {
   for (;;) {
     const stored = (await transact([{ get: LOG_ETCDS_KEY }])).values[0]?.[0];
-    const value = encodeRecord(change(decodeLogEtcds(stored)));
+    const value = encodeRegistryRecord(change(decodeLogEtcds(stored)));
     if (value.equals(stored?.value ?? Buffer.from('[]'))) return;
     if (
       (await transact([{ put: LOG_ETCDS_KEY, value }], [{ key: LOG_ETCDS_KEY, modRevision: stored?.modRevision ?? 0 }]))
@@ -36,7 +36,7 @@ export function namedLogEtcd<Named extends LogEtcdRecord>(records: readonly Name
 
 /** Decides where a partition that is not published has its log. @param name undefined for the first etcd */
 export function assignLogEtcd(
-  transact: Leadership['transact'],
+  transact: PartitionLeadership['transact'],
   partition: number,
   name: string | undefined,
 ): Promise<void> {
@@ -51,9 +51,9 @@ export function assignLogEtcd(
 
 /** Counts the partitions that have their logs in the same etcd as this one, including itself. */
 export function partitionsSharing(
-  { config, logEtcds }: Pick<Registry, 'config' | 'logEtcds'>,
+  { config, logEtcds }: Pick<ClusterRegistry, 'config' | 'logEtcds'>,
   partition: number,
 ): number {
-  const own = logEtcdOf(logEtcds, partition);
-  return 1 + partitionsOf(config).filter((each) => each !== partition && logEtcdOf(logEtcds, each) === own).length;
+  const own = findLogEtcd(logEtcds, partition);
+  return 1 + listPartitions(config).filter((each) => each !== partition && findLogEtcd(logEtcds, each) === own).length;
 }

@@ -8,8 +8,8 @@ import { OPTIONAL_FEATURES, type OptionalFeature } from '../../data/disk/identit
 import type { KeyValueStore } from '../api/key-value.js';
 import { NODES_PREFIX } from '../api/keys.js';
 import { REJOIN_SECONDS } from '../limits.js';
-import { decodeRecord, encodeRecord, nodeSchema } from './records.js';
-import type { Registry } from './registry.js';
+import { decodeRegistryRecord, encodeRegistryRecord, nodeSchema } from './records.js';
+import type { ClusterRegistry } from './registry.js';
 
 /** What a node announces: the format features, and the shared settings that an earlier release would overlook. */
 export const NODE_FEATURES = [
@@ -25,7 +25,7 @@ type NodeFeature = (typeof NODE_FEATURES)[number];
 const UNANNOUNCED: readonly string[] = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes'];
 
 /** Returns the nodes that lack a feature. A stopped node counts with the release that it last ran. */
-export function nodesWithout({ nodes, alive }: Registry, feature: NodeFeature): string[] {
+export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: NodeFeature): string[] {
   return [...new Map<string, { features?: string[] | undefined }>([...nodes, ...alive])]
     .filter(([, { features = UNANNOUNCED }]) => !features.includes(feature))
     .map(([name]) => name);
@@ -35,7 +35,7 @@ export function nodesWithout({ nodes, alive }: Registry, feature: NodeFeature): 
  * Returns whether a partition may gain a feature that nobody has asked for. That also waits for the nodes that etcd has
  * forgotten.
  */
-export function allNodesKnow(registry: Registry, feature: OptionalFeature, nowSeconds: number): boolean {
+export function allNodesKnow(registry: ClusterRegistry, feature: OptionalFeature, nowSeconds: number): boolean {
   const { nodesLostSeconds = -Infinity } = registry.config;
   return Math.abs(nowSeconds - nodesLostSeconds) >= REJOIN_SECONDS && nodesWithout(registry, feature).length === 0;
 }
@@ -44,7 +44,11 @@ export function allNodesKnow(registry: Registry, feature: OptionalFeature, nowSe
  * @param what names the feature in the message
  * @throws OperatingError EBUSY, naming the nodes that lack the feature
  */
-export function checkNodesKnow(registry: Registry, feature: NodeFeature, what = `the feature "${feature}"`): void {
+export function checkNodesKnow(
+  registry: ClusterRegistry,
+  feature: NodeFeature,
+  what = `the feature "${feature}"`,
+): void {
   const names = nodesWithout(registry, feature).map((name) => (registry.alive.has(name) ? name : `${name} (stopped)`));
   if (names.length > 0) {
     refuse(
@@ -59,7 +63,11 @@ export function checkNodesKnow(registry: Registry, feature: NodeFeature, what = 
  * Copies what a node announces to its lasting record. It also does so for nodes that have gone back to release 0.2.0,
  * which cannot.
  */
-export async function rememberFeatures(kv: KeyValueStore, { nodes, alive }: Registry, self: string): Promise<void> {
+export async function rememberFeatures(
+  kv: KeyValueStore,
+  { nodes, alive }: ClusterRegistry,
+  self: string,
+): Promise<void> {
   for (const [name, { features }] of alive) {
     const key = NODES_PREFIX + name;
     const known = nodes.get(name);
@@ -71,10 +79,10 @@ export async function rememberFeatures(kv: KeyValueStore, { nodes, alive }: Regi
       continue;
     }
     const stored = (await kv.transact([], [{ get: key }])).values[0]?.[0];
-    if (stored === undefined || !isDeepStrictEqual(decodeRecord(nodeSchema, stored), known)) continue;
+    if (stored === undefined || !isDeepStrictEqual(decodeRegistryRecord(nodeSchema, stored), known)) continue;
     await kv.transact(
       [{ key, modRevision: stored.modRevision }],
-      [{ put: key, value: encodeRecord({ ...known, features }) }],
+      [{ put: key, value: encodeRegistryRecord({ ...known, features }) }],
     );
   }
 }

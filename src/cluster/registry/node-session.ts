@@ -8,7 +8,7 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { KeyValueStore, Lease } from '../api/key-value.js';
 import { ALIVE_PREFIX, leaderKey, ROLLBACK_KEY } from '../api/keys.js';
-import { encodeRecord, type AliveRecord } from './records.js';
+import { encodeRegistryRecord, type AliveRecord } from './records.js';
 
 /** Several renewals in a row may fail before the lease ends. */
 const RENEWALS_PER_LEASE = 6;
@@ -50,7 +50,7 @@ export class NodeSession {
 
   /** Tells the other nodes about this one, unless they know already. */
   async announce(record: AliveRecord): Promise<void> {
-    const value = encodeRecord({ ...record, lease: this.#lease.id });
+    const value = encodeRegistryRecord({ ...record, lease: this.#lease.id });
     if (value.toString() === this.#announced) return;
     this.#announced = '';
     await this.#kv.transact([], [{ put: ALIVE_PREFIX + this.#name, value, lease: this.#lease }]);
@@ -63,7 +63,7 @@ export class NodeSession {
    */
   async campaign(partition: number): Promise<number | undefined> {
     const key = leaderKey(partition);
-    const put = { put: key, value: encodeRecord({ node: this.#name, pid: null }), lease: this.#lease };
+    const put = { put: key, value: encodeRegistryRecord({ node: this.#name, pid: null }), lease: this.#lease };
     const { succeeded, revision } = await this.#kv.transact(
       [key, ROLLBACK_KEY].map((absent) => ({ key: absent, createRevision: 0 })),
       [put],
@@ -74,7 +74,7 @@ export class NodeSession {
   /** Tells the other nodes which process serves a partition, or with null that none does now. */
   async publish(partition: number, revision: number, pid: number | null): Promise<void> {
     const key = leaderKey(partition);
-    const put = { put: key, value: encodeRecord({ node: this.#name, pid }), lease: this.#lease };
+    const put = { put: key, value: encodeRegistryRecord({ node: this.#name, pid }), lease: this.#lease };
     await this.#kv.transact([{ key, createRevision: revision }], [put]);
   }
 

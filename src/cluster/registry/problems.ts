@@ -5,7 +5,7 @@ import { OperatingError } from '../../base/errors.js';
 import { withoutBrackets } from '../../base/net/proxies.js';
 import { plural } from '../../base/plural.js';
 import { partitionNames } from '../../pool/config/partition-name.js';
-import type { Registry } from './registry.js';
+import type { ClusterRegistry } from './registry.js';
 import { etcdProblems, holderReports, type Machines } from './report.js';
 
 /**
@@ -25,13 +25,13 @@ function problem(
   return { code, subject, health, message };
 }
 
-export function laggingNodes(registry: Registry, partition: number): string[] {
+export function laggingNodes(registry: ClusterRegistry, partition: number): string[] {
   const leader = registry.leaders.get(partition)?.node;
   const behind = holderReports(registry, partition).filter(({ node, state }) => state === 'behind' && node !== leader);
   return behind.map(({ node }) => node);
 }
 
-function* nodeProblems(registry: Registry): Generator<ClusterProblem> {
+function* nodeProblems(registry: ClusterRegistry): Generator<ClusterProblem> {
   const { nodes, alive, config } = registry;
   for (const node of nodes.keys()) {
     if (!alive.has(node)) yield problem('node-offline', node, `Node "${node}" is offline.`);
@@ -69,7 +69,7 @@ function* memberProblems({ etcd, hosts = [] }: Machines): Generator<ClusterProbl
 }
 
 /** @param machines or why they could not be read */
-export function problemsOfCluster(registry: Registry, machines: Machines | OperatingError): ClusterProblem[] {
+export function problemsOfCluster(registry: ClusterRegistry, machines: Machines | OperatingError): ClusterProblem[] {
   if (machines instanceof OperatingError) {
     return [
       problem('etcd', '', `etcd does not answer this node: ${machines.message}.`, 'failing'),
@@ -94,7 +94,7 @@ function zonesToSpare(zones: readonly string[], needed: number): number {
 }
 
 /** Returns how many zones etcd and the nodes can lose, or null if the place of a member is unknown. */
-export function zonesOfServices({ nodes, alive }: Registry, { etcd, hosts = [] }: Machines): number | null {
+export function zonesOfServices({ nodes, alive }: ClusterRegistry, { etcd, hosts = [] }: Machines): number | null {
   // No zone has a space in its name.
   const zoneOfMachine = (name: string, zone: string | undefined): string => zone ?? `machine ${name}`;
   const zoneOfMember = ({ url }: EtcdReport): string | undefined => {

@@ -83,12 +83,15 @@ export type NodeRecord = v.InferOutput<typeof nodeSchema>;
 export type AliveRecord = v.InferOutput<typeof aliveSchema>;
 export type LeaderRecord = v.InferOutput<typeof leaderSchema>;
 
-export function encodeRecord(record: object): Buffer {
+export function encodeRegistryRecord(record: object): Buffer {
   return Buffer.from(JSON.stringify(record));
 }
 
 /** The message never quotes the value, which may hold the secret. @throws OperatingError EBADMSG */
-export function decodeRecord<Output>(schema: v.GenericSchema<unknown, Output>, { key, value }: StoredValue): Output {
+export function decodeRegistryRecord<Output>(
+  schema: v.GenericSchema<unknown, Output>,
+  { key, value }: StoredValue,
+): Output {
   const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), value.toString());
   if (parsed.success) return parsed.output;
   throw new OperatingError('EBADMSG', `the key ${key} in etcd is damaged, or a newer version of Ostraka wrote it`);

@@ -1,7 +1,7 @@
 /** Reads the whole registry of a cluster at one revision. */
 import { OperatingError } from '../../base/errors.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import { prefixEnd, type KeyValueStore, type LogEtcdRecord, type StoredValue } from '../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore, type LogEtcdRecord, type StoredValue } from '../api/key-value.js';
 import {
   ALIVE_PREFIX,
   CONFIG_KEY,
@@ -19,7 +19,7 @@ import {
   aliveSchema,
   CONFIG_VERSION,
   configSchema,
-  decodeRecord,
+  decodeRegistryRecord,
   leaderSchema,
   nodeSchema,
   placementSchema,
@@ -39,7 +39,7 @@ export interface Leader extends LeaderRecord {
 }
 
 /** A cluster's configuration, nodes and leaders, as etcd has them at one revision. */
-export interface Registry {
+export interface ClusterRegistry {
   readonly revision: number;
   readonly config: ClusterConfig;
   /** By name, in the order of the names. */
@@ -49,7 +49,8 @@ export interface Registry {
   /** The node that the operator chose for a partition. */
   readonly preferred: ReadonlyMap<number, string>;
   /**
-   * The stored placement of the replicas, which `holdersOf` interprets. Its revision is 0 until a node has written it.
+   * The stored placement of the replicas, which `listReplicaHolders` interprets. Its revision is 0 until a node has
+   * written it.
    */
   readonly placement: { readonly holders: readonly (readonly string[])[]; readonly revision: number };
   /** Settings that all nodes share, by name. The registry does not interpret them. */
@@ -63,12 +64,12 @@ export interface Registry {
  * Returns undefined if etcd holds no such cluster.
  * @throws OperatingError EBADMSG, and the errors of `KeyValueStore`
  */
-export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefined> {
-  const { revision, values } = await kv.transact([], [{ get: REGISTRY_PREFIX, end: prefixEnd(REGISTRY_PREFIX) }]);
+export async function findRegistry(kv: KeyValueStore): Promise<ClusterRegistry | undefined> {
+  const { revision, values } = await kv.transact([], [{ get: REGISTRY_PREFIX, end: textPrefixEnd(REGISTRY_PREFIX) }]);
   const [all = []] = values;
   const stored = all.find(({ key }) => key === CONFIG_KEY);
   if (stored === undefined) return undefined;
-  const config = decodeRecord(configSchema, stored);
+  const config = decodeRegistryRecord(configSchema, stored);
   if (config.version > CONFIG_VERSION.severalEtcds) {
     throw new OperatingError('ENOTSUP', `cluster "${config.name}" needs a newer version of Ostraka`, {
       hint: 'Upgrade this machine.',
@@ -77,7 +78,7 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
   const below = (prefix: string): [string, StoredValue][] =>
     all.filter(({ key }) => key.startsWith(prefix)).map((value) => [value.key.slice(prefix.length), value]);
   const leader = (value: StoredValue): Leader => ({
-    ...decodeRecord(leaderSchema, value),
+    ...decodeRegistryRecord(leaderSchema, value),
     revision: value.createRevision,
   });
   const rollback = all.find(({ key }) => key === ROLLBACK_KEY);
@@ -85,24 +86,27 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
   return {
     revision,
     config,
-    nodes: new Map(below(NODES_PREFIX).map(([name, value]) => [name, decodeRecord(nodeSchema, value)])),
-    alive: new Map(below(ALIVE_PREFIX).map(([name, value]) => [name, decodeRecord(aliveSchema, value)])),
+    nodes: new Map(below(NODES_PREFIX).map(([name, value]) => [name, decodeRegistryRecord(nodeSchema, value)])),
+    alive: new Map(below(ALIVE_PREFIX).map(([name, value]) => [name, decodeRegistryRecord(aliveSchema, value)])),
     leaders: new Map(below(LEADERS_PREFIX).map(([number, value]) => [Number(number), leader(value)])),
     preferred: new Map(
-      below(PREFERRED_PREFIX).map(([number, value]) => [Number(number), decodeRecord(preferredSchema, value).node]),
+      below(PREFERRED_PREFIX).map(([number, value]) => [
+        Number(number),
+        decodeRegistryRecord(preferredSchema, value).node,
+      ]),
     ),
     placement: {
-      holders: placement ? decodeRecord(placementSchema, placement).holders : [],
+      holders: placement ? decodeRegistryRecord(placementSchema, placement).holders : [],
       revision: placement?.modRevision ?? 0,
     },
     settings: new Map(below(SETTINGS_PREFIX)),
     logEtcds: decodeLogEtcds(all.find(({ key }) => key === LOG_ETCDS_KEY)),
-    rollback: rollback && decodeRecord(rollbackSchema, rollback),
+    rollback: rollback && decodeRegistryRecord(rollbackSchema, rollback),
   };
 }
 
 /** @throws OperatingError ENOENT if etcd holds no such cluster; otherwise as `findRegistry` */
-export async function readRegistry(kv: KeyValueStore): Promise<Registry> {
+export async function readRegistry(kv: KeyValueStore): Promise<ClusterRegistry> {
   const registry = await findRegistry(kv);
   if (registry !== undefined) return registry;
   const summary = 'etcd holds no cluster of this name';
@@ -113,6 +117,6 @@ export async function readRegistry(kv: KeyValueStore): Promise<Registry> {
 }
 
 /** Returns the numbers of all partitions. */
-export function partitionsOf({ partitions }: Pick<ClusterConfig, 'partitions'>): number[] {
+export function listPartitions({ partitions }: Pick<ClusterConfig, 'partitions'>): number[] {
   return Array.from({ length: partitions }, (_, number) => number);
 }

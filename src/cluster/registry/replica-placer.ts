@@ -6,19 +6,19 @@ import type { Clock } from '../../base/async/clock.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { PLACEMENT_KEY, ROLLBACK_KEY } from '../api/keys.js';
 import { FULL_NODE_REST_MS, NODE_GONE_MS } from '../limits.js';
-import { encodeRecord } from './records.js';
-import type { Registry } from './registry.js';
+import { encodeRegistryRecord } from './records.js';
+import type { ClusterRegistry } from './registry.js';
 import { planReplicas, runningNodes } from './replica-plan.js';
 
 /** Returns the node that writes the placement. A node of release 0.2.0 cannot. */
-export function placingNode(registry: Registry): string | undefined {
+export function placingNode(registry: ClusterRegistry): string | undefined {
   return runningNodes(registry).find((name) => registry.alive.get(name)?.replicas !== undefined);
 }
 
 export class ReplicaPlacer {
   #awaySinceMs = new Map<string, number>();
   readonly #lastFullMs = new Map<string, number>();
-  #last: Registry | undefined;
+  #last: ClusterRegistry | undefined;
 
   constructor(
     private readonly kv: Pick<KeyValueStore, 'transact'>,
@@ -27,7 +27,7 @@ export class ReplicaPlacer {
   ) {}
 
   /** @param registry undefined while etcd cannot be read @throws OperatingError as `KeyValueStore` */
-  async update(registry: Registry | undefined): Promise<void> {
+  async update(registry: ClusterRegistry | undefined): Promise<void> {
     if (registry === this.#last) return;
     this.#last = registry;
     // An outage that keeps this node from registering keeps the others from it too.
@@ -50,6 +50,6 @@ export class ReplicaPlacer {
       { key: PLACEMENT_KEY, modRevision: placement.revision },
       { key: ROLLBACK_KEY, createRevision: 0 },
     ];
-    await this.kv.transact(conditions, [{ put: PLACEMENT_KEY, value: encodeRecord({ holders }) }]);
+    await this.kv.transact(conditions, [{ put: PLACEMENT_KEY, value: encodeRegistryRecord({ holders }) }]);
   }
 }

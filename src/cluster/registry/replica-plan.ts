@@ -2,7 +2,7 @@
  * Decides which nodes should hold the replicas of each partition. The plan affects only speed and balance: the log and
  * the checkpoints hold the index, and any node can load it from them.
  */
-import { partitionsOf, type Registry } from './registry.js';
+import { listPartitions, type ClusterRegistry } from './registry.js';
 
 /** A leader and two followers. */
 const HOLDERS = 3;
@@ -11,19 +11,19 @@ const HOLDERS = 3;
 const GAIN = { preferred: 1e8, gone: 1e6, zone: 1e4, replica: 10 } as const;
 
 /** Returns the nodes that should hold a partition's replicas. */
-export function holdersOf({ nodes, placement }: Registry, partition: number): string[] {
+export function listReplicaHolders({ nodes, placement }: ClusterRegistry, partition: number): string[] {
   return nodes.size <= HOLDERS
     ? [...nodes.keys()]
     : (placement.holders[partition] ?? []).filter((name) => nodes.has(name));
 }
 
 /** A running node has a replica, or is loading one. A node of release 0.2.0 has all of them. */
-export function hasReplica({ alive }: Registry, node: string, partition: number): boolean {
+export function hasReplica({ alive }: ClusterRegistry, node: string, partition: number): boolean {
   const running = alive.get(node);
   return running !== undefined && (running.replicas?.includes(partition) ?? true);
 }
 
-export function isUpToDate({ alive }: Registry, node: string, partition: number): boolean {
+export function isUpToDate({ alive }: ClusterRegistry, node: string, partition: number): boolean {
   return alive.get(node)?.upToDate.includes(partition) === true;
 }
 
@@ -31,15 +31,15 @@ export function isUpToDate({ alive }: Registry, node: string, partition: number)
  * The partition no longer needs a replica on this node, because three others should hold it and all of them have caught
  * up.
  */
-export function isRelieved(registry: Registry, node: string, partition: number): boolean {
-  const holders = holdersOf(registry, partition);
+export function isRelieved(registry: ClusterRegistry, node: string, partition: number): boolean {
+  const holders = listReplicaHolders(registry, partition);
   if (registry.rollback !== undefined || holders.length < HOLDERS || registry.preferred.get(partition) === node) {
     return false;
   }
   return holders.every((holder) => holder !== node && isUpToDate(registry, holder, partition));
 }
 
-export function runningNodes({ nodes, alive }: Registry): string[] {
+export function runningNodes({ nodes, alive }: ClusterRegistry): string[] {
   return [...alive.keys()].filter((name) => nodes.has(name));
 }
 
@@ -47,9 +47,9 @@ export function runningNodes({ nodes, alive }: Registry): string[] {
  * Returns the running nodes in the order in which they should take a partition that has no leader. It differs between
  * partitions.
  */
-export function lineOfSuccession(registry: Registry, partition: number): string[] {
+export function lineOfSuccession(registry: ClusterRegistry, partition: number): string[] {
   const running = runningNodes(registry);
-  const holders = holdersOf(registry, partition);
+  const holders = listReplicaHolders(registry, partition);
   const first = partition % running.length;
   const isReady = (name: string): number => Number(holders.includes(name) || hasReplica(registry, name, partition));
   return [...running.slice(first), ...running.slice(0, first)].sort((a, b) => isReady(b) - isReady(a));
@@ -69,10 +69,10 @@ class ReplicaPlanner {
   readonly #running: string[];
 
   constructor(
-    private readonly registry: Registry,
+    private readonly registry: ClusterRegistry,
     private readonly gone: ReadonlySet<string>,
   ) {
-    this.#plan = partitionsOf(registry.config).map((partition) => holdersOf(registry, partition));
+    this.#plan = listPartitions(registry.config).map((partition) => listReplicaHolders(registry, partition));
     this.#running = runningNodes(registry).filter((name) => !gone.has(name));
     for (const name of this.#plan.flat()) this.#count(name, 1);
   }
@@ -160,6 +160,6 @@ class ReplicaPlanner {
  * that is gone, into a further zone, or to a node that has at least two replicas fewer.
  * @param gone the nodes that have not been running for a long time, or have no room
  */
-export function planReplicas(registry: Registry, gone: ReadonlySet<string>): string[][] {
+export function planReplicas(registry: ClusterRegistry, gone: ReadonlySet<string>): string[][] {
   return new ReplicaPlanner(registry, gone).run();
 }

@@ -7,14 +7,14 @@ import type {
   PartitionReport,
 } from '../../admin/monitoring/api/cluster-report.js';
 import { FULL_HINT, type KeyValueStore } from '../api/key-value.js';
-import { logEtcdOf } from '../api/log-etcds.js';
+import { findLogEtcd } from '../api/log-etcds.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { findHosts, type HostRecord, hostReports, presentHosts } from './hosts.js';
-import { partitionsOf, readRegistry, type Registry } from './registry.js';
-import { hasReplica, holdersOf, isUpToDate } from './replica-plan.js';
+import { listPartitions, readRegistry, type ClusterRegistry } from './registry.js';
+import { hasReplica, listReplicaHolders, isUpToDate } from './replica-plan.js';
 import { rollbackProblem } from './rollback.js';
 
-function nodeReports({ nodes, alive, leaders }: Registry): NodeReport[] {
+function nodeReports({ nodes, alive, leaders }: ClusterRegistry): NodeReport[] {
   return [...nodes].map(([name, { zone, host, port }]) => {
     const running = alive.get(name);
     return {
@@ -32,8 +32,8 @@ function nodeReports({ nodes, alive, leaders }: Registry): NodeReport[] {
   });
 }
 
-export function holderReports(registry: Registry, partition: number): HolderReport[] {
-  const holders = holdersOf(registry, partition);
+export function holderReports(registry: ClusterRegistry, partition: number): HolderReport[] {
+  const holders = listReplicaHolders(registry, partition);
   return [...registry.nodes.keys()].flatMap((node): HolderReport[] => {
     if (!holders.includes(node)) return hasReplica(registry, node, partition) ? [{ node, state: 'extra' }] : [];
     if (isUpToDate(registry, node, partition)) return [{ node, state: 'current' }];
@@ -41,11 +41,11 @@ export function holderReports(registry: Registry, partition: number): HolderRepo
   });
 }
 
-function partitionReports(registry: Registry): PartitionReport[] {
+function partitionReports(registry: ClusterRegistry): PartitionReport[] {
   const { config, leaders, preferred } = registry;
-  return partitionsOf(config).map((number) => {
+  return listPartitions(config).map((number) => {
     const { node = null, pid = null } = leaders.get(number) ?? {};
-    const logEtcd = logEtcdOf(registry.logEtcds, number);
+    const logEtcd = findLogEtcd(registry.logEtcds, number);
     return {
       number,
       ...(logEtcd && { log_etcd: logEtcd.name }),
@@ -83,7 +83,7 @@ function alarmProblem(alarm: string, label: string | undefined): string {
     : `${etcd} has raised the alarm ${alarm}. See "etcdctl alarm list".`;
 }
 
-export function etcdProblems({ rollback, logEtcds = [] }: Registry, etcd: readonly EtcdReport[]): string[] {
+export function etcdProblems({ rollback, logEtcds = [] }: ClusterRegistry, etcd: readonly EtcdReport[]): string[] {
   const alarms = new Set(etcd.flatMap((member) => member.alarms.map((alarm) => alarmProblem(alarm, member.label))));
   const away = logEtcds
     .filter(({ name }) => !etcd.some(({ label, online }) => label === name && online))
@@ -107,7 +107,7 @@ export async function readMachines(kv: KeyValueStore): Promise<Machines> {
   return { etcd, hosts, records: presentHosts(found.list) };
 }
 
-function fullNodes({ alive }: Registry): string[] {
+function fullNodes({ alive }: ClusterRegistry): string[] {
   const full = [...alive].filter(([, record]) => record.full === true);
   return full.map(
     ([name]) => `The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`,

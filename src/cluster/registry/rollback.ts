@@ -3,9 +3,9 @@
  * evidence from one partition halts all of them. Only `ostraka recover` removes the record.
  */
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import { prefixEnd, type Operation } from '../api/key-value.js';
+import { textPrefixEnd, type KeyValueOperation } from '../api/key-value.js';
 import { LEADERS_PREFIX, ROLLBACK_KEY } from '../api/keys.js';
-import { encodeRecord, type RollbackRecord } from './records.js';
+import { encodeRegistryRecord, type RollbackRecord } from './records.js';
 
 const HINT =
   'The cluster serves and frees nothing. Start every node, wait until "ostraka cluster status" shows each as halted, ' +
@@ -14,10 +14,10 @@ const HINT =
 /**
  * Returns the operations that record a rollback and end every leadership. No node can campaign while the record exists.
  */
-export function haltOperations(record: RollbackRecord): Operation[] {
+export function haltOperations(record: RollbackRecord): KeyValueOperation[] {
   return [
-    { put: ROLLBACK_KEY, value: encodeRecord(record) },
-    { delete: LEADERS_PREFIX, end: prefixEnd(LEADERS_PREFIX) },
+    { put: ROLLBACK_KEY, value: encodeRegistryRecord(record) },
+    { delete: LEADERS_PREFIX, end: textPrefixEnd(LEADERS_PREFIX) },
   ];
 }
 

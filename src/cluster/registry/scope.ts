@@ -4,16 +4,16 @@
  */
 import { Buffer } from 'node:buffer';
 import { SETTINGS_PREFIX } from '../api/keys.js';
-import type { Registry } from './registry.js';
-import type { Scope } from '../../pool/config/cluster-settings.js';
+import type { ClusterRegistry } from './registry.js';
+import type { ClusterNameScope } from '../../pool/config/cluster-settings.js';
 
 const NAME = 'scope';
 
-export function scopeOf({ settings }: Pick<Registry, 'settings'>): Scope {
+export function readClusterScope({ settings }: Pick<ClusterRegistry, 'settings'>): ClusterNameScope {
   return Buffer.from(settings.get(NAME)?.value ?? []).toString() === 'all' ? 'all' : 'one';
 }
 
-export const putScope = (scope: Scope): { put: string; value: Buffer } => ({
+export const putScope = (scope: ClusterNameScope): { put: string; value: Buffer } => ({
   put: SETTINGS_PREFIX + NAME,
   value: Buffer.from(scope),
 });

@@ -12,11 +12,11 @@ import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure, type OperatingError } from '../../base/errors.js';
-import type { Condition, KeyValueStore, Operation, Outcome } from '../api/key-value.js';
+import type { RevisionCondition, KeyValueStore, KeyValueOperation, KeyValueOutcome } from '../api/key-value.js';
 import { fenceKey, notedStampKey, partitionOfKey, stampKey } from '../api/keys.js';
-import type { Leadership } from '../api/leadership.js';
+import type { PartitionLeadership } from '../api/leadership.js';
 import { fencedLeadership, type LeadershipOptions } from '../etcd/fenced-leadership.js';
-import { keysOf, mixedKeys } from '../etcd/routed-store.js';
+import { listTouchedKeys, mixedKeys } from '../etcd/routed-store.js';
 import { STAMP_CHECK_MS } from '../limits.js';
 import { haltOperations, rollbackError } from './rollback.js';
 
@@ -35,7 +35,7 @@ export async function takeFence(
   partition: number,
   holder: string,
   confirm: () => Promise<unknown>,
-): Promise<Condition> {
+): Promise<RevisionCondition> {
   const key = fenceKey(partition);
   for (;;) {
     const found = (await kv.transact([], [{ get: key }])).values[0]?.[0];
@@ -47,7 +47,7 @@ export async function takeFence(
   }
 }
 
-class SplitLeadership implements Leadership {
+class SplitLeadership implements PartitionLeadership {
   readonly partition: number;
   readonly lost: Promise<OperatingError>;
   readonly #stamping = new Mutex();
@@ -79,9 +79,12 @@ class SplitLeadership implements Leadership {
     this.#stopChecking = repeatEvery(this.options.clock, STAMP_CHECK_MS, check);
   }
 
-  async transact(operations: readonly Operation[], conditions: readonly Condition[] = []): Promise<Outcome> {
+  async transact(
+    operations: readonly KeyValueOperation[],
+    conditions: readonly RevisionCondition[] = [],
+  ): Promise<KeyValueOutcome> {
     if (this.#ended !== undefined) throw this.#ended;
-    const keys = keysOf(conditions, operations);
+    const keys = listTouchedKeys(conditions, operations);
     const own = keys.filter((key) => partitionOfKey(key) === this.partition).length;
     if (own === keys.length) return this.inLog.transact(operations, conditions);
     if (own > 0) throw mixedKeys(keys);
@@ -100,7 +103,10 @@ class SplitLeadership implements Leadership {
     this.inLog.close();
   }
 
-  async #changeFirst(operations: readonly Operation[], conditions: readonly Condition[]): Promise<Outcome> {
+  async #changeFirst(
+    operations: readonly KeyValueOperation[],
+    conditions: readonly RevisionCondition[],
+  ): Promise<KeyValueOutcome> {
     const key = stampKey(this.partition);
     for (;;) {
       // A new stamp must not cover up the loss of the last one.

@@ -4,10 +4,10 @@ import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
-import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { REGISTRY_PREFIX } from '../api/keys.js';
 import { RegularRead, watchKeys } from '../api/regular-read.js';
-import { readRegistry, type Registry } from './registry.js';
+import { readRegistry, type ClusterRegistry } from './registry.js';
 import { rollbackError } from './rollback.js';
 
 /** Unless the connection is steady, the registry is also read this often. */
@@ -20,14 +20,14 @@ export class WatchedCluster implements ClusterView {
   readonly #closed = new AbortController();
   readonly #waiting = new Set<() => void>();
   readonly #stopReading: Cancel;
-  #registry: Registry;
+  #registry: ClusterRegistry;
   /** A node that was removed keeps its address here while it hands its partitions over. */
-  #addresses: Registry['nodes'];
+  #addresses: ClusterRegistry['nodes'];
   #failure: OperatingError | undefined;
   #reading: Promise<void> | undefined;
   #outdated = false;
 
-  constructor(kv: KeyValueStore, clock: Clock, registry: Registry) {
+  constructor(kv: KeyValueStore, clock: Clock, registry: ClusterRegistry) {
     this.#kv = kv;
     this.#registry = registry;
     this.#addresses = registry.nodes;
@@ -36,11 +36,11 @@ export class WatchedCluster implements ClusterView {
       if (this.#failure !== undefined) regular.expire();
       return regular.ifDue(() => this.refresh());
     });
-    const keys = { start: REGISTRY_PREFIX, end: prefixEnd(REGISTRY_PREFIX) };
+    const keys = { start: REGISTRY_PREFIX, end: textPrefixEnd(REGISTRY_PREFIX) };
     void watchKeys({ kv, clock, ...keys, signal: this.#closed.signal }, () => void this.refresh());
   }
 
-  get registry(): Registry {
+  get registry(): ClusterRegistry {
     return this.#registry;
   }
 

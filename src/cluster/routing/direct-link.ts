@@ -15,7 +15,7 @@ export interface TransferSockets {
 }
 
 /** Opens direct transfers through this node's transfer workers. */
-export interface Transfers {
+export interface DirectTransfers {
   /** Returns true if the leader of this partition should be offered a direct transfer now. */
   offers(partition: number): boolean;
   /** @param skipBytes the start of a download that the client has already @throws OperatingError */

@@ -8,18 +8,18 @@ import { freePiece } from '../../base/data/chunk-queue.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
-import { ClusterError, summaryOf } from '../../frontend/s3/api/partition.js';
+import { ClusterError, findClusterSummary } from '../../frontend/s3/api/partition.js';
 import { envelopeLine, HOP_HEADERS, unavailable, type Envelope } from '../../frontend/s3/http/hop.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
 import { Hold } from '../peers/hold.js';
 import type { Peers } from '../peers/peers.js';
 import type { ConnectionPool } from './connection-pool.js';
-import { DirectLink, type Transfers } from './direct-link.js';
+import { DirectLink, type DirectTransfers } from './direct-link.js';
 import type { LeaderConnection, ResponseHead } from './leader-connection.js';
 import { READ_RESENDS_MAX, REDIRECTIONS_MAX } from './limits.js';
 
 /** A body that is read as the leader takes it. */
-export interface StreamedBody {
+export interface ForwardedBody {
   readonly chunked: boolean;
   /** @throws S3Error */
   next(): Promise<Uint8Array | undefined>;
@@ -34,7 +34,7 @@ export interface ForwardedRequest {
   readonly url: string;
   /** Names and values, alternating. They are valid HTTP, and announce the body. */
   readonly rawHeaders: readonly string[];
-  readonly body: Buffer | StreamedBody;
+  readonly body: Buffer | ForwardedBody;
   readonly envelope: Omit<Envelope, 'token' | 'waits' | 'direct'>;
   /** Returns the partition to ask. It is called for each attempt, until a server names one. */
   readonly partition: () => number;
@@ -83,7 +83,7 @@ export class Forwarding {
     private readonly peers: Peers,
     private readonly pool: ConnectionPool,
     private readonly request: ForwardedRequest,
-    private transfers?: Transfers,
+    private transfers?: DirectTransfers,
   ) {}
 
   /** The caller must call `close` in any case. @throws S3Error */
@@ -166,7 +166,7 @@ export class Forwarding {
         return message;
       }
       if (this.#mayRepeatRead()) return message;
-      const summary = summaryOf(this.peers.view.failure ?? this.peers.view.whyLeaderless(partition));
+      const summary = findClusterSummary(this.peers.view.failure ?? this.peers.view.whyLeaderless(partition));
       const etcd = summary === undefined ? '' : `${summary}, `;
       throw unavailable(`${etcd}the connection to the leader was lost, and the request may have taken effect`, message);
     }
@@ -218,7 +218,7 @@ export class Forwarding {
     const text = this.#requestHead(connection, !isSmall);
     void (isSmall && body.length > 0 ? connection.write(text, body) : connection.write(text));
     const upload: { sent: boolean; failure?: unknown } = { sent: isSmall };
-    const stream = (to: LeaderConnection, from: StreamedBody): Promise<void> => {
+    const stream = (to: LeaderConnection, from: ForwardedBody): Promise<void> => {
       this.#streamed = true;
       return sendBody(to, from, () => (upload.sent = true));
     };
@@ -312,7 +312,7 @@ export class Forwarding {
 }
 
 /** @param ended is called when the client has sent all of the body */
-async function sendBody(connection: LeaderConnection, body: StreamedBody, ended: () => void): Promise<void> {
+async function sendBody(connection: LeaderConnection, body: ForwardedBody, ended: () => void): Promise<void> {
   for (let piece = await body.next(); piece !== undefined; piece = await body.next()) {
     if (piece.length === 0) continue;
     if (body.chunked) await connection.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n');

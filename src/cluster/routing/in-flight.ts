@@ -3,11 +3,11 @@
  * only they know the signers. Requests of strangers are counted apart, so that they cannot take the places of clients
  * that have shown a valid signature.
  */
-import type { Limits, Refusals } from '../../frontend/s3/api/load.js';
+import type { S3Limits, Refusals } from '../../frontend/s3/api/load.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
 
 /** A request's slot among those that a router holds or forwards. */
-export interface Place {
+export interface RequestSlot {
   /** Moves the request out of the count of strangers. */
   verify(): void;
   /** Lets another stranger take the place, by calling `evict`. A slow body would otherwise keep new clients out. */
@@ -28,19 +28,19 @@ class Count {
   }
 }
 
-export class InFlight {
+export class RequestSlots {
   readonly #known = new Count();
   readonly #strangers = new Count();
   /** The places on offer, oldest first, each with its address. */
   readonly #offered = new Map<() => void, string>();
 
   constructor(
-    private readonly limits: Limits,
+    private readonly limits: S3Limits,
     private readonly refusals: Refusals,
   ) {}
 
   /** @throws S3Error SlowDown */
-  enter(group: string, isKnown: boolean): Place {
+  enter(group: string, isKnown: boolean): RequestSlot {
     const first = isKnown ? this.#known : this.#strangers;
     if ((first.byAddress.get(group) ?? 0) >= this.limits.address_requests) {
       this.#makeRoom('address_requests', isKnown, group);

@@ -5,20 +5,20 @@
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { randomIdText } from '../../base/data/ids.js';
-import type { Client } from '../../frontend/s3/api/caller.js';
+import type { RequestPeer } from '../../frontend/s3/api/caller.js';
 import type { Compat, S3Response } from '../../frontend/s3/api/exchange.js';
-import type { BodyBytes, Limits } from '../../frontend/s3/api/load.js';
+import type { BodyBytes, S3Limits } from '../../frontend/s3/api/load.js';
 import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
 import type { ScreenedRequest } from '../../frontend/s3/api/site.js';
-import type { Connection } from '../../frontend/s3/http/connection.js';
-import { checkHeaderCount, type Arrival } from '../../frontend/s3/http/dispatcher.js';
-import { Incoming } from '../../frontend/s3/http/incoming.js';
-import { listenWith, type ListenerOptions, type Responder } from '../../frontend/s3/http/listener.js';
-import { errorDocument, Outgoing } from '../../frontend/s3/http/outgoing.js';
+import type { HttpConnection } from '../../frontend/s3/http/connection.js';
+import { checkHeaderCount, type AcceptedRequest } from '../../frontend/s3/http/dispatcher.js';
+import { HttpRequestReader } from '../../frontend/s3/http/incoming.js';
+import { startListener, type ListenerOptions, type Responder } from '../../frontend/s3/http/listener.js';
+import { errorDocument, HttpResponseWriter } from '../../frontend/s3/http/outgoing.js';
 import { screenedRequest } from '../../frontend/s3/http/site-request.js';
 import { Ticket } from '../../frontend/s3/http/ticket.js';
 import { addressGroup, type Proxies } from '../../frontend/s3/overload/addresses.js';
-import type { Admission } from '../../frontend/s3/overload/admission.js';
+import type { RequestAdmission } from '../../frontend/s3/overload/admission.js';
 import { asS3Error, S3Error } from '../../frontend/s3/protocol/errors.js';
 import { FAILURE_LOG_MS, HEADERS_MS, STALL_MS } from '../../frontend/s3/protocol/limits.js';
 import { storedTarget } from '../../frontend/s3/protocol/leading-slashes.js';
@@ -27,9 +27,9 @@ import { bucketOfSite, errorPage, parseSiteTarget, WEBSITE_HOP } from '../../fro
 import type { BucketLocator } from '../partitions/bucket-map.js';
 import type { Peers } from '../peers/peers.js';
 import { ConnectionPool } from './connection-pool.js';
-import type { Transfers } from './direct-link.js';
-import { Forwarding, type ForwardedRequest, type StreamedBody } from './forwarding.js';
-import { InFlight, type Place } from './in-flight.js';
+import type { DirectTransfers } from './direct-link.js';
+import { Forwarding, type ForwardedRequest, type ForwardedBody } from './forwarding.js';
+import { RequestSlots, type RequestSlot } from './in-flight.js';
 import { ROUTER_GRACE_MS, SMALL_BODY_BYTES, UNVERIFIED_BODY_BYTES } from './limits.js';
 
 export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partition'> {
@@ -39,7 +39,7 @@ export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partitio
   readonly peers: Peers;
   readonly buckets: BucketLocator;
   /** The node's direct transfers. Without them, all content passes through the leaders. */
-  readonly transfers?: Transfers | undefined;
+  readonly transfers?: DirectTransfers | undefined;
   /** The host names of websites. With this, the router serves the websites of buckets. */
   readonly websites?: WebsiteHosts | undefined;
   /**
@@ -67,8 +67,8 @@ function headersToForward(
  * @throws S3Error
  */
 async function bodyOf(
-  { connection, awaitsContinue }: Arrival,
-  incoming: Incoming,
+  { connection, awaitsContinue }: AcceptedRequest,
+  incoming: HttpRequestReader,
   streams: () => void,
 ): Promise<ForwardedRequest['body']> {
   const { length, headers } = incoming;
@@ -95,7 +95,7 @@ async function bodyOf(
 }
 
 /** The leader applies its own deadline to a body that precedes its signature. */
-function streamedBody(connection: Connection, incoming: Incoming, streams: () => void): StreamedBody {
+function streamedBody(connection: HttpConnection, incoming: HttpRequestReader, streams: () => void): ForwardedBody {
   return {
     chunked: incoming.length === Infinity,
     next: () => {
@@ -117,20 +117,20 @@ class Router implements Responder {
   readonly bytesInFlight: BodyBytes = { bytesIn: 0, bytesOut: 0 };
   readonly #domain: string | undefined;
   readonly #idPrefix: string;
-  readonly #inFlight: InFlight;
+  readonly #inFlight: RequestSlots;
   #requests = 0;
   #loggedMs = -Infinity;
 
   constructor(
     private readonly options: RouterOptions,
     private readonly pool: ConnectionPool,
-    private readonly admission: Admission,
+    private readonly admission: RequestAdmission,
     private readonly proxies: Proxies,
-    limits: Limits,
+    limits: S3Limits,
   ) {
     this.#domain = options.domain?.toLowerCase();
     this.#idPrefix = randomIdText(options.random, 4);
-    this.#inFlight = new InFlight(limits, admission.refusals);
+    this.#inFlight = new RequestSlots(limits, admission.refusals);
   }
 
   nextId(): string {
@@ -138,12 +138,12 @@ class Router implements Responder {
     return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
   }
 
-  async dispatch(arrival: Arrival): Promise<void> {
+  async dispatch(arrival: AcceptedRequest): Promise<void> {
     const { connection, request, response, awaitsContinue } = arrival;
     const ticket = new Ticket(this.admission, connection);
-    const incoming = new Incoming(connection, ticket, request, response, awaitsContinue);
-    const outgoing = new Outgoing(connection, ticket, incoming, response, this);
-    let place: Place | undefined;
+    const incoming = new HttpRequestReader(connection, ticket, request, response, awaitsContinue);
+    const outgoing = new HttpResponseWriter(connection, ticket, incoming, response, this);
+    let place: RequestSlot | undefined;
     let forwarding: Forwarding | undefined;
     const end = (): void => {
       forwarding?.close();
@@ -186,9 +186,9 @@ class Router implements Responder {
   }
 
   async #describe(
-    arrival: Arrival,
-    incoming: Incoming,
-    client: Client,
+    arrival: AcceptedRequest,
+    incoming: HttpRequestReader,
+    client: RequestPeer,
     streams: () => void,
   ): Promise<Omit<ForwardedRequest, 'signed'>> {
     const { method = '', url = '' } = arrival.request;
@@ -213,7 +213,7 @@ class Router implements Responder {
   }
 
   /** @throws S3Error */
-  #locate(method: string, url: string, { headers }: Incoming, website: string | undefined): () => number {
+  #locate(method: string, url: string, { headers }: HttpRequestReader, website: string | undefined): () => number {
     const { buckets, peers, compat } = this.options;
     const target =
       website === undefined
@@ -248,7 +248,12 @@ class Router implements Responder {
     };
   }
 
-  async #fail(thrown: S3Error, connection: Connection, ticket: Ticket, outgoing: Outgoing): Promise<void> {
+  async #fail(
+    thrown: S3Error,
+    connection: HttpConnection,
+    ticket: Ticket,
+    outgoing: HttpResponseWriter,
+  ): Promise<void> {
     const { clock, log } = this.options;
     if (thrown.status >= 500 && thrown.cause !== undefined && clock.monotonicMs() - this.#loggedMs >= FAILURE_LOG_MS) {
       this.#loggedMs = clock.monotonicMs();
@@ -275,7 +280,7 @@ class Router implements Responder {
 /** @throws OperatingError if the certificate or the address cannot be used */
 export function startRouter(options: RouterOptions): Promise<S3Server> {
   const pool = new ConnectionPool(options.peers, options.console === undefined ? 's3' : 'console');
-  return listenWith(
+  return startListener(
     { graceMs: ROUTER_GRACE_MS, ...options },
     (admission, proxies, limits) => new Router(options, pool, admission, proxies, limits),
     () => pool.close(),

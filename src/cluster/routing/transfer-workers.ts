@@ -12,7 +12,7 @@ import { channelOver } from '../../frontend/s3/direct/protocol.js';
 import { SILENCE_CHECK_MS, SILENT_CHECKS_MAX } from '../../frontend/s3/workers/limits.js';
 import { openListener } from '../../frontend/s3/workers/listening-socket.js';
 import type { LaunchedWorker } from '../../frontend/s3/workers/worker-process.js';
-import type { Transfers, TransferSockets } from './direct-link.js';
+import type { DirectTransfers, TransferSockets } from './direct-link.js';
 import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS, TRANSFERS_PER_WORKER_MAX } from './limits.js';
 
 /** What a transfer worker tells its node. */
@@ -58,7 +58,7 @@ export function connectTransfer(path: string, id: number, skipBytes: number): Tr
   return { control, body };
 }
 
-export class TransferWorkers implements Transfers {
+export class TransferWorkers implements DirectTransfers {
   readonly #workers = new Map<number, Worker>();
   #transfers = 0;
   #lastId = 0;

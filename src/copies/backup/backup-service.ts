@@ -17,14 +17,14 @@ import { BACKUPS_MAX } from '../../pool/limits.js';
 import type { BackupReport, CopiesReport, CopiesReporter } from './common/backup-report.js';
 import { runBackup } from './run/backup-run.js';
 import { dropOwnSnapshots } from './run/own-snapshots.js';
-import { Run } from './run/run.js';
+import { BackupRun } from './run/run.js';
 import { KnownPoints } from './run/vanished-points.js';
 import {
   type Backup,
   BackupRecord,
-  exclusionsOf,
-  isHeldBy,
-  type Settings,
+  backupExclusions,
+  isHeldByGuard,
+  type BackupSettings,
   checkBackupName,
   Definitions,
   noSuchBackup,
@@ -32,8 +32,8 @@ import {
 } from './common/definitions.js';
 import type { OpenPart } from './restore/partitions/choose-parts.js';
 import { refuseEmptyRun } from './restore/points/predecessor.js';
-import { kindOf } from './destinations/kinds.js';
-import { Meter } from './common/meter.js';
+import { destinationKind } from './destinations/kinds.js';
+import { TransferMeter } from './common/meter.js';
 import {
   destinationsOverlap,
   openDestination,
@@ -41,13 +41,13 @@ import {
   withDestination,
 } from './destinations/open-destination.js';
 import { backupReport, checkResult, mirrorReport } from './reports.js';
-import type { CheckResult, PointReport, RunResult } from './common/results.js';
-import { Site, type SiteOptions, type Work } from './common/site.js';
-import type { Delivered, Destination, DestinationOptions } from './destinations/destination.js';
-import { DiskWatch } from './destinations/disk-watch.js';
+import type { BackupCheckResult, PointReport, RunResult } from './common/results.js';
+import { BackupContext, type SiteOptions, type BackupWork } from './common/site.js';
+import type { Delivered, BackupDestination, DestinationOptions } from './destinations/destination.js';
+import { BackupDiskWatch } from './destinations/disk-watch.js';
 import { forgetPoints } from './run/forget.js';
-import { IdleRuns, unchangedAt } from './run/idle-runs.js';
-import { isDue } from './common/schedule.js';
+import { IdleRuns, lastSkipTime } from './run/idle-runs.js';
+import { isBackupDue } from './common/schedule.js';
 import { sentBases } from './common/sent-bases.js';
 import { Verification } from './run/verification.js';
 import { partAddress } from './transfer/part-address.js';
@@ -68,9 +68,9 @@ const DISK_IS_AWAY: readonly string[] = ['ENXIO', 'ENODEV', 'EXDEV', 'ENOTEMPTY'
 /** Only an attempt finds a disk that an automounter would mount. */
 const AWAY_RETRY_MS = 3_600_000;
 
-export type { Settings };
+export type { BackupSettings };
 
-interface AbortableWork extends Work {
+interface AbortableWork extends BackupWork {
   readonly abort: AbortController;
 }
 
@@ -80,27 +80,27 @@ function isSameDestination(a: DestinationAccess, b: DestinationAccess): boolean 
 }
 
 /** Two disks that are meant to be away may have the same mount point. */
-function takeTurns(a: Settings, b: Settings): boolean {
+function takeTurns(a: BackupSettings, b: BackupSettings): boolean {
   const areAway = a.awaySeconds !== undefined && b.awaySeconds !== undefined;
   return areAway && a.target.address === b.target.address && !isSameDestination(a.target, b.target);
 }
 
 /** Other paths or exclusions need a new count of the files, and make the sums since earlier states meaningless. */
-function guardAfterEdit(old: Backup, settings: Settings): Backup['guard'] {
-  const scopeOf = (each: Settings): unknown => [chosenPaths(each), exclusionsOf(each)];
+function guardAfterEdit(old: Backup, settings: BackupSettings): Backup['guard'] {
+  const scopeOf = (each: BackupSettings): unknown => [chosenPaths(each), backupExclusions(each)];
   if (old.guard === undefined || isDeepStrictEqual(scopeOf(old), scopeOf({ ...old, ...settings }))) return old.guard;
   return { ...old.guard, last: { ...old.guard.last, files: undefined }, baselines: [] };
 }
 
 export class BackupService implements CopiesReporter {
-  readonly site: Site;
+  readonly site: BackupContext;
   readonly definitions: Definitions;
   readonly #performing = new Map<AbortableWork, Promise<unknown>>();
   /** What has each backup to itself. */
   readonly #owners = new Map<string, { readonly work: AbortableWork; readonly ended: Promise<unknown> }>();
   readonly #scheduled = new Set<string>();
   readonly #retries = new Map<string, { readonly failures: number; readonly atMs: number }>();
-  readonly #disks = new DiskWatch();
+  readonly #disks = new BackupDiskWatch();
   /** The backups whose disks have come or gone since their last runs began. */
   readonly #changedDisks = new Set<string>();
   readonly #idleRuns: IdleRuns;
@@ -108,7 +108,7 @@ export class BackupService implements CopiesReporter {
   readonly #task: Task;
 
   constructor(options: SiteOptions) {
-    this.site = new Site(options);
+    this.site = new BackupContext(options);
     this.definitions = new Definitions(options.pool.index, options.pool.secrets);
     this.#idleRuns = new IdleRuns(this.site, this.definitions);
     const tasks = options.pool.namespace.tasks.group(options);
@@ -135,7 +135,7 @@ export class BackupService implements CopiesReporter {
       name: `backup/${name}`,
       what: 'a backup',
       state,
-      succeededAt: unchangedAt(backup) ?? lastGood?.at,
+      succeededAt: lastSkipTime(backup) ?? lastGood?.at,
       reason,
     };
   }
@@ -159,7 +159,7 @@ export class BackupService implements CopiesReporter {
   perform<T>(
     connection: AbortSignal | undefined,
     act: (work: AbortableWork) => Promise<T>,
-    gauge = new Meter(this.site.clock),
+    gauge = new TransferMeter(this.site.clock),
   ): Promise<T> {
     const abort = new AbortController();
     const work = { clock: this.site.clock, gauge, signal: abort.signal, abort };
@@ -214,12 +214,16 @@ export class BackupService implements CopiesReporter {
     access: DestinationAccess,
     limit: number | undefined,
     work: Omit<DestinationOptions, 'random'>,
-    use: (destination: Destination) => Promise<T>,
+    use: (destination: BackupDestination) => Promise<T>,
   ): Promise<T> {
     return withDestination(access, { ...work, random: this.site.random, limit }, use);
   }
 
-  #withDestinationOf<T>(backup: Backup, work: Work, use: (destination: Destination) => Promise<T>): Promise<T> {
+  #withDestinationOf<T>(
+    backup: Backup,
+    work: BackupWork,
+    use: (destination: BackupDestination) => Promise<T>,
+  ): Promise<T> {
     const { name, target, limit, parityPercent } = backup;
     return this.withDestination(target, limit, { ...work, parityPercent }, async (destination) => {
       if (backup.isAway === true) await this.definitions.update(name, { isAway: undefined });
@@ -235,7 +239,7 @@ export class BackupService implements CopiesReporter {
     });
   }
 
-  async #recordPlace(name: string, destination: Destination): Promise<void> {
+  async #recordPlace(name: string, destination: BackupDestination): Promise<void> {
     const place = await destination.place?.();
     if (place === undefined) return;
     const { freeBytes: bytes, isThisMachine } = place;
@@ -263,8 +267,8 @@ export class BackupService implements CopiesReporter {
   readFrom<T extends Restored>(
     access: DestinationAccess,
     limit: number | undefined,
-    work: Work,
-    use: (destination: Destination) => Promise<T>,
+    work: BackupWork,
+    use: (destination: BackupDestination) => Promise<T>,
   ): Promise<T> {
     return this.#noteDamage(access, work, (opened) =>
       this.withDestination(access, limit, work, (destination) => {
@@ -282,7 +286,7 @@ export class BackupService implements CopiesReporter {
     access: DestinationAccess,
     whole: string,
     limit: number | undefined,
-    work: Work,
+    work: BackupWork,
     use: (open: OpenPart) => Promise<T>,
   ): Promise<T> {
     const { cluster, random } = this.site;
@@ -294,16 +298,16 @@ export class BackupService implements CopiesReporter {
           if (partition === cluster?.partition) opened.push(destination);
           return destination;
         });
-      return kindOf(whole).isSession ? reconnecting(work, attempt) : attempt();
+      return destinationKind(whole).isSession ? reconnecting(work, attempt) : attempt();
     });
   }
 
   async #noteDamage<T extends Restored>(
     access: DestinationAccess,
-    work: Work,
-    read: (opened: Destination[]) => Promise<T>,
+    work: BackupWork,
+    read: (opened: BackupDestination[]) => Promise<T>,
   ): Promise<T> {
-    const opened: Destination[] = [];
+    const opened: BackupDestination[] = [];
     let isIncomplete = false;
     try {
       const result = await read(opened);
@@ -323,7 +327,7 @@ export class BackupService implements CopiesReporter {
   async #recordSuspects(
     access: DestinationAccess,
     { packs, isIncomplete }: { packs: string[]; isIncomplete: boolean },
-    work: Work,
+    work: BackupWork,
   ): Promise<void> {
     const all = await this.definitions.all();
     const backup = all.find(({ target }) => isSameDestination(target, access));
@@ -344,7 +348,7 @@ export class BackupService implements CopiesReporter {
   /**
    * Returns undefined for an empty prefix. For the address of a cluster's backup, it returns the header of partition 0.
    */
-  async repositoryHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
+  async repositoryHeader(access: DestinationAccess, work: BackupWork): Promise<RepositoryHeader | undefined> {
     const [{ findRepository }, { repositoryOptions }] = await Promise.all([
       import('./repository/open-repository.js'),
       import('./destinations/repository-destination.js'),
@@ -360,7 +364,7 @@ export class BackupService implements CopiesReporter {
    * @param replaces changes an existing backup, which keeps its base if its destination and path stay
    */
   add(
-    settings: Settings,
+    settings: BackupSettings,
     header: RepositoryHeader | undefined,
     replaces: boolean,
     work: AbortableWork,
@@ -387,7 +391,7 @@ export class BackupService implements CopiesReporter {
   }
 
   /** Changes the settings of a backup. Only a changed destination must answer. */
-  edit(name: string, work: AbortableWork, change: (old: Backup) => Promise<Settings>): Promise<BackupReport> {
+  edit(name: string, work: AbortableWork, change: (old: Backup) => Promise<BackupSettings>): Promise<BackupReport> {
     return this.#adding.enqueue(() =>
       this.change(name, work, async (old) => {
         const settings = await change(old);
@@ -399,7 +403,7 @@ export class BackupService implements CopiesReporter {
     );
   }
 
-  async #refuseRival(settings: Settings): Promise<void> {
+  async #refuseRival(settings: BackupSettings): Promise<void> {
     const { name, target } = settings;
     const all = await this.definitions.all();
     const others = all.filter((each) => each.name !== name && !takeTurns(each, settings));
@@ -416,7 +420,7 @@ export class BackupService implements CopiesReporter {
   /** @param points those at a new address, which may hold an outdated copy of the repository */
   async #store(
     old: Backup | undefined,
-    settings: Settings,
+    settings: BackupSettings,
     points: readonly PointReport[] = [],
   ): Promise<BackupReport> {
     const { name, target } = settings;
@@ -438,7 +442,7 @@ export class BackupService implements CopiesReporter {
   async #create(
     { target, whole }: Pick<Backup, 'target' | 'whole'>,
     header: RepositoryHeader | undefined,
-    work: Work,
+    work: BackupWork,
   ): Promise<void> {
     const follows = whole !== undefined && target.key !== undefined && this.site.cluster?.partition !== 0;
     if (header === undefined && !follows) return;
@@ -464,7 +468,9 @@ export class BackupService implements CopiesReporter {
       // A definition that cannot be read must be removable too.
       const backup = await this.definitions.get(name).catch(ignoreFailure);
       const all = this.site.pool.namespace.snapshots.all();
-      const kept = all.filter((snapshot) => keepsSnapshots || (backup !== undefined && isHeldBy(backup, snapshot)));
+      const kept = all.filter(
+        (snapshot) => keepsSnapshots || (backup !== undefined && isHeldByGuard(backup, snapshot)),
+      );
       const left = await dropOwnSnapshots(this.site, backup?.snapshots ?? [], kept);
       await this.definitions.delete(name);
       this.#retries.delete(name);
@@ -486,7 +492,7 @@ export class BackupService implements CopiesReporter {
           isOpen = true;
           const record = new BackupRecord(await definitions.get(name), (fields) => definitions.update(name, fields));
           if (isScheduled) await refuseEmptyRun(site, record.backup, destination);
-          const run = new Run(site, record, destination, { ...work, force, isScheduled });
+          const run = new BackupRun(site, record, destination, { ...work, force, isScheduled });
           return runBackup(run, await definitions.readable());
         });
         this.#retries.delete(name);
@@ -531,7 +537,7 @@ export class BackupService implements CopiesReporter {
     return new BackupRecord(backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
   }
 
-  check(name: string, how: Parameters<Verification['onRequest']>[0], work: AbortableWork): Promise<CheckResult> {
+  check(name: string, how: Parameters<Verification['onRequest']>[0], work: AbortableWork): Promise<BackupCheckResult> {
     return this.#exclusively(name, work, false, async () => {
       const backup = await this.definitions.get(name);
       let isOpen = false;
@@ -582,7 +588,9 @@ export class BackupService implements CopiesReporter {
   async neededSnapshots(): Promise<ReadonlySet<number>> {
     const { index, namespace } = this.site.pool;
     const backups = await this.definitions.readable();
-    const held = namespace.snapshots.all().filter((snapshot) => backups.some((backup) => isHeldBy(backup, snapshot)));
+    const held = namespace.snapshots
+      .all()
+      .filter((snapshot) => backups.some((backup) => isHeldByGuard(backup, snapshot)));
     return new Set([...held.map(({ id }) => id), ...(await sentBases(index))]);
   }
 
@@ -592,7 +600,7 @@ export class BackupService implements CopiesReporter {
     return new Map(backups.flatMap(({ name, snapshots }) => snapshots.map(({ id }) => [id, name] as const)));
   }
 
-  async #watchDisk(backup: Backup, work: Work): Promise<void> {
+  async #watchDisk(backup: Backup, work: BackupWork): Promise<void> {
     const hasChanged = await this.#disks.hasChanged(backup, work);
     if (hasChanged) this.#changedDisks.add(backup.name);
   }
@@ -621,7 +629,7 @@ export class BackupService implements CopiesReporter {
 
     const pauses = ({ name }: Backup): boolean => clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
     const due = backups.filter(
-      (backup) => this.#changedDisks.has(backup.name) || (isDue(backup, clock.now().seconds) && !pauses(backup)),
+      (backup) => this.#changedDisks.has(backup.name) || (isBackupDue(backup, clock.now().seconds) && !pauses(backup)),
     );
     const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
     for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {

@@ -6,17 +6,17 @@ import { toText } from '../../engine/objects/keys.js';
 import type { BackupReport, MirrorReport, TransferProgress } from './common/backup-report.js';
 import { vanishedText } from './common/damage-text.js';
 import type { Backup } from './common/definitions.js';
-import { type CheckResult, incompleteOf } from './common/results.js';
+import { type BackupCheckResult, describeIncomplete } from './common/results.js';
 import { formatKeep } from './common/retention.js';
-import type { Verdict } from './destinations/destination.js';
-import { unchangedAt } from './run/idle-runs.js';
+import type { VerificationVerdict } from './destinations/destination.js';
+import { lastSkipTime } from './run/idle-runs.js';
 import { VERIFY_SECONDS } from './run/verification.js';
 
 export function backupReport(backup: Backup, nowSeconds: number, running: TransferProgress | null): BackupReport {
   const { everySeconds = null, keep, createdSeconds, lastGood = null } = backup;
   const { timeOfDay, awaySeconds, massChange, freeSpace, keyFile } = backup;
   const ageMax = awaySeconds ?? 2 * (everySeconds ?? Infinity);
-  const unchangedSeconds = unchangedAt(backup);
+  const unchangedSeconds = lastSkipTime(backup);
   return {
     name: backup.name,
     target: backup.target.address,
@@ -53,9 +53,9 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
 
 export function checkResult(
   { name, path, vanishedPoints }: Backup,
-  { points, readBytes, problems, damaged, repaired, risks }: Verdict,
+  { points, readBytes, problems, damaged, repaired, risks }: VerificationVerdict,
   pool: string,
-): CheckResult {
+): BackupCheckResult {
   const summary =
     damaged.length === 0
       ? []
@@ -69,7 +69,7 @@ export function checkResult(
     repaired_objects: repaired,
     notes: messages(false).concat(vanished),
     problems: [...problems, ...messages(true), ...summary],
-    damaged_points: damaged.map(({ point, missing }) => ({ point, ...incompleteOf(path, [missing]) })),
+    damaged_points: damaged.map(({ point, missing }) => ({ point, ...describeIncomplete(path, [missing]) })),
   };
 }
 

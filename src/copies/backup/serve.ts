@@ -8,25 +8,25 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer } from '../../metadata/index/schema/mirror-rows.js';
 import { PRESENT_FILES } from '../../engine/namespace/api/present-files.js';
-import type { KeptState, Outgoing, PoolOutgoing } from '../../engine/namespace/api/mirrors.js';
+import type { KeptState, OutgoingTransfer, PoolOutgoing } from '../../engine/namespace/api/mirrors.js';
 import { isSamePosition, START } from '../../engine/namespace/api/tree-changes.js';
 import { SNAPSHOTS_MAX } from '../../engine/namespace/limits.js';
 import { barriersAbove } from '../../engine/history/mirrors/tree-settings.js';
-import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { findPathRow } from '../../engine/history/mirrors/tree-states.js';
 import { chosenPaths, type PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { BytePipe } from './transfer/byte-pipe.js';
 import { readChanges } from './transfer/pump.js';
 import { isSshAddress } from './ssh/address.js';
-import { Channel, connectionLost, unexpected } from './ssh/channel.js';
+import { SshChannel, connectionLost, unexpected } from './ssh/channel.js';
 import * as protocol from './ssh/protocol.js';
 import { StreamReader } from './stream/stream-format.js';
 import {
   exportDefinitions,
   keepDefinitions,
   keptDefinitions,
-  stateAt,
+  openSavedState,
   parseDefinitions,
 } from './common/carried-definitions.js';
 import { Definitions } from './common/definitions.js';
@@ -34,7 +34,7 @@ import { type Holding, lastCopies } from './common/last-copies.js';
 import type { ServeResult } from './common/results.js';
 import { expiredPoints, parseKeep, type Keep } from './common/retention.js';
 import { isOccupied } from './restore/restore.js';
-import { isAmong, shown, type Site, stored, type Work } from './common/site.js';
+import { isAmong, shown, type BackupContext, stored, type BackupWork } from './common/site.js';
 import { machineMark } from './ssh/machine-mark.js';
 import { applyStream, writeStream } from './streams.js';
 
@@ -57,23 +57,23 @@ export interface ServeOptions {
   readonly accounts: boolean;
 }
 
-type RequestOf<Kind> = Extract<protocol.Request, { kind: Kind }>;
+type RequestOf<Kind> = Extract<protocol.SshRequest, { kind: Kind }>;
 
 export class ServedSession {
-  readonly #channel: Channel<protocol.Request, protocol.Reply>;
+  readonly #channel: SshChannel<protocol.SshRequest, protocol.SshReply>;
   readonly #result = { received: [] as string[], expired_points: 0, downloads: 0 };
   #path: readonly string[] | undefined;
-  #opened: { readonly outgoing: Outgoing; readonly accounts: Buffer | undefined } | undefined;
+  #opened: { readonly outgoing: OutgoingTransfer; readonly accounts: Buffer | undefined } | undefined;
   /** Within a stream, the two ends cannot find the next request after a failure. */
   #isInStream = false;
 
   constructor(
-    private readonly site: Site,
+    private readonly site: BackupContext,
     private readonly options: ServeOptions,
     pipes: { readonly input: BytePipe; readonly output: BytePipe },
-    private readonly work: Work,
+    private readonly work: BackupWork,
   ) {
-    this.#channel = new Channel(pipes.input, pipes.output, protocol.requestSchema, site.clock);
+    this.#channel = new SshChannel(pipes.input, pipes.output, protocol.requestSchema, site.clock);
   }
 
   /**
@@ -116,7 +116,7 @@ export class ServedSession {
     this.#channel.send({ kind: 'error', code, message, hint }).catch(ignoreFailure);
   }
 
-  async #next(): Promise<Exclude<protocol.Request, { kind: 'ping' }> | Buffer | undefined> {
+  async #next(): Promise<Exclude<protocol.SshRequest, { kind: 'ping' }> | Buffer | undefined> {
     for (;;) {
       const next = await this.#channel.read();
       if (next === undefined || Buffer.isBuffer(next) || next.kind !== 'ping') return next;
@@ -127,7 +127,7 @@ export class ServedSession {
     return this.#channel.send({ kind: 'answer', answer });
   }
 
-  async #handle(request: Exclude<protocol.Request, { kind: 'ping' }>): Promise<void> {
+  async #handle(request: Exclude<protocol.SshRequest, { kind: 'ping' }>): Promise<void> {
     this.work.gauge.begin('connecting');
     if (request.kind === 'hello') return this.#answer(await this.#hello(request));
     const path = this.#path ?? unexpected();
@@ -164,7 +164,7 @@ export class ServedSession {
     }
   }
 
-  async #hello({ version, pool, path }: RequestOf<'hello'>): Promise<protocol.Hello> {
+  async #hello({ version, pool, path }: RequestOf<'hello'>): Promise<protocol.SshHello> {
     const { site, options } = this;
     const { confinedTo = [] } = options;
     if (version !== protocol.PROTOCOL_VERSION) {
@@ -288,7 +288,7 @@ export class ServedSession {
 
   /** A quota on the directory counts. */
   async #freeBytes(path: readonly string[]): Promise<number> {
-    const directory = await rowAt(stateAt(this.site), stored(path));
+    const directory = await findPathRow(openSavedState(this.site), stored(path));
     const { blocksAvailable, blockBytes } = await this.site.pool.namespace.statfs(directory?.ino);
     return Math.min(blocksAvailable * blockBytes, Number.MAX_SAFE_INTEGER);
   }
@@ -319,7 +319,7 @@ export class ServedSession {
   }
 
   /** The mirror store words its hints for `ostraka receive`. */
-  async #explainRefusal(path: readonly string[], { base }: Transfer, thrown: unknown): Promise<never> {
+  async #explainRefusal(path: readonly string[], { base }: TreeTransfer, thrown: unknown): Promise<never> {
     const { site, options } = this;
     const { code, message } = asOperatingError(thrown);
     const otherKey = options.confinedTo === undefined ? '' : ', and with a key that has no forced command';
@@ -401,7 +401,10 @@ export class ServedSession {
   /**
    * Returns what a restore must know apart from the tree. A confined source learns none of this pool's own definitions.
    */
-  async #surroundings(path: readonly string[], request: RequestOf<'open'>): Promise<Omit<protocol.Opened, 'transfer'>> {
+  async #surroundings(
+    path: readonly string[],
+    request: RequestOf<'open'>,
+  ): Promise<Omit<protocol.SshOpened, 'transfer'>> {
     const { site, options } = this;
     const { snapshot, isReceived } = await this.#state(path, request.state);
     let definitions: string | undefined;
@@ -409,8 +412,12 @@ export class ServedSession {
       const read = isReceived ? keptDefinitions : exportDefinitions;
       definitions = await read(site, snapshot, path, request.accounts).catch(ignoreFailure);
     }
-    const barriers = await barriersAbove(stateAt(site, snapshot), stored([...path, ...request.path]), path.length);
-    const top = await rowAt(stateAt(site, snapshot), stored(path));
+    const barriers = await barriersAbove(
+      openSavedState(site, snapshot),
+      stored([...path, ...request.path]),
+      path.length,
+    );
+    const top = await findPathRow(openSavedState(site, snapshot), stored(path));
     return { definitions, barriers, isLimited: request.included !== undefined, isEmpty: top?.size === 0 };
   }
 
@@ -436,7 +443,7 @@ export class ServedSession {
   async #check(path: readonly string[], { state, since }: RequestOf<'check'>): Promise<protocol.StateChecked> {
     // The directory may have been replaced between the two states.
     const increment = await this.#outgoing(path, state, { path: [] }, since).catch(ignoreFailure);
-    const outgoing: Outgoing = increment ?? (await this.#outgoing(path, state, { path: [] }));
+    const outgoing: OutgoingTransfer = increment ?? (await this.#outgoing(path, state, { path: [] }));
     const problems: string[] = [];
     let { missing } = outgoing;
     let readBytes = 0;

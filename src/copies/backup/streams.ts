@@ -4,27 +4,27 @@
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
-import { lengthOf } from '../../base/data/bytes.js';
+import { totalLength } from '../../base/data/bytes.js';
 import { integer, text, uuid } from '../../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
-import type { Transfer, TreeState } from '../../metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer, TreeState } from '../../metadata/index/schema/mirror-rows.js';
 import { pathText } from '../../engine/history/mirrors/tree-states.js';
-import { startsWith } from '../../engine/history/snapshots/restore-run.js';
-import { isPresent, PRESENT_FILES, presentFiles } from '../../engine/namespace/api/present-files.js';
-import type { Incoming, Outgoing, Received } from '../../engine/namespace/api/mirrors.js';
+import { hasPathPrefix } from '../../engine/history/snapshots/restore-run.js';
+import { isPresentState, PRESENT_FILES, presentFiles } from '../../engine/namespace/api/present-files.js';
+import type { IncomingTransfer, OutgoingTransfer, Received } from '../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import { isSamePosition, type Position, START } from '../../engine/namespace/api/tree-changes.js';
+import { isSamePosition, type ChangePosition, START } from '../../engine/namespace/api/tree-changes.js';
 import type { BytePipe } from './transfer/byte-pipe.js';
 import { readChanges } from './transfer/pump.js';
 import { StreamReader, StreamWriter } from './stream/stream-format.js';
-import { incompleteOf, type ReceiveResult, type SendResult } from './common/results.js';
+import { describeIncomplete, type ReceiveResult, type SendResult } from './common/results.js';
 import { recordSent } from './common/sent-bases.js';
-import { shown, type Site, stored, type Work } from './common/site.js';
+import { shown, type BackupContext, stored, type BackupWork } from './common/site.js';
 
 interface Streamed {
-  readonly outgoing: Outgoing;
-  readonly from: Position;
+  readonly outgoing: OutgoingTransfer;
+  readonly from: ChangePosition;
   readonly accounts: Buffer | undefined;
   /** The reader of the stream takes `share` changes. */
   readonly takesShares?: boolean | undefined;
@@ -33,7 +33,7 @@ interface Streamed {
 export async function writeStream(
   { outgoing, from, accounts, takesShares }: Streamed,
   write: (pieces: readonly Buffer[]) => Promise<void>,
-  work: Work,
+  work: BackupWork,
 ): Promise<void> {
   const writer = new StreamWriter();
   work.gauge.begin('sending');
@@ -48,8 +48,8 @@ export async function writeStream(
  */
 export async function applyStream(
   reader: StreamReader,
-  incoming: Incoming<Received>,
-  { gauge, signal }: Work,
+  incoming: IncomingTransfer<Received>,
+  { gauge, signal }: BackupWork,
   atEnd?: () => Promise<void>,
 ): Promise<Received> {
   try {
@@ -73,7 +73,7 @@ const tokenSchema = v.pipe(
   v.tuple([text, named, v.nullable(named), integer(0), integer(0), integer(0)]),
 );
 
-function encodeToken({ path, target, base }: Transfer, { count, offset, hash }: Position): string {
+function encodeToken({ path, target, base }: TreeTransfer, { count, offset, hash }: ChangePosition): string {
   const fields = [
     path,
     [target.id, target.name],
@@ -86,7 +86,7 @@ function encodeToken({ path, target, base }: Transfer, { count, offset, hash }: 
 }
 
 /** Returns what lets the sender continue the interrupted transfer of a directory, or undefined if it has none. */
-export async function resumeToken(site: Site, into: readonly string[]): Promise<string | undefined> {
+export async function resumeToken(site: BackupContext, into: readonly string[]): Promise<string | undefined> {
   const receipt = (await site.mirrors.at(stored(into)))?.receipt;
   return receipt?.phase === 'staging' ? encodeToken(receipt.transfer, receipt.position) : undefined;
 }
@@ -95,13 +95,13 @@ interface Sending {
   readonly snapshot: Snapshot;
   readonly since: Snapshot | undefined;
   readonly path: readonly string[];
-  readonly from?: Position;
+  readonly from?: ChangePosition;
   /** The id of the state that a token asks for. */
   readonly state?: TreeState['id'];
 }
 
 /** @throws OperatingError EINVAL, ENOENT */
-export async function resumed(site: Site, token: string): Promise<Sending> {
+export async function resumed(site: BackupContext, token: string): Promise<Sending> {
   const parsed = v.safeParse(tokenSchema, Buffer.from(token.trim(), 'base64url').toString());
   if (!parsed.success) {
     refuse('EINVAL', 'the token is not valid', '"ostraka receive POOL --into DIR --token" prints it again.');
@@ -125,7 +125,7 @@ export async function resumed(site: Site, token: string): Promise<Sending> {
 }
 
 /** Returns what `send` copies if it is given no snapshot. @throws OperatingError EINVAL if the pool can take one */
-export function withoutSnapshot({ pool, clock }: Site): Snapshot {
+export function withoutSnapshot({ pool, clock }: BackupContext): Snapshot {
   if (pool.readOnlyReason === undefined && !pool.namespace.full) {
     refuse(
       'EINVAL',
@@ -144,31 +144,31 @@ function lacksSnapshot(name: string): never {
   );
 }
 
-export async function send(
-  site: Site,
+export async function sendStream(
+  site: BackupContext,
   sending: Sending & { readonly accounts: boolean; readonly plain?: boolean },
   output: BytePipe,
-  work: Work,
+  work: BackupWork,
 ): Promise<SendResult> {
   const { snapshot, since, path, from = START, state } = sending;
   const outgoing = await site.mirrors.outgoing({ pool: site.id, snapshot, since, path: stored(path) });
   if (state !== undefined && state !== outgoing.transfer.target.id) lacksSnapshot(snapshot.name);
   // A pool that has become read-only must still let its files out.
-  if (!isPresent(snapshot)) {
+  if (!isPresentState(snapshot)) {
     const tree = checksum(Buffer.from(shown(path))).toString('hex');
     await recordSent(site.pool.index, tree, [since, snapshot]).catch(ignoreFailure);
   }
 
   let sentBytes = 0;
   const write = (pieces: readonly Buffer[]): Promise<void> => {
-    sentBytes += lengthOf(pieces);
+    sentBytes += totalLength(pieces);
     return output.write(pieces);
   };
   const takesShares = sending.plain !== true && (await outgoing.sharesData?.(work.signal));
   const accounts = sending.accounts ? await site.exportAccounts() : undefined;
   await writeStream({ outgoing, from, takesShares, accounts }, write, work);
   const lacking = await site.pool.namespace.snapshots.exclusions.of(snapshot);
-  const excluded = lacking.filter((each) => startsWith(each, stored(path))).map(pathText);
+  const excluded = lacking.filter((each) => hasPathPrefix(each, stored(path))).map(pathText);
   return {
     snapshot: snapshot.name,
     since: since?.name ?? null,
@@ -176,7 +176,7 @@ export async function send(
     sent_bytes: sentBytes,
     ...(excluded.length > 0 && { excluded }),
     purged: site.purgedPaths(snapshot, path),
-    ...incompleteOf(path, [outgoing.missing]),
+    ...describeIncomplete(path, [outgoing.missing]),
   };
 }
 
@@ -189,10 +189,10 @@ export interface Receiving {
 }
 
 export async function receive(
-  site: Site,
+  site: BackupContext,
   { into, force, accounts, bytes }: Receiving,
   input: BytePipe,
-  work: Work,
+  work: BackupWork,
 ): Promise<ReceiveResult> {
   const { gauge } = work;
   gauge.begin('receiving');
@@ -229,7 +229,7 @@ export async function receive(
     },
   );
   const accountNotes = await site.importAccounts(transfer.source, reader.accounts, accounts);
-  const lacks = incompleteOf(into, [await site.mirrors.knownMissing(stored(into), snapshot)]);
+  const lacks = describeIncomplete(into, [await site.mirrors.knownMissing(stored(into), snapshot)]);
   return {
     into: shown(into),
     snapshot: snapshot.name,

@@ -19,14 +19,17 @@ export interface SourceAccess {
 }
 
 /** Returns the keys of a profile, or those in the environment. @throws OperatingError EACCES */
-export async function keysOf({ from, profile, region = 'us-east-1' }: SourceAccess, clock: Clock): Promise<Keys> {
+export async function loadSourceKeys(
+  { from, profile, region = 'us-east-1' }: SourceAccess,
+  clock: Clock,
+): Promise<Keys> {
   const { AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: secret, AWS_SESSION_TOKEN: token } = process.env;
   if (profile === undefined && id && secret) {
     return { accessKeyId: id, secretAccessKey: secret, sessionToken: token || undefined };
   }
-  const { credentialsFor } = await import('../../data/disk/s3/credentials.js');
+  const { chooseCredentials } = await import('../../data/disk/s3/credentials.js');
   const found =
-    credentialsFor(from, profile, region, clock) ??
+    chooseCredentials(from, profile, region, clock) ??
     refuse('EACCES', 'there are no keys for the source', 'Give --profile.');
   const read = async () => (typeof found === 'function' ? found() : found);
   const { accessKeyId, secretAccessKey, sessionToken, expiration } = await read().catch((thrown: unknown) =>
@@ -54,7 +57,7 @@ function checked(keys: Keys): Keys {
  * while that fails.
  */
 export async function renewedKeys(access: SourceAccess, clock: Clock): Promise<() => Promise<Keys>> {
-  let keys = checked(access.credentials ?? (await keysOf(access, clock)));
+  let keys = checked(access.credentials ?? (await loadSourceKeys(access, clock)));
   if (keys.sessionToken === undefined || (access.credentials && access.profile === undefined)) {
     return () => Promise.resolve(keys);
   }
@@ -69,7 +72,7 @@ export async function renewedKeys(access: SourceAccess, clock: Clock): Promise<(
   let dueSeconds = Math.min(nextSeconds(), keys.expiresSeconds ?? Infinity);
   let renewing: Promise<Keys> | undefined;
   const renew = async (): Promise<Keys> => {
-    const found = await keysOf(access, clock).then(checked).catch(ignoreFailure);
+    const found = await loadSourceKeys(access, clock).then(checked).catch(ignoreFailure);
     // Permanent keys show that the daemon has another profile of this name than the command.
     if (found?.sessionToken !== undefined) keys = found;
     dueSeconds = nextSeconds();

@@ -7,9 +7,9 @@ import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '..
 import { storedBlocks } from '../../frontend/s3/access/bucket-rules.js';
 import { LIFECYCLE_SETTING } from '../../engine/namespace/api/lifecycle.js';
 import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
-import { digestOf } from '../../engine/namespace/api/migration-marks.js';
+import { shortDigest } from '../../engine/namespace/api/migration-marks.js';
 import type { Hasher } from '../../frontend/s3/hashing/hasher.js';
-import { ObjectError, type Bucket, type ObjectStore, type Owner } from '../../engine/namespace/api/object-store.js';
+import { ObjectError, type Bucket, type ObjectStore, type FileOwner } from '../../engine/namespace/api/object-store.js';
 import type { ImportedVersions } from '../../engine/objects/imports/imported-versions.js';
 import type { Origins } from '../../engine/objects/imports/origins.js';
 import { checkBucketName } from '../../engine/objects/bucket-store.js';
@@ -19,12 +19,19 @@ import { LeftOut } from './download.js';
 import { compareHistories } from './history.js';
 import { KeyCopier } from './key-copier.js';
 import { COUNT_AFTER_MS, KEY_VERSIONS_MAX, KEYS_AT_A_TIME } from './limits.js';
-import { listsVersions, pairedKeys, sourceKeys, type KeyPair, type SourceBucket } from './listings.js';
+import { listsVersions, pairedKeys, sourceKeys, type KeyOnBothSides, type SourceBucket } from './listings.js';
 import { commonPolicy } from './policies.js';
-import { finishedMs, recordOf, updateRecord } from './record.js';
-import { isUnknownAnswer, mayHaveAcls, protectionOf, QUOTA, SETTINGS, type Protection } from './settings.js';
-import { Refusal, type Source } from './source.js';
-import type { Tally } from './tally.js';
+import { finishedMs, readMigrationRecord, updateRecord } from './record.js';
+import {
+  isUnknownAnswer,
+  mayHaveAcls,
+  readSourceProtection,
+  QUOTA,
+  SETTINGS,
+  type SourceProtection,
+} from './settings.js';
+import { Refusal, type MigrationSource } from './source.js';
+import type { MigrationTally } from './tally.js';
 import { verifyCurrent } from './verification.js';
 
 export interface RunRequest {
@@ -35,7 +42,7 @@ export interface RunRequest {
   /** The source is that of the earlier runs, under another URL. */
   readonly hasNewAddress: boolean;
   /** The owner of the files. */
-  readonly owner: Owner;
+  readonly owner: FileOwner;
   /** The S3 server was enabled with Block Public Access. */
   readonly blocksPublic: boolean;
 }
@@ -46,8 +53,8 @@ export interface RunDependencies {
   readonly origins: Origins;
   readonly quotas: Pick<PoolNamespace, 'quotasAround' | 'setQuota'>;
   readonly isEncrypted: boolean;
-  readonly source: Source;
-  readonly tally: Tally;
+  readonly source: MigrationSource;
+  readonly tally: MigrationTally;
 }
 
 export class BucketRun {
@@ -62,7 +69,7 @@ export class BucketRun {
     private readonly request: RunRequest,
     private readonly dependencies: RunDependencies,
   ) {
-    this.#seen = { ...recordOf(this.#bucket).seen };
+    this.#seen = { ...readMigrationRecord(this.#bucket).seen };
   }
 
   get #bucket(): Bucket | undefined {
@@ -79,7 +86,7 @@ export class BucketRun {
 
   /** A second server with a bucket of the same name would replace and remove what the first has given. */
   async #checkAddress(): Promise<void> {
-    const earlier = recordOf(this.#bucket).last?.from;
+    const earlier = readMigrationRecord(this.#bucket).last?.from;
     if (
       earlier === undefined ||
       earlier === this.dependencies.tally.report.from ||
@@ -100,11 +107,12 @@ export class BucketRun {
     const { store, source } = this.dependencies;
     const { bucket: name, owner: creator, dryRun } = this.request;
     checkBucketName(name);
-    const { state, objectLock } = await protectionOf({ source, name });
+    const { state, objectLock } = await readSourceProtection({ source, name });
     await this.#checkAddress();
     await source.identify();
     // The bucket's ACLs stay off, also if a proxy hides the server from a later run.
-    this.dependencies.tally.report.from_minio = source.isMinio || recordOf(this.#bucket).last?.from_minio === true;
+    this.dependencies.tally.report.from_minio =
+      source.isMinio || readMigrationRecord(this.#bucket).last?.from_minio === true;
     if (!dryRun) await this.dependencies.origins.enable();
     if (dryRun || this.#bucket !== undefined) return;
     await store.buckets.create({ name, owner: '', creator, versioning: { state, objectLock } });
@@ -114,7 +122,7 @@ export class BucketRun {
     const { store, source, origins, tally } = this.dependencies;
     const { bucket: name, dryRun } = this.request;
     const { report } = tally;
-    const protection = await protectionOf({ source, name });
+    const protection = await readSourceProtection({ source, name });
     const from = {
       source,
       name,
@@ -132,7 +140,7 @@ export class BucketRun {
     let doubt: string | undefined = 'the source lists nothing at all in this bucket';
     const lostVersioning =
       !from.isVersioned && 'versioning' in this.#seen ? 'the bucket at the source has lost its versioning' : undefined;
-    const copiedMs = finishedMs(recordOf(bucket));
+    const copiedMs = finishedMs(readMigrationRecord(bucket));
     const copier = new KeyCopier({
       ...this.request,
       ...this.dependencies,
@@ -148,7 +156,7 @@ export class BucketRun {
     // The listed metadata shows what has changed in versions that the pool has, and in a dry run which ones have a
     // customer key.
     const metadata = source.isMinio && (dryRun || hadVersions) ? 'true' : undefined;
-    async function* batches(): AsyncGenerator<KeyPair[], void, undefined> {
+    async function* batches(): AsyncGenerator<KeyOnBothSides[], void, undefined> {
       for await (const batch of sourceKeys(from, { metadata })) {
         if (batch.length > 0) doubt = undefined;
         yield batch;
@@ -170,7 +178,7 @@ export class BucketRun {
     report.total_versions = report.done_versions;
     report.total_bytes = report.done_bytes;
     await store.settled();
-    if (JSON.stringify(await protectionOf(from)) !== JSON.stringify(protection)) {
+    if (JSON.stringify(await readSourceProtection(from)) !== JSON.stringify(protection)) {
       tally.problem({
         key: null,
         version: null,
@@ -197,14 +205,14 @@ export class BucketRun {
     }
   }
 
-  async #copy(pairs: AsyncGenerator<KeyPair, void, undefined>, copier: KeyCopier): Promise<void> {
+  async #copy(pairs: AsyncGenerator<KeyOnBothSides, void, undefined>, copier: KeyCopier): Promise<void> {
     const { store, source } = this.dependencies;
     const unknownClasses = new Set<string>();
     const running = { keys: 0, versions: 0, failures: new Array<OperatingError>(), wake: (): void => undefined };
     const until = async (holds: () => boolean): Promise<void> => {
       while (!holds()) await new Promise<void>((resolve) => (running.wake = resolve));
     };
-    const work = async (pair: KeyPair): Promise<void> => {
+    const work = async (pair: KeyOnBothSides): Promise<void> => {
       const versions = Math.max(pair.there.length, pair.here.length);
       running.keys = running.keys + 1;
       running.versions = running.versions + versions;
@@ -269,9 +277,9 @@ export class BucketRun {
     harm?: string,
   ): Promise<void> {
     const { store, tally } = this.dependencies;
-    const wanted = digestOf(theirs ?? '');
-    const present = digestOf(ours ?? '');
-    const seen = this.#seen[name] ?? digestOf('');
+    const wanted = shortDigest(theirs ?? '');
+    const present = shortDigest(ours ?? '');
+    const seen = this.#seen[name] ?? shortDigest('');
     if (wanted === seen) return;
     if (present !== wanted && present !== seen) {
       throw new LeftOut('the bucket in this pool has a setting of its own, which stays');
@@ -288,14 +296,14 @@ export class BucketRun {
     await updateRecord(store, this.request.bucket, { seen: this.#seen });
   }
 
-  async #protect({ state, objectLock, defaultRetention, hasExemptions, unknownLock }: Protection): Promise<void> {
+  async #protect({ state, objectLock, defaultRetention, hasExemptions, unknownLock }: SourceProtection): Promise<void> {
     const { buckets } = this.dependencies.store;
     const report = (title: string) => (thrown: unknown) => {
       const error = asOperatingError(thrown);
       if (!(error instanceof LeftOut || error.code === 'EINVAL') || this.#bucket?.versioning === undefined) throw error;
       this.#leaveOut(`${title}: ${error.message}`);
     };
-    const text = (rule: Protection['defaultRetention']): string | undefined =>
+    const text = (rule: SourceProtection['defaultRetention']): string | undefined =>
       rule && `${rule.mode} ${rule.count} ${rule.unit}`;
     if (hasExemptions) {
       this.#leaveOut('the prefixes that are exempt from versioning: all keys of the bucket get versions');
@@ -331,7 +339,7 @@ export class BucketRun {
   /** Rules that the source has changed since the last run must not expire what this run copies. */
   async #dropOutdatedRules(theirs: string | undefined): Promise<void> {
     const ours = this.#bucket?.settings.get(LIFECYCLE_SETTING);
-    if (ours === undefined || ours === theirs || digestOf(ours) !== this.#seen[LIFECYCLE_SETTING]) return;
+    if (ours === undefined || ours === theirs || shortDigest(ours) !== this.#seen[LIFECYCLE_SETTING]) return;
     await this.#follow(LIFECYCLE_SETTING, undefined, ours, (now) =>
       this.dependencies.store.buckets.configure(now, LIFECYCLE_SETTING, undefined),
     );
@@ -344,7 +352,7 @@ export class BucketRun {
   async #dropOutdatedGrants(theirs: string | undefined): Promise<void> {
     const { policy } = ACCESS_SETTINGS;
     const ours = this.#bucket?.settings.get(policy);
-    if (this.request.dryRun || ours === undefined || digestOf(ours) !== this.#seen[policy]) return;
+    if (this.request.dryRun || ours === undefined || shortDigest(ours) !== this.#seen[policy]) return;
     const common = commonPolicy(ours, theirs);
     await this.#follow(policy, common, ours, (now) => this.dependencies.store.buckets.configure(now, policy, common));
     this.#hasNarrowed ||= common !== ours;

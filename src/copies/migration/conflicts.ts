@@ -4,8 +4,8 @@
  */
 import { originDigest, type OriginRow } from '../../metadata/index/schema/origin-rows.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
-import { sourceIdOf } from '../../engine/namespace/api/migration-marks.js';
-import { isCopied, type Comparison, type OwnVersion } from './history.js';
+import { parseSourceId } from '../../engine/namespace/api/migration-marks.js';
+import { isCopied, type VersionComparison, type OwnVersion } from './history.js';
 import { NULL_ID, type SourceVersion } from './listings.js';
 
 export const WRITTEN = 'a client has written this key in this pool, and its content stays';
@@ -16,7 +16,7 @@ const DELETED =
   'a client or a lifecycle rule has deleted the newest copy of this key in this pool; --recopy brings the key back';
 
 /** Returns the rows whose versions are gone. */
-export function lostOf(rows: readonly OriginRow[], own: readonly OwnVersion[]): OriginRow[] {
+export function findLostOrigins(rows: readonly OriginRow[], own: readonly OwnVersion[]): OriginRow[] {
   const present = new Set(own.map(({ listed }) => listed.version));
   return rows.filter(({ version }) => !present.has(version));
 }
@@ -25,14 +25,14 @@ export function lostOf(rows: readonly OriginRow[], own: readonly OwnVersion[]): 
 export function unrecorded(
   rows: readonly OriginRow[],
   own: readonly OwnVersion[],
-  { matched }: Comparison,
+  { matched }: VersionComparison,
 ): OriginRow[] {
   const versions = new Set(rows.map(({ version }) => version));
   const origins = new Set(rows.map(({ origin }) => origin));
   const ids = new Map(matched.map(([{ id }, mine]) => [mine, id]));
   return own.flatMap((each) => {
     const { listed, mark } = each;
-    const id = mark === undefined ? ids.get(each) : sourceIdOf(mark.id);
+    const id = mark === undefined ? ids.get(each) : parseSourceId(mark.id);
     if (id === undefined || !isCopied(each) || versions.has(listed.version)) return [];
     const origin = originDigest(id);
     if (origins.has(origin) && !ids.has(each)) return [];
@@ -49,7 +49,7 @@ export function withoutRestored(own: readonly OwnVersion[], rows: readonly Origi
   const copies = new Map(rows.map(({ origin, version }) => [origin, version]));
   return own.map((each) => {
     if (each.mark === undefined) return each;
-    const origin = originDigest(sourceIdOf(each.mark.id));
+    const origin = originDigest(parseSourceId(each.mark.id));
     const { version } = each.listed;
     const copy = copies.get(origin) ?? version;
     copies.set(origin, copy);
@@ -59,7 +59,7 @@ export function withoutRestored(own: readonly OwnVersion[], rows: readonly Origi
 }
 
 /** Returns why the source's newer versions must not be appended, if there is a reason. */
-export function conflictOf(
+export function explainConflict(
   newer: readonly SourceVersion[],
   own: readonly OwnVersion[],
   lost: readonly OriginRow[],

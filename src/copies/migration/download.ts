@@ -16,8 +16,8 @@ import type { XmlElement } from '../../frontend/s3/protocol/xml.js';
 import type { Checksum, Draft, ObjectLock, ObjectPart } from '../../engine/namespace/api/object-store.js';
 import { storedTags, type Mutable } from './history.js';
 import { MISSING_PARTS_MAX } from './limits.js';
-import { NULL_ID, textOf, type SourceBucket, type SourceVersion } from './listings.js';
-import { etagOf, headerOf, Refusal, type Request } from './source.js';
+import { NULL_ID, childText, type SourceBucket, type SourceVersion } from './listings.js';
+import { responseEtag, responseHeader, Refusal, type SourceRequest } from './source.js';
 
 /** No later run can carry the item either. */
 export class LeftOut extends OperatingError {
@@ -34,7 +34,7 @@ const archived = (): LeftOut =>
 const changed = (): OperatingError => new OperatingError('ESTALE', 'it has changed at the source during the run');
 
 /** The source serves, but cannot send all of this version. */
-export class Incomplete extends OperatingError {
+export class IncompleteDownloadError extends OperatingError {
   constructor(reason: string) {
     super('EBADMSG', reason);
   }
@@ -82,7 +82,7 @@ export function lockOfHeaders(header: (name: string) => string | undefined): Obj
 function metadataOf(response: IncomingMessage): Map<string, string> {
   const metadata = new Map<string, string>();
   for (const name of Object.keys(response.headers)) {
-    const value = headerOf(response, name) ?? '';
+    const value = responseHeader(response, name) ?? '';
     if (CONTENT_HEADERS.includes(name)) metadata.set(name, value);
     else if (name.startsWith('x-amz-meta-')) metadata.set(`meta.${name.slice('x-amz-meta-'.length)}`, value);
     else if (name === REDIRECT_HEADER) metadata.set(REDIRECT_ENTRY, value);
@@ -91,16 +91,16 @@ function metadataOf(response: IncomingMessage): Map<string, string> {
 }
 
 function checksumOf(response: IncomingMessage): (Checksum & { readonly algorithm: ChecksumAlgorithm }) | undefined {
-  const algorithm = CHECKSUM_ALGORITHMS.find((each) => headerOf(response, checksumHeader(each)));
-  const value = (algorithm && headerOf(response, checksumHeader(algorithm))) ?? '';
+  const algorithm = CHECKSUM_ALGORITHMS.find((each) => responseHeader(response, checksumHeader(each)));
+  const value = (algorithm && responseHeader(response, checksumHeader(algorithm))) ?? '';
   return algorithm && { algorithm, value, type: value.includes('-') ? 'COMPOSITE' : 'FULL_OBJECT' };
 }
 
-const lengthOf = (response: IncomingMessage): number => Number(headerOf(response, 'content-length') ?? NaN);
+const lengthOf = (response: IncomingMessage): number => Number(responseHeader(response, 'content-length') ?? NaN);
 const startOf = (response: IncomingMessage): number =>
-  Number(/^bytes (\d+)-/.exec(headerOf(response, 'content-range') ?? '')?.[1] ?? 0);
+  Number(/^bytes (\d+)-/.exec(responseHeader(response, 'content-range') ?? '')?.[1] ?? 0);
 
-export class Download {
+export class SourceDownload {
   /** The bytes that the draft has. */
   #offset = 0;
   #acceptsGzip = false;
@@ -110,7 +110,7 @@ export class Download {
     private readonly version: SourceVersion,
   ) {}
 
-  #request(query: Request['query'] = {}, headers: Request['headers'] = {}): Request {
+  #request(query: SourceRequest['query'] = {}, headers: SourceRequest['headers'] = {}): SourceRequest {
     const { key, id, etag, isLatest } = this.version;
     // A client of the source can replace the null version at any time. SeaweedFS applies the condition to the current
     // one.
@@ -154,7 +154,10 @@ export class Download {
         if (!(thrown instanceof Refusal && (thrown.isUnsupported || thrown.reason === 'NoSuchTagSet'))) throw thrown;
       });
     return storedTags(
-      (document?.all('TagSet')[0]?.children ?? []).map((tag) => [textOf(tag, 'Key') ?? '', textOf(tag, 'Value') ?? '']),
+      (document?.all('TagSet')[0]?.children ?? []).map((tag) => [
+        childText(tag, 'Key') ?? '',
+        childText(tag, 'Value') ?? '',
+      ]),
     );
   }
 
@@ -165,7 +168,7 @@ export class Download {
   /** Reads the tags and the lock, without the content. */
   async mutable(mayHaveLock: boolean): Promise<Mutable> {
     const response = mayHaveLock ? await this.head() : undefined;
-    return { tags: await this.#tags(), lock: lockOfHeaders((name) => response && headerOf(response, name)) };
+    return { tags: await this.#tags(), lock: lockOfHeaders((name) => response && responseHeader(response, name)) };
   }
 
   /**
@@ -193,12 +196,12 @@ export class Download {
     const { source } = this.bucket;
     const { etag, size } = this.version;
     const count = Number(/^[\da-f]{32}-(\d+)$/i.exec(etag)?.[1] ?? 0);
-    const get = (query?: Request['query']): Promise<IncomingMessage> =>
+    const get = (query?: SourceRequest['query']): Promise<IncomingMessage> =>
       source.retrying(() => source.send(this.#request(query, { 'x-amz-checksum-mode': 'ENABLED' })));
     const numbers = count > 0 && count <= PARTS_MAX ? await this.#partNumbers(count) : undefined;
     const hasParts = numbers !== undefined;
     const described = await this.#asStored(() => (hasParts ? this.head() : get()));
-    if (this.version.id === NULL_ID && !this.version.isLatest && ![etag, ''].includes(etagOf(described))) {
+    if (this.version.id === NULL_ID && !this.version.isLatest && ![etag, ''].includes(responseEtag(described))) {
       described.destroy();
       throw changed();
     }
@@ -214,7 +217,9 @@ export class Download {
         ...(await this.#read(response, hasParts, checksum?.algorithm, { draft, hasher, advanced })),
       });
     }
-    if (this.#offset !== size) throw new Incomplete(`the source has sent ${this.#offset} of its ${size} bytes`);
+    if (this.#offset !== size) {
+      throw new IncompleteDownloadError(`the source has sent ${this.#offset} of its ${size} bytes`);
+    }
     const isComparable = checksum !== undefined && (hasParts || checksum.type === 'FULL_OBJECT');
     const joined =
       isComparable && hasParts
@@ -223,7 +228,7 @@ export class Download {
     const matchesChecksum = isComparable && (joined?.value ?? read[0]?.checksum) === checksum.value;
     const digest = hasParts ? joinEtags(read) : (read[0]?.etag ?? '');
     const isVerified = matchesChecksum || digest === etag.toLowerCase();
-    const encryption = headerOf(described, 'x-amz-server-side-encryption');
+    const encryption = responseHeader(described, 'x-amz-server-side-encryption');
     // The ETag of an encrypted object may be that of the ciphertext. Old releases of MinIO give other values that end
     // in "-1".
     const isMd5 = hasParts
@@ -231,12 +236,15 @@ export class Download {
       : /^[\da-f]{32}$/i.test(etag) && !encryption?.includes('kms');
     return {
       metadata: metadataOf(described),
-      tags: Number(headerOf(described, TAG_COUNT) ?? 0) > 0 || (hasParts && !source.isMinio) ? await this.#tags() : '',
-      lock: lockOfHeaders((name) => headerOf(described, name)),
+      tags:
+        Number(responseHeader(described, TAG_COUNT) ?? 0) > 0 || (hasParts && !source.isMinio)
+          ? await this.#tags()
+          : '',
+      lock: lockOfHeaders((name) => responseHeader(described, name)),
       checksum: matchesChecksum ? checksum : undefined,
       parts: hasParts ? read : [],
       isVerified,
-      lacksMetadata: Number(headerOf(described, 'x-amz-missing-meta') ?? 0) > 0,
+      lacksMetadata: Number(responseHeader(described, 'x-amz-missing-meta') ?? 0) > 0,
       mismatch: !isVerified && (isMd5 || isComparable) ? digest : undefined,
     };
   }
@@ -261,8 +269,8 @@ export class Download {
         if (response.status === 404 || response.status === 416 || response.reason.startsWith('InvalidPart')) continue;
         return undefined;
       }
-      if (headerOf(response, 'x-amz-mp-parts-count') === undefined || !(lengthOf(response) > 0)) return undefined;
-      if (headerOf(response, 'content-range') !== undefined && startOf(response) !== offset) return undefined;
+      if (responseHeader(response, 'x-amz-mp-parts-count') === undefined || !(lengthOf(response) > 0)) return undefined;
+      if (responseHeader(response, 'content-range') !== undefined && startOf(response) !== offset) return undefined;
       numbers.push(number);
       offset += lengthOf(response);
     }
@@ -321,7 +329,9 @@ export class Download {
       // connection does.
       if (asOperatingError(thrown).code !== 'ENOTCONN') throw thrown;
       (await source.send({ ...this.#request(), method: 'HEAD' })).resume();
-      throw new Incomplete(`the source breaks off after ${this.#offset} of its ${this.version.size} bytes`);
+      throw new IncompleteDownloadError(
+        `the source breaks off after ${this.#offset} of its ${this.version.size} bytes`,
+      );
     } finally {
       stream.close();
     }

@@ -6,7 +6,7 @@
 import type { Time } from '../../base/async/clock.js';
 import { percentEncode } from '../../base/values/percent-encoding.js';
 import { decodeTags, TAGS } from '../../frontend/s3/protocol/tags.js';
-import { digestOf, type Mark } from '../../engine/namespace/api/migration-marks.js';
+import { shortDigest, type MigrationMark } from '../../engine/namespace/api/migration-marks.js';
 import type { ListedVersion, ObjectInfo, ObjectLock } from '../../engine/namespace/api/object-store.js';
 import { NULL_ID, type SourceVersion } from './listings.js';
 
@@ -20,10 +20,10 @@ export interface Mutable {
 export interface OwnVersion {
   readonly listed: ListedVersion;
   readonly info?: ObjectInfo | undefined;
-  readonly mark?: Mark | undefined;
+  readonly mark?: MigrationMark | undefined;
 }
 
-export const timeOf = (ms: number): Time => ({ seconds: Math.floor(ms / 1000), nanoseconds: (ms % 1000) * 1e6 });
+export const msToTime = (ms: number): Time => ({ seconds: Math.floor(ms / 1000), nanoseconds: (ms % 1000) * 1e6 });
 
 export const storedTags = (tags: readonly (readonly string[])[]): string =>
   tags
@@ -31,12 +31,15 @@ export const storedTags = (tags: readonly (readonly string[])[]): string =>
     .sort()
     .join('&');
 
-export function digestsOf({ tags, lock: { retention, legalHold } }: Mutable): Pick<Mark, 'tags' | 'lock'> {
+export function digestMutableParts({
+  tags,
+  lock: { retention, legalHold },
+}: Mutable): Pick<MigrationMark, 'tags' | 'lock'> {
   const lock = (retention === undefined ? '' : `${retention.mode} ${retention.untilMs}`) + (legalHold ? ' hold' : '');
-  return { tags: digestOf(storedTags(decodeTags(tags))), lock: digestOf(lock) };
+  return { tags: shortDigest(storedTags(decodeTags(tags))), lock: shortDigest(lock) };
 }
 
-export const mutableOf = ({ metadata, lock }: ObjectInfo): Mutable => ({ tags: metadata.get(TAGS) ?? '', lock });
+export const mutableParts = ({ metadata, lock }: ObjectInfo): Mutable => ({ tags: metadata.get(TAGS) ?? '', lock });
 
 /**
  * A delete marker has no metadata. One from the source has a time in whole milliseconds, and no other has
@@ -45,7 +48,7 @@ export const mutableOf = ({ metadata, lock }: ObjectInfo): Mutable => ({ tags: m
 export const isCopied = ({ listed, mark }: OwnVersion): boolean =>
   listed.isMarker ? listed.modified.nanoseconds % 1e6 === 0 : mark !== undefined;
 
-export interface Comparison {
+export interface VersionComparison {
   readonly matched: readonly (readonly [SourceVersion, OwnVersion])[];
   /** The source's versions that are newer than every matched one. */
   readonly newer: readonly SourceVersion[];
@@ -60,7 +63,7 @@ export interface Comparison {
  * versions apart, so that a source whose ids have changed, such as this very pool after it has taken over the old
  * address, does not seem to have lost everything.
  */
-export function compareHistories(there: readonly SourceVersion[], here: readonly OwnVersion[]): Comparison {
+export function compareHistories(there: readonly SourceVersion[], here: readonly OwnVersion[]): VersionComparison {
   const ids = new Set(there.map(({ id }) => percentEncode(id)));
   const places = new Map<string, number[]>();
   for (const [at, { listed }] of here.entries()) {
@@ -72,7 +75,7 @@ export function compareHistories(there: readonly SourceVersion[], here: readonly
   const matched: [SourceVersion, OwnVersion][] = [];
   const used = new Set<number>();
   const match = (version: SourceVersion, after: number): number | undefined => {
-    const print = `${version.id === NULL_ID} ${timeOf(version.modifiedMs).seconds} ${version.isMarker ? '' : `${version.size} ${version.etag}`}`;
+    const print = `${version.id === NULL_ID} ${msToTime(version.modifiedMs).seconds} ${version.isMarker ? '' : `${version.size} ${version.etag}`}`;
     const fits = (id: string | undefined): boolean =>
       id === undefined || id === percentEncode(version.id) || !ids.has(id);
     const at = places.get(print)?.find((each) => each > after && !used.has(each) && fits(here[each]?.mark?.id)) ?? -1;

@@ -11,33 +11,52 @@ import { copiedDescription } from '../../frontend/s3/calls/metadata.js';
 import { decodeTags, objectTags, TAGS } from '../../frontend/s3/protocol/tags.js';
 import { originDigest, type OriginRow } from '../../metadata/index/schema/origin-rows.js';
 import { LockError } from '../../engine/namespace/api/locks.js';
-import { MARK_ENTRY, markOf, markText, sourceIdOf } from '../../engine/namespace/api/migration-marks.js';
+import { MARK_ENTRY, readMigrationMark, markText, parseSourceId } from '../../engine/namespace/api/migration-marks.js';
 import {
   ObjectError,
   type Bucket,
   type Metadata,
   type ObjectStore,
-  type Owner,
+  type FileOwner,
 } from '../../engine/namespace/api/object-store.js';
 import { ABSENT_VERSION, versionIdText } from '../../engine/namespace/api/version-ids.js';
-import type { Arrival, ImportedVersions, VersionState } from '../../engine/objects/imports/imported-versions.js';
+import type {
+  ImportedVersion,
+  ImportedVersions,
+  VersionState,
+} from '../../engine/objects/imports/imported-versions.js';
 import type { Origins } from '../../engine/objects/imports/origins.js';
-import { conflictOf, HIDDEN, lostOf, RESTORED, unrecorded, withoutRestored, WRITTEN } from './conflicts.js';
-import { customerKeyNeeded, Download, explained, Incomplete, LeftOut, lockOfHeaders } from './download.js';
-import { compareHistories, digestsOf, isCopied, mutableOf, timeOf, type OwnVersion } from './history.js';
+import {
+  explainConflict,
+  HIDDEN,
+  findLostOrigins,
+  RESTORED,
+  unrecorded,
+  withoutRestored,
+  WRITTEN,
+} from './conflicts.js';
+import {
+  customerKeyNeeded,
+  SourceDownload,
+  explained,
+  IncompleteDownloadError,
+  LeftOut,
+  lockOfHeaders,
+} from './download.js';
+import { compareHistories, digestMutableParts, isCopied, mutableParts, msToTime, type OwnVersion } from './history.js';
 import { KEY_VERSIONS_MAX, LARGE_BYTES_MIN, PAGE_ENTRIES } from './limits.js';
 import {
   etagAtSource,
   historyAtSource,
   NULL_ID,
   withCurrentLast,
-  type KeyPair,
+  type KeyOnBothSides,
   type SourceBucket,
   type SourceVersion,
 } from './listings.js';
 import { grantsToOthers } from './settings.js';
-import { etagOf, headerOf, ifAbsent, Refusal } from './source.js';
-import type { Tally } from './tally.js';
+import { responseEtag, responseHeader, ifAbsent, Refusal } from './source.js';
+import type { MigrationTally } from './tally.js';
 
 export interface KeyCopierOptions {
   readonly store: ObjectStore;
@@ -45,7 +64,7 @@ export interface KeyCopierOptions {
   readonly origins: Origins;
   readonly hasher: Hasher;
   readonly large: Semaphore;
-  readonly owner: Owner;
+  readonly owner: FileOwner;
   readonly from: SourceBucket;
   readonly hasObjectLock: boolean;
   /** The bucket in this pool. Undefined only in a dry run. */
@@ -60,7 +79,7 @@ export interface KeyCopierOptions {
   /** The versions from before this time were copied, but may have no origin rows. */
   readonly unrecordedMs: number;
   readonly mayHaveAcls: boolean;
-  readonly tally: Tally;
+  readonly tally: MigrationTally;
 }
 
 /** The errors that would fail every other key too. */
@@ -86,12 +105,12 @@ export class KeyCopier {
     return must(this.#options.bucket, 'only a dry run has no bucket, and then no versions either');
   }
 
-  async copy({ key, there, here }: KeyPair): Promise<void> {
+  async copy({ key, there, here }: KeyOnBothSides): Promise<void> {
     const { store, origins, bucket, from, hasObjectLock } = this.#options;
     const sample = there.find(({ isMarker }) => !isMarker);
     if (sample !== undefined) {
       this.#rightsChecked = this.#rightsChecked.then(
-        (isDone) => isDone || new Download(from, sample).checkRights(hasObjectLock),
+        (isDone) => isDone || new SourceDownload(from, sample).checkRights(hasObjectLock),
       );
       await this.#rightsChecked;
     }
@@ -99,7 +118,7 @@ export class KeyCopier {
     await this.#attempt(key, null, async () => {
       for (const listed of here) {
         const info = listed.isMarker ? undefined : await store.head(this.#bucket, key, listed.version);
-        read.push({ listed, info, mark: info && markOf(info) });
+        read.push({ listed, info, mark: info && readMigrationMark(info) });
       }
       const rows = bucket === undefined ? [] : await origins.of(bucket, key);
       await this.#follow(key, await withCurrentLast(from, there), withoutRestored(read, rows), rows);
@@ -122,8 +141,8 @@ export class KeyCopier {
       }
       if (there.length > 0) return this.copy({ key, there, here });
       const response = await from.source.head({ path: `/${from.name}/${key}` }).catch(ifAbsent);
-      if (response === undefined || etagOf(response) !== current.etag) return;
-      const id = headerOf(response, 'x-amz-version-id') || NULL_ID;
+      if (response === undefined || responseEtag(response) !== current.etag) return;
+      const id = responseHeader(response, 'x-amz-version-id') || NULL_ID;
       await this.copy({ key, there: [{ ...current, id }], here });
       if (id !== NULL_ID) throw new LeftOut('its older versions: the source does not list them');
     });
@@ -143,7 +162,7 @@ export class KeyCopier {
       ...unrecorded(recorded, own, comparison),
     ];
     const rows = [...new Map([...recorded, ...added].map((row) => [row.origin, row])).values()];
-    const lost = own.length < KEY_VERSIONS_MAX ? lostOf(rows, own) : [];
+    const lost = own.length < KEY_VERSIONS_MAX ? findLostOrigins(rows, own) : [];
     if (!dryRun) await origins.add(this.#bucket, key, added);
     if (!dryRun && recopies) await origins.forget(this.#bucket, key, lost);
     for (const [version, mine] of matched) {
@@ -151,7 +170,7 @@ export class KeyCopier {
     }
     for (const version of gaps) await this.#attempt(key, version.id, () => this.#explainGap(version));
     for (const version of [...matched.map(([each]) => each), ...gaps]) tally.passed(version);
-    const appended = await this.#append(there, newer, own, conflictOf(newer, own, recopies ? [] : lost));
+    const appended = await this.#append(there, newer, own, explainConflict(newer, own, recopies ? [] : lost));
     const current = there.at(-1);
     const top = own.at(-1);
     if (current !== undefined && newer.length > 0 && appended.at(-1) !== current) {
@@ -172,7 +191,7 @@ export class KeyCopier {
     const replaced = appended.some(({ id }) => id === NULL_ID);
     // A client has made this copy current by deleting the newer ones.
     const restored = extra.find(
-      (each) => each === top && isCopied(each) && !recopies && conflictOf([], own, lost) !== undefined,
+      (each) => each === top && isCopied(each) && !recopies && explainConflict([], own, lost) !== undefined,
     );
     if (restored !== undefined) {
       tally.problem({ key, version: null, reason: RESTORED, failed: false });
@@ -211,12 +230,14 @@ export class KeyCopier {
   }
 
   async #isReadable(version: SourceVersion): Promise<boolean> {
-    return (await new Download(this.#options.from, version).checkReadable().then(() => true, ignoreFailure)) === true;
+    return (
+      (await new SourceDownload(this.#options.from, version).checkReadable().then(() => true, ignoreFailure)) === true
+    );
   }
 
   /** @throws LeftOut if the object has an ACL that matters */
   async #checkAcl(version: SourceVersion): Promise<void> {
-    const acl = await new Download(this.#options.from, version).acl().catch((thrown: unknown) => {
+    const acl = await new SourceDownload(this.#options.from, version).acl().catch((thrown: unknown) => {
       const error = asOperatingError(thrown);
       const status = error instanceof Refusal ? error.status : undefined;
       if (status === 403) throw new LeftOut('its ACL: the keys may not read it');
@@ -255,7 +276,7 @@ export class KeyCopier {
 
   async #explainGap(version: SourceVersion): Promise<void> {
     try {
-      if (!version.isMarker) await new Download(this.#options.from, version).checkReadable();
+      if (!version.isMarker) await new SourceDownload(this.#options.from, version).checkReadable();
     } catch (thrown) {
       throw thrown instanceof Refusal ? new LeftOut(explained(thrown).message) : thrown;
     }
@@ -271,7 +292,7 @@ export class KeyCopier {
   async #skipUnreadable(thrown: unknown, version: SourceVersion, there: readonly SourceVersion[]): Promise<never> {
     const error = explained(thrown);
     const isUnreadable =
-      thrown instanceof Incomplete ||
+      thrown instanceof IncompleteDownloadError ||
       (thrown instanceof Refusal && thrown.status !== 429 && thrown.reason !== 'SlowDown');
     const other = there.findLast((each) => !each.isMarker && each !== version);
     if (error instanceof LeftOut || !isUnreadable || version === there.at(-1) || other === undefined) throw error;
@@ -301,7 +322,7 @@ export class KeyCopier {
         if (removes && (!deletes || doubt() !== undefined)) {
           throw new LeftOut('this delete marker would remove the copied null version, which only --delete may do');
         }
-        const arrival = { key, id, modified: timeOf(version.modifiedMs), isNull, latest, nullVersion };
+        const arrival = { key, id, modified: msToTime(version.modifiedMs), isNull, latest, nullVersion };
         latest = await this.#add(version, arrival).catch((thrown: unknown) =>
           this.#skipUnreadable(thrown, version, there),
         );
@@ -317,7 +338,7 @@ export class KeyCopier {
     return appended;
   }
 
-  async #add(version: SourceVersion, arrival: Arrival): Promise<VersionState | undefined> {
+  async #add(version: SourceVersion, arrival: ImportedVersion): Promise<VersionState | undefined> {
     const { imports, large, from, dryRun } = this.#options;
     if (version.listed?.headers.has('x-amz-server-side-encryption-customer-algorithm') === true) {
       throw customerKeyNeeded();
@@ -326,7 +347,7 @@ export class KeyCopier {
       throw new LeftOut('the source lists no usable ETag for it');
     }
     if (dryRun && !version.isMarker && ARCHIVE_CLASSES.has(version.storageClass)) {
-      await new Download(from, version).checkReadable();
+      await new SourceDownload(from, version).checkReadable();
     }
     if (dryRun) return undefined;
     if (version.isMarker) return imports.addMarker(this.#bucket, arrival);
@@ -348,7 +369,7 @@ export class KeyCopier {
    */
   async #transfer(
     version: SourceVersion,
-    arrival: Arrival,
+    arrival: ImportedVersion,
     accepted: string | undefined,
   ): Promise<VersionState | string> {
     const { store, imports, hasher, from, tally } = this.#options;
@@ -359,7 +380,7 @@ export class KeyCopier {
     const draft = await store.draft(this.#bucket, key, size, storageClass, undefined, owner);
     let movedBytes = 0;
     try {
-      const got = await new Download(from, version).into(draft, hasher, (bytes) => {
+      const got = await new SourceDownload(from, version).into(draft, hasher, (bytes) => {
         movedBytes += bytes;
         tally.report.done_bytes += bytes;
       });
@@ -368,7 +389,10 @@ export class KeyCopier {
       const isSuspect = mismatch !== undefined;
       const isShown = copiedDescription(metadata).size === metadata.size;
       if (tags !== '') metadata.set(TAGS, tags);
-      metadata.set(MARK_ENTRY, markText({ ...arrival, etag }, { id: percentEncode(id), ...digestsOf(got), isSuspect }));
+      metadata.set(
+        MARK_ENTRY,
+        markText({ ...arrival, etag }, { id: percentEncode(id), ...digestMutableParts(got), isSuspect }),
+      );
       const state = await imports.put(this.#bucket, arrival, draft, {
         owner,
         etag,
@@ -398,15 +422,18 @@ export class KeyCopier {
     const { store, from, hasObjectLock, dryRun, tally } = this.#options;
     if (info === undefined || mark === undefined) return;
     if (mark.isSuspect) this.#leaveOut(version, SUSPECT);
-    const isAsMarked = ({ tags, lock }: ReturnType<typeof digestsOf>): boolean =>
+    const isAsMarked = ({ tags, lock }: ReturnType<typeof digestMutableParts>): boolean =>
       tags === mark.tags && lock === mark.lock;
     const hint = version.listed;
-    if (hint && isAsMarked(digestsOf({ tags: hint.tags, lock: lockOfHeaders((name) => hint.headers.get(name)) }))) {
+    if (
+      hint &&
+      isAsMarked(digestMutableParts({ tags: hint.tags, lock: lockOfHeaders((name) => hint.headers.get(name)) }))
+    ) {
       return;
     }
-    const wanted = await new Download(from, version).mutable(hasObjectLock);
-    const theirs = digestsOf(wanted);
-    const ours = digestsOf(mutableOf(info));
+    const wanted = await new SourceDownload(from, version).mutable(hasObjectLock);
+    const theirs = digestMutableParts(wanted);
+    const ours = digestMutableParts(mutableParts(info));
     if (isAsMarked(theirs)) return;
     const follows = (part: 'tags' | 'lock'): boolean => theirs[part] !== mark[part] && ours[part] !== theirs[part];
     if ((['tags', 'lock'] as const).some((part) => follows(part) && ours[part] !== mark[part])) {
@@ -440,7 +467,7 @@ export class KeyCopier {
     const etag = await etagAtSource(from, key);
     const id = copied.findLast(({ mark }) => mark !== undefined)?.mark?.id;
     const hasOlder = async (): Promise<boolean> =>
-      from.isVersioned && id !== undefined && (await etagAtSource(from, key, sourceIdOf(id))) !== undefined;
+      from.isVersioned && id !== undefined && (await etagAtSource(from, key, parseSourceId(id))) !== undefined;
     if (etag === undefined && !(await hasOlder())) return false;
     if (etag !== copied.at(-1)?.info?.etag) {
       this.#options.tally.explain(key);
@@ -464,7 +491,7 @@ export class KeyCopier {
     const kept = new Set(stale);
     for (const each of stale) {
       const { listed, mark } = each;
-      const id = mark && sourceIdOf(mark.id);
+      const id = mark && parseSourceId(mark.id);
       await this.#attempt(key, id ?? versionIdText(listed.version), async () => {
         const isUnlisted = from.isVersioned && id !== undefined && !there.some((version) => version.id === id);
         if (isUnlisted && deletes && (await etagAtSource(from, key, id)) === each.info?.etag) {

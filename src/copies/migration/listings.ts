@@ -11,7 +11,7 @@ import type { XmlElement } from '../../frontend/s3/protocol/xml.js';
 import type { Bucket, ListedVersion, ObjectStore, VersionListing } from '../../engine/namespace/api/object-store.js';
 import { parseVersionId } from '../../engine/namespace/api/version-ids.js';
 import { KEY_VERSIONS_MAX, PAGE_ENTRIES, RUNS_MAX, SHORT_PAGE_ENTRIES } from './limits.js';
-import { etagOf, headerOf, ifAbsent, Refusal, type Request, type Source } from './source.js';
+import { responseEtag, responseHeader, ifAbsent, Refusal, type SourceRequest, type MigrationSource } from './source.js';
 
 export const NULL_ID = 'null';
 const PROBES_AT_ONCE = 8;
@@ -35,49 +35,50 @@ export interface SourceVersion {
 }
 
 export interface SourceBucket {
-  readonly source: Source;
+  readonly source: MigrationSource;
   readonly name: string;
   /** Some servers cannot list versions, so only a bucket with versioning is asked for them. */
   readonly isVersioned: boolean;
 }
 
-export interface KeyPair {
+export interface KeyOnBothSides {
   readonly key: string;
   readonly there: readonly SourceVersion[];
   readonly here: readonly ListedVersion[];
 }
 
 const compare = (a: string, b: string): number => (a === b ? 0 : Buffer.compare(Buffer.from(a), Buffer.from(b)));
-export const textOf = (parent: XmlElement | undefined, name: string): string | undefined => parent?.all(name)[0]?.text;
+export const childText = (parent: XmlElement | undefined, name: string): string | undefined =>
+  parent?.all(name)[0]?.text;
 const invalid = (what: string): never => refuse('EBADMSG', `the listing of the source ${what}`);
 
 function flagOf(parent: XmlElement, name: string): boolean | undefined {
-  const text = textOf(parent, name)?.trim().toLowerCase();
+  const text = childText(parent, name)?.trim().toLowerCase();
   if (!text) return undefined;
   return /^(?:true|false|0|1)$/.test(text)
     ? text === 'true' || text === '1'
     : invalid(`has an ${name} that is neither true nor false`);
 }
 
-export async function bucketNames(source: Source): Promise<string[]> {
+export async function bucketNames(source: MigrationSource): Promise<string[]> {
   const names: string[] = [];
   for (let token: string | undefined; ;) {
     const page = await source.xml({ path: '/', query: { 'continuation-token': token } }, 'ListAllMyBucketsResult');
-    const found = (page.all('Buckets')[0]?.children ?? []).map((bucket) => textOf(bucket, 'Name') ?? '');
+    const found = (page.all('Buckets')[0]?.children ?? []).map((bucket) => childText(bucket, 'Name') ?? '');
     names.push(...found);
     if (names.length > RUNS_MAX) {
       refuse('E2BIG', `the source has more than ${RUNS_MAX} buckets`, 'Choose some with --bucket.');
     }
-    token = textOf(page, 'ContinuationToken');
+    token = childText(page, 'ContinuationToken');
     if (!token || found.length === 0) return names;
   }
 }
 
 function entryOf(entry: XmlElement, decode: (text: string) => string): SourceVersion {
   const isMarker = entry.name === 'DeleteMarker';
-  const size = Number(textOf(entry, 'Size') ?? (isMarker ? 0 : NaN));
-  const modifiedMs = parseTimestamp(textOf(entry, 'LastModified') ?? '');
-  const key = decode(textOf(entry, 'Key') ?? '');
+  const size = Number(childText(entry, 'Size') ?? (isMarker ? 0 : NaN));
+  const modifiedMs = parseTimestamp(childText(entry, 'LastModified') ?? '');
+  const key = decode(childText(entry, 'Key') ?? '');
   if (key === '' || modifiedMs === undefined || !Number.isSafeInteger(size) || size < 0) {
     return invalid('has an entry without a key, a time or a size');
   }
@@ -88,12 +89,12 @@ function entryOf(entry: XmlElement, decode: (text: string) => string): SourceVer
     key,
     size,
     modifiedMs: Math.max(0, modifiedMs),
-    id: textOf(entry, 'VersionId') || NULL_ID,
+    id: childText(entry, 'VersionId') || NULL_ID,
     isMarker,
     isLatest: flagOf(entry, 'IsLatest') !== false,
-    etag: (textOf(entry, 'ETag') ?? '').replaceAll('"', ''),
-    storageClass: textOf(entry, 'StorageClass') || 'STANDARD',
-    listed: isComplete ? { tags: textOf(entry, 'UserTags') ?? '', headers: new Map(headers) } : undefined,
+    etag: (childText(entry, 'ETag') ?? '').replaceAll('"', ''),
+    storageClass: childText(entry, 'StorageClass') || 'STANDARD',
+    listed: isComplete ? { tags: childText(entry, 'UserTags') ?? '', headers: new Map(headers) } : undefined,
   };
 }
 
@@ -122,11 +123,11 @@ function interleaved(entries: SourceVersion[]): SourceVersion[] {
 interface Page {
   readonly entries: readonly SourceVersion[];
   readonly prefixes: readonly string[];
-  readonly next: Request['query'];
+  readonly next: SourceRequest['query'];
 }
 
-async function readPage({ source, name, isVersioned }: SourceBucket, query: Request['query']): Promise<Page> {
-  const read = (more: Request['query']): Promise<XmlElement> =>
+async function readPage({ source, name, isVersioned }: SourceBucket, query: SourceRequest['query']): Promise<Page> {
+  const read = (more: SourceRequest['query']): Promise<XmlElement> =>
     source.xml(
       {
         path: `/${name}`,
@@ -145,21 +146,21 @@ async function readPage({ source, name, isVersioned }: SourceBucket, query: Requ
     return read({ 'max-keys': String(SHORT_PAGE_ENTRIES), metadata: undefined });
   });
   const decode = (text: string): string =>
-    textOf(page, 'EncodingType') === 'url' ? (parseQuery(`k=${text.replaceAll('&', '%26')}`).get('k') ?? '') : text;
+    childText(page, 'EncodingType') === 'url' ? (parseQuery(`k=${text.replaceAll('&', '%26')}`).get('k') ?? '') : text;
   const listed = page.children.filter((child) => ['Contents', 'Version', 'DeleteMarker'].includes(child.name));
   const entries = interleaved(listed.map((entry) => entryOf(entry, decode)));
   const hasMore =
-    flagOf(page, 'IsTruncated') ?? Boolean(textOf(page, isVersioned ? 'NextKeyMarker' : 'NextContinuationToken'));
-  const prefixes = page.all('CommonPrefixes').map((each) => decode(textOf(each, 'Prefix') ?? ''));
+    flagOf(page, 'IsTruncated') ?? Boolean(childText(page, isVersioned ? 'NextKeyMarker' : 'NextContinuationToken'));
+  const prefixes = page.all('CommonPrefixes').map((each) => decode(childText(each, 'Prefix') ?? ''));
   if (!hasMore) return { entries, prefixes, next: undefined };
   // Ceph encodes the keys but not the marker, which then reads exactly like the last key.
-  const marker = textOf(page, 'NextKeyMarker') ?? '';
+  const marker = childText(page, 'NextKeyMarker') ?? '';
   const next = isVersioned
     ? {
         'key-marker': marker === entries.at(-1)?.key ? marker : decode(marker),
-        'version-id-marker': textOf(page, 'NextVersionIdMarker') || undefined,
+        'version-id-marker': childText(page, 'NextVersionIdMarker') || undefined,
       }
-    : { 'continuation-token': textOf(page, 'NextContinuationToken') ?? '' };
+    : { 'continuation-token': childText(page, 'NextContinuationToken') ?? '' };
   if (Object.entries(next).every(([field, value]) => (value ?? '') === (query?.[field] ?? ''))) {
     invalid('does not advance');
   }
@@ -175,7 +176,7 @@ export async function listsVersions({ source, name }: Omit<SourceBucket, 'isVers
  * Orders a key's entries, given from the oldest as listed. The one that the source calls the latest is last, and times
  * order the others. Another pool lists them exactly, while its files can have any time.
  */
-function ordered({ isSeaweedfs }: Source, entries: SourceVersion[]): SourceVersion[] {
+function ordered({ isSeaweedfs }: MigrationSource, entries: SourceVersion[]): SourceVersion[] {
   const isPool = entries.every(({ id }) => parseVersionId(id) !== undefined);
   // SeaweedFS lists whole seconds, and the null version anywhere among its equals. It is usually from before the
   // versioning.
@@ -207,8 +208,8 @@ export async function withCurrentLast(
   const current =
     response instanceof Refusal
       ? there.findLast(({ isMarker }) => isMarker)
-      : (there.find(({ id }) => id === headerOf(response, 'x-amz-version-id')) ??
-        there.findLast(({ etag }) => etag === etagOf(response)));
+      : (there.find(({ id }) => id === responseHeader(response, 'x-amz-version-id')) ??
+        there.findLast(({ etag }) => etag === responseEtag(response)));
   if (current === undefined) return refuse('ESTALE', 'the source has not listed its current version');
   return [
     ...ordered(
@@ -237,7 +238,7 @@ async function* skippedKeys(
   prefix: string,
   start: string,
   end: string,
-): AsyncGenerator<KeyPair[], void, undefined> {
+): AsyncGenerator<KeyOnBothSides[], void, undefined> {
   for (let at = Math.max(1, prefix.length); at < end.length; at++) {
     const key = end.slice(0, at);
     if (end.charAt(at) > '/' || start.startsWith(`${key}/`)) continue;
@@ -270,11 +271,11 @@ async function unlistedObject({ source, name }: SourceBucket, key: string): Prom
     if (!(thrown instanceof Refusal) || ![403, 404, 405].includes(thrown.status)) throw thrown;
   });
   if (response === undefined) return undefined;
-  const size = Number(headerOf(response, 'content-length') ?? 0);
-  const id = headerOf(response, 'x-amz-version-id') || NULL_ID;
+  const size = Number(responseHeader(response, 'content-length') ?? 0);
+  const id = responseHeader(response, 'x-amz-version-id') || NULL_ID;
   if (size === 0 || id !== NULL_ID) return undefined;
-  const modifiedMs = Date.parse(headerOf(response, 'last-modified') ?? '') || 0;
-  const etag = etagOf(response) ?? '';
+  const modifiedMs = Date.parse(responseHeader(response, 'last-modified') ?? '') || 0;
+  const etag = responseEtag(response) ?? '';
   return {
     key,
     id,
@@ -312,17 +313,17 @@ async function withHiddenObjects(
 /** Yields the histories of the source's keys, in sorted batches. It reads one page ahead. */
 export async function* sourceKeys(
   bucket: SourceBucket,
-  options: Request['query'] = {},
-): AsyncGenerator<KeyPair[], void, undefined> {
+  options: SourceRequest['query'] = {},
+): AsyncGenerator<KeyOnBothSides[], void, undefined> {
   const fixed = { 'max-keys': String(PAGE_ENTRIES), ...options };
   const histories = new Map<string, Map<string, SourceVersion>>();
-  const take = (isWanted: (key: string) => boolean): KeyPair[] =>
+  const take = (isWanted: (key: string) => boolean): KeyOnBothSides[] =>
     [...histories].flatMap(([key, history]) => {
       if (!isWanted(key)) return [];
       histories.delete(key);
       return { key, there: ordered(bucket.source, [...history.values()].reverse()), here: [] };
     });
-  const sorted = (batch: KeyPair[]): KeyPair[] => batch.sort((a, b) => compare(a.key, b.key));
+  const sorted = (batch: KeyOnBothSides[]): KeyOnBothSides[] => batch.sort((a, b) => compare(a.key, b.key));
   let start = '';
   let previous = options.prefix ?? '';
   for (let reading: Promise<Page> | undefined = readPage(bucket, fixed); reading !== undefined;) {
@@ -362,16 +363,16 @@ export async function etagAtSource(
   const response = await source
     .head({ path: `/${name}/${key}`, query: { versionId: isVersioned ? id : undefined } })
     .catch(ifAbsent);
-  return response && etagOf(response);
+  return response && responseEtag(response);
 }
 
 async function* ownKeys(
   store: ObjectStore,
   bucket: Bucket | undefined,
   after: string,
-): AsyncGenerator<KeyPair, void, undefined> {
+): AsyncGenerator<KeyOnBothSides, void, undefined> {
   let history: ListedVersion[] = [];
-  const finished = (): KeyPair[] =>
+  const finished = (): KeyOnBothSides[] =>
     history[0] === undefined ? [] : [{ key: history[0].key, there: [], here: history.reverse() }];
   for (
     let next: VersionListing['next'] = { key: after, version: undefined };
@@ -403,10 +404,10 @@ async function* ownKeys(
  * @param bucket is undefined in a dry run for a bucket that does not exist
  */
 export async function* pairedKeys(
-  batches: AsyncIterable<readonly KeyPair[]>,
+  batches: AsyncIterable<readonly KeyOnBothSides[]>,
   store: ObjectStore,
   bucket: Bucket | undefined,
-): AsyncGenerator<KeyPair, void, undefined> {
+): AsyncGenerator<KeyOnBothSides, void, undefined> {
   let after = '';
   for await (const batch of batches) {
     const late = batch.filter(({ key }) => compare(key, after) <= 0);

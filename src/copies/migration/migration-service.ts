@@ -20,10 +20,10 @@ import {
   RETRY_PAUSES_MS,
   RUNS_MAX,
 } from './limits.js';
-import { finishedMs, recordOf, updateRecord } from './record.js';
-import { isRunning } from './progress.js';
-import type { Migration, Problem } from './reports.js';
-import { Tally } from './tally.js';
+import { finishedMs, readMigrationRecord, updateRecord } from './record.js';
+import { isMigrationRunning } from './progress.js';
+import type { Migration, MigrationProblem } from './reports.js';
+import { MigrationTally } from './tally.js';
 
 export interface MigrationOptions {
   readonly pool: Pool;
@@ -33,7 +33,7 @@ export interface MigrationOptions {
 }
 
 interface Run {
-  readonly tally: Tally;
+  readonly tally: MigrationTally;
   readonly request: RunRequest;
   readonly abort: AbortController;
   /** Resolves when the run has ended. It never rejects. */
@@ -62,10 +62,11 @@ const STOPPED = 'the daemon has stopped or restarted';
 function statusOf(run: Migration, completedMs: number | undefined): TaskStatus {
   const isComplete = run.state === 'complete';
   let state: TaskStatus['state'] = 'stopped';
-  if (isRunning(run)) state = 'running';
+  if (isMigrationRunning(run)) state = 'running';
   else if (isComplete) state = 'idle';
   else if (run.state === 'failed') state = 'failing';
-  const reason = isComplete || isRunning(run) ? undefined : (run.error ?? `the last run has ended as ${run.state}`);
+  const reason =
+    isComplete || isMigrationRunning(run) ? undefined : (run.error ?? `the last run has ended as ${run.state}`);
   const succeededAt = completedMs && Math.floor(completedMs / 1000);
   return { name: `migration/${run.bucket}`, what: 'a migration', state, succeededAt, reason };
 }
@@ -83,7 +84,7 @@ export class MigrationService {
     this.#options = options;
     const { tasks, objects } = options.pool.namespace;
     tasks.include(async () =>
-      this.reports().map((run) => statusOf(run, recordOf(objects.buckets.get(run.bucket)).completed)),
+      this.reports().map((run) => statusOf(run, readMigrationRecord(objects.buckets.get(run.bucket)).completed)),
     );
   }
 
@@ -103,7 +104,7 @@ export class MigrationService {
     reason = 'the operator has cancelled the run',
   ): Promise<string[]> {
     const runs = [...this.#runs].filter(
-      ([name, { tally }]) => isRunning(tally.report) && (buckets === undefined || buckets.includes(name)),
+      ([name, { tally }]) => isMigrationRunning(tally.report) && (buckets === undefined || buckets.includes(name)),
     );
     for (const [, { abort }] of runs) abort.abort(new OperatingError('ECANCELED', reason));
     // A waiting run ends in its turn, and changes nothing until then.
@@ -114,9 +115,9 @@ export class MigrationService {
   }
 
   async bucketsAt(access: SourceAccess): Promise<string[]> {
-    const [{ Source }, { bucketNames }] = await Promise.all([import('./source.js'), import('./listings.js')]);
+    const [{ MigrationSource }, { bucketNames }] = await Promise.all([import('./source.js'), import('./listings.js')]);
     const abort = new AbortController();
-    const source = await Source.open(access, this.#options.clock, abort.signal);
+    const source = await MigrationSource.open(access, this.#options.clock, abort.signal);
     source.pausesMs = FIRST_RETRY_PAUSES_MS;
     return bucketNames(source).finally(() => abort.abort());
   }
@@ -124,7 +125,7 @@ export class MigrationService {
   /** @throws OperatingError EBUSY */
   checkIdle(bucket: string): void {
     const run = this.#runs.get(bucket);
-    if (run !== undefined && isRunning(run.tally.report)) {
+    if (run !== undefined && isMigrationRunning(run.tally.report)) {
       refuse('EBUSY', `the bucket "${bucket}" is being migrated`, 'Wait for the migration.');
     }
   }
@@ -143,7 +144,7 @@ export class MigrationService {
       );
     }
     const last = this.#runs.get(bucket);
-    if (last !== undefined && isRunning(last.tally.report) && !last.abort.signal.aborted) {
+    if (last !== undefined && isMigrationRunning(last.tally.report) && !last.abort.signal.aborted) {
       const { report } = last.tally;
       if (
         report.from === access.from &&
@@ -167,7 +168,10 @@ export class MigrationService {
       from_minio: false,
       dry_run: dryRun,
     };
-    const tally = new Tally({ ...names, ...NOTHING_DONE, state: 'waiting', started_at: toMs(clock.now()) }, this.#room);
+    const tally = new MigrationTally(
+      { ...names, ...NOTHING_DONE, state: 'waiting', started_at: toMs(clock.now()) },
+      this.#room,
+    );
     const run: Run = { tally, request, abort: new AbortController(), ended: Promise.resolve() };
     this.#runs.set(bucket, run);
     // A run that was cancelled may still be ending.
@@ -193,13 +197,13 @@ export class MigrationService {
   async #prepare(access: SourceAccess, request: RunRequest, { tally, abort }: Run): Promise<BucketRun> {
     const { pool, clock } = this.#options;
     const { objects: store, activity } = pool.namespace;
-    const [{ Source }, { BucketRun }, { ImportedVersions }, { Origins }] = await Promise.all([
+    const [{ MigrationSource }, { BucketRun }, { ImportedVersions }, { Origins }] = await Promise.all([
       import('./source.js'),
       import('./bucket-run.js'),
       import('../../engine/objects/imports/imported-versions.js'),
       import('../../engine/objects/imports/origins.js'),
     ]);
-    const source = await Source.open(access, clock, abort.signal);
+    const source = await MigrationSource.open(access, clock, abort.signal);
     const imports = new ImportedVersions(store, activity);
     const work = new BucketRun(request, {
       store,
@@ -213,7 +217,7 @@ export class MigrationService {
     source.pausesMs = FIRST_RETRY_PAUSES_MS;
     await work.prepare();
     source.pausesMs = RETRY_PAUSES_MS;
-    const finished = finishedMs(recordOf(store.buckets.get(request.bucket)));
+    const finished = finishedMs(readMigrationRecord(store.buckets.get(request.bucket)));
     if (!request.dryRun) await updateRecord(store, request.bucket, { last: tally.report, finished });
     return work;
   }
@@ -255,12 +259,12 @@ export class MigrationService {
   reports(): Migration[] {
     const reports = new Map<string, Migration>();
     for (const bucket of this.#options.pool.namespace.objects.buckets.all()) {
-      const { last } = recordOf(bucket);
+      const { last } = readMigrationRecord(bucket);
       if (last !== undefined) {
         reports.set(bucket.name, {
           ...last,
           bucket: bucket.name,
-          ...(isRunning(last) && { state: 'interrupted', error: STOPPED }),
+          ...(isMigrationRunning(last) && { state: 'interrupted', error: STOPPED }),
         });
       }
     }
@@ -272,7 +276,7 @@ export class MigrationService {
   }
 
   /** Returns none if this daemon has not made the run. */
-  problems(id: string): readonly Problem[] {
+  problems(id: string): readonly MigrationProblem[] {
     return [...this.#runs.values()].find(({ tally }) => tally.report.id === id)?.tally.problems ?? [];
   }
 }

@@ -19,7 +19,7 @@ const recordSchema = v.object({
 type MigrationRecord = Infer<typeof recordSchema>;
 
 /** A record that cannot be read counts as absent, after which a run changes no setting that the bucket has. */
-export function recordOf(bucket: Bucket | undefined): MigrationRecord {
+export function readMigrationRecord(bucket: Bucket | undefined): MigrationRecord {
   const parsed = v.safeParse(
     v.pipe(v.string(), v.parseJson(), recordSchema),
     bucket?.settings.get(MIGRATION_SETTING) ?? '{}',
@@ -38,6 +38,6 @@ export function updateRecord(store: ObjectStore, name: string, fields: Partial<M
   return store.buckets.configure(
     bucket,
     MIGRATION_SETTING,
-    JSON.stringify({ ...recordOf(bucket), ...fields, ...success }),
+    JSON.stringify({ ...readMigrationRecord(bucket), ...fields, ...success }),
   );
 }

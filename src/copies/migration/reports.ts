@@ -28,7 +28,7 @@ export const problemSchema = v.object({
   reason: text,
   failed: about('Another run may succeed. Otherwise the item is left out by design.', flag),
 });
-export type Problem = Infer<typeof problemSchema>;
+export type MigrationProblem = Infer<typeof problemSchema>;
 
 export const migrationSchema = v.object({
   id: about('Names this run of this bucket.', text),

@@ -17,11 +17,11 @@ import { storedWebsite } from '../../frontend/s3/website/operations.js';
 import { ACCESS_SETTINGS, WEBSITE_SETTING } from '../../engine/namespace/api/access-settings.js';
 import type { DefaultRetention } from '../../engine/namespace/api/object-store.js';
 import { LeftOut } from './download.js';
-import { textOf } from './listings.js';
-import { Refusal, type Source } from './source.js';
+import { childText } from './listings.js';
+import { Refusal, type MigrationSource } from './source.js';
 
 export interface SettingsContext {
-  readonly source: Source;
+  readonly source: MigrationSource;
   readonly name: string;
   readonly classes: readonly string[];
   readonly isEncrypted: boolean;
@@ -30,7 +30,7 @@ export interface SettingsContext {
   readonly leaveOut: (reason: string) => void;
 }
 
-export interface Protection {
+export interface SourceProtection {
   readonly state: 'enabled' | 'suspended' | undefined;
   readonly objectLock: true | undefined;
   readonly defaultRetention: DefaultRetention | undefined;
@@ -67,10 +67,10 @@ function converted<T>(convert: () => T): T {
   }
 }
 
-export async function protectionOf(at: At): Promise<Protection> {
+export async function readSourceProtection(at: At): Promise<SourceProtection> {
   const versioning = await documentOf(at, 'versioning', 'VersioningConfiguration');
   const state = (['enabled', 'suspended'] as const).find(
-    (each) => each === textOf(versioning, 'Status')?.toLowerCase(),
+    (each) => each === childText(versioning, 'Status')?.toLowerCase(),
   );
   let unknownLock: string | undefined;
   const noteUnknown = (thrown: unknown): undefined => {
@@ -79,18 +79,18 @@ export async function protectionOf(at: At): Promise<Protection> {
   };
   const lock = state && (await documentOf(at, 'object-lock', 'ObjectLockConfiguration').catch(noteUnknown));
   const rule = lock?.all('Rule')[0]?.all('DefaultRetention')[0];
-  const days = Number(textOf(rule, 'Days') ?? 0);
-  const years = Number(textOf(rule, 'Years') ?? 0);
+  const days = Number(childText(rule, 'Days') ?? 0);
+  const years = Number(childText(rule, 'Years') ?? 0);
   if (!(days >= 0 && years >= 0)) unknownLock = 'the default retention at the source cannot be read';
-  const mode = textOf(rule, 'Mode') === 'COMPLIANCE' ? 'compliance' : 'governance';
+  const mode = childText(rule, 'Mode') === 'COMPLIANCE' ? 'compliance' : 'governance';
   return {
     state,
     unknownLock,
-    objectLock: textOf(lock, 'ObjectLockEnabled') === 'Enabled' || undefined,
+    objectLock: childText(lock, 'ObjectLockEnabled') === 'Enabled' || undefined,
     defaultRetention:
       days > 0 || years > 0 ? { mode, count: days || years, unit: days > 0 ? 'days' : 'years' } : undefined,
     hasExemptions:
-      versioning?.all('ExcludedPrefixes')[0] !== undefined || textOf(versioning, 'ExcludeFolders') === 'true',
+      versioning?.all('ExcludedPrefixes')[0] !== undefined || childText(versioning, 'ExcludeFolders') === 'true',
   };
 }
 
@@ -98,7 +98,7 @@ export async function protectionOf(at: At): Promise<Protection> {
 export async function mayHaveAcls(at: At): Promise<boolean> {
   if (at.source.isMinio) return false;
   const controls = await documentOf(at, 'ownershipControls', 'OwnershipControls').catch(ignoreFailure);
-  return textOf(controls?.all('Rule')[0], 'ObjectOwnership') !== 'BucketOwnerEnforced';
+  return childText(controls?.all('Rule')[0], 'ObjectOwnership') !== 'BucketOwnerEnforced';
 }
 
 async function policy({ source, name, blocksPublicPolicy }: SettingsContext): Promise<string | undefined> {
@@ -121,9 +121,9 @@ async function lifecycle(context: SettingsContext): Promise<string | undefined> 
   const document = await documentOf(context, 'lifecycle', 'LifecycleConfiguration', 'BucketLifecycleConfiguration');
   const rules: unknown[] = [];
   for (const rule of document?.all('Rule') ?? []) {
-    const title = `the lifecycle rule "${textOf(rule, 'ID') ?? ''}"`;
+    const title = `the lifecycle rule "${childText(rule, 'ID') ?? ''}"`;
     const kept = rule.children.filter((child) => {
-      const name = child.name.endsWith('Transition') ? (textOf(child, 'StorageClass') ?? '') : undefined;
+      const name = child.name.endsWith('Transition') ? (childText(child, 'StorageClass') ?? '') : undefined;
       if (name === undefined || classes.includes(name.toUpperCase())) return true;
       leaveOut(`${title} moves objects to "${name}", and the pool has no such storage class`);
       return false;
@@ -134,7 +134,7 @@ async function lifecycle(context: SettingsContext): Promise<string | undefined> 
         ...validConfiguration({ Rules: [ruleOfXml(new XmlElement(rule.name, rule.text, kept))] }, classes).Rules.map(
           (each) => ({
             ...each,
-            ID: textOf(rule, 'ID'),
+            ID: childText(rule, 'ID'),
           }),
         ),
       );
@@ -149,7 +149,7 @@ async function lifecycle(context: SettingsContext): Promise<string | undefined> 
 
 async function encryption(context: SettingsContext): Promise<string | undefined> {
   const rule = (await documentOf(context, 'encryption', 'ServerSideEncryptionConfiguration'))?.all('Rule')[0];
-  const algorithm = textOf(rule?.all('ApplyServerSideEncryptionByDefault')[0], 'SSEAlgorithm');
+  const algorithm = childText(rule?.all('ApplyServerSideEncryptionByDefault')[0], 'SSEAlgorithm');
   if (algorithm === undefined) return undefined;
   if (!context.isEncrypted) throw new LeftOut('the pool is not encrypted');
   if (algorithm !== 'AES256') context.leaveOut("the bucket's KMS key: the pool encrypts the objects with its own key");
@@ -161,7 +161,7 @@ function fromDocument(
   root: string,
   convert: (document: XmlElement) => string | undefined,
   alias?: string,
-): Setting['read'] {
+): MigratedSetting['read'] {
   return async (context) => {
     const document = await documentOf(context, query, root, alias);
     return document && converted(() => convert(document));
@@ -174,7 +174,7 @@ function reported(
   root: string,
   isUsed: (document: XmlElement) => boolean,
   reason: string,
-): Setting['read'] {
+): MigratedSetting['read'] {
   return fromDocument(query, root, (document) => {
     if (isUsed(document)) throw new LeftOut(reason);
     return undefined;
@@ -186,9 +186,10 @@ const has = (name: RegExp) => (document: XmlElement) => document.children.some((
 export function grantsToOthers(document: XmlElement): boolean {
   const grantees = document.all('AccessControlList')[0]?.children.map((grant) => grant.all('Grantee')[0]) ?? [];
   // Garage names no owner, and only the key that asks.
-  const owner = textOf(document.all('Owner')[0] ?? grantees[0], 'ID') ?? '';
+  const owner = childText(document.all('Owner')[0] ?? grantees[0], 'ID') ?? '';
   return grantees.some(
-    (grantee) => (textOf(grantee, 'URI') ?? textOf(grantee, 'EmailAddress') ?? textOf(grantee, 'ID') ?? '') !== owner,
+    (grantee) =>
+      (childText(grantee, 'URI') ?? childText(grantee, 'EmailAddress') ?? childText(grantee, 'ID') ?? '') !== owner,
   );
 }
 
@@ -206,7 +207,7 @@ async function quota({ source, name }: SettingsContext): Promise<string | undefi
   return bytes && Number.isSafeInteger(bytes) && bytes > 0 ? String(bytes) : undefined;
 }
 
-export interface Setting {
+export interface MigratedSetting {
   /** How a report names it. */
   readonly title: string;
   /** The name of the bucket's setting. One that is only reported has none. */
@@ -222,7 +223,7 @@ export const QUOTA = 'quota';
 
 const NEEDS_TARGET = 'define a target with "ostraka target add", and set the rules again';
 
-export const SETTINGS: readonly Setting[] = [
+export const SETTINGS: readonly MigratedSetting[] = [
   {
     title: 'Block Public Access',
     stored: ACCESS_SETTINGS.publicBlocks,
@@ -230,7 +231,7 @@ export const SETTINGS: readonly Setting[] = [
       'publicAccessBlock',
       'PublicAccessBlockConfiguration',
       (document) =>
-        PUBLIC_BLOCKS.filter((name) => textOf(document, name)?.toLowerCase() === 'true').join(',') || undefined,
+        PUBLIC_BLOCKS.filter((name) => childText(document, name)?.toLowerCase() === 'true').join(',') || undefined,
       // Ceph's name for the document.
       'BlockPublicAccessBlockConfiguration',
     ),

@@ -10,7 +10,7 @@ import { httpFailure, readBody } from '../../base/net/http.js';
 import { CONNECT_MS } from '../../base/net/limits.js';
 import { checkCopied } from '../../base/net/shared-reads.js';
 import { pause } from '../../base/tasks/backoff.js';
-import { BucketHttp, type Call } from '../../data/disk/s3/bucket-http.js';
+import { BucketHttp, type BucketHttpCall } from '../../data/disk/s3/bucket-http.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
 import { plainAttempt } from '../../data/disk/s3/requests.js';
 import { XML_BYTES_MAX } from '../../frontend/s3/protocol/limits.js';
@@ -19,7 +19,7 @@ import { renewedKeys, type SourceAccess } from './access.js';
 import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, REDIRECTS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
 import { redirected } from './redirects.js';
 
-export interface Request {
+export interface SourceRequest {
   readonly method?: 'HEAD';
   readonly path: string;
   readonly query?: Readonly<Record<string, string | undefined>>;
@@ -59,14 +59,15 @@ const isTransient = (error: OperatingError): boolean =>
     ? (error.status >= 500 && error.status !== 501) || [408, 429].includes(error.status)
     : error.code === 'ENOTCONN';
 
-export function headerOf({ headers }: Pick<IncomingMessage, 'headers'>, name: string): string | undefined {
+export function responseHeader({ headers }: Pick<IncomingMessage, 'headers'>, name: string): string | undefined {
   const value = headers[name];
   return Array.isArray(value) ? value.join(',') : value;
 }
 
-export const etagOf = (response: IncomingMessage): string => (headerOf(response, 'etag') ?? '').replace(/^W\/|"/g, '');
+export const responseEtag = (response: IncomingMessage): string =>
+  (responseHeader(response, 'etag') ?? '').replace(/^W\/|"/g, '');
 
-export class Source {
+export class MigrationSource {
   /** True if the source is a MinIO server. It is known after `identify`. */
   isMinio = false;
   isSeaweedfs = false;
@@ -90,8 +91,8 @@ export class Source {
   }
 
   /** @param signal ends all requests and closes the connections, so the caller must abort it in any case */
-  static async open(access: SourceAccess, clock: Clock, signal: AbortSignal): Promise<Source> {
-    return new Source(access, await renewedKeys(access, clock), clock, signal);
+  static async open(access: SourceAccess, clock: Clock, signal: AbortSignal): Promise<MigrationSource> {
+    return new MigrationSource(access, await renewedKeys(access, clock), clock, signal);
   }
 
   /** A proxy may replace the header by which MinIO is known. All its buckets have the same owner, though. */
@@ -128,24 +129,24 @@ export class Source {
    * Makes one attempt. The caller must read the body with `pieces`, or destroy it.
    * @throws Refusal; OperatingError ENOTCONN
    */
-  async send(request: Request, redirects = 0): Promise<IncomingMessage> {
+  async send(request: SourceRequest, redirects = 0): Promise<IncomingMessage> {
     const sentTo = this.#url;
     const signedFor = this.#region;
     const response = await this.#exchange(request);
     const { statusCode: status = 0 } = response;
-    this.isMinio ||= /^minio/i.test(headerOf(response, 'server') ?? '');
-    this.isSeaweedfs ||= /^seaweedfs/i.test(headerOf(response, 'server') ?? '');
+    this.isMinio ||= /^minio/i.test(responseHeader(response, 'server') ?? '');
+    this.isSeaweedfs ||= /^seaweedfs/i.test(responseHeader(response, 'server') ?? '');
     if (status >= 200 && status < 300) return response;
     const document = await readXml(await this.#body(response), 'Error', this.clock).catch(ignoreFailure);
     const field = (name: string): string | undefined => document?.all(name)[0]?.text;
-    const region = [field('Region'), headerOf(response, 'x-amz-bucket-region')].find((each) =>
+    const region = [field('Region'), responseHeader(response, 'x-amz-bucket-region')].find((each) =>
       /^[\w-]{1,63}$/.test(each ?? ''),
     );
     if (
       ([301, 302, 307, 308].includes(status) || (status === 400 && region !== undefined)) &&
       redirects < REDIRECTS_MAX
     ) {
-      const host = field('Endpoint') ?? /^https?:\/\/([^/?#]+)/i.exec(headerOf(response, 'location') ?? '')?.[1];
+      const host = field('Endpoint') ?? /^https?:\/\/([^/?#]+)/i.exec(responseHeader(response, 'location') ?? '')?.[1];
       const url = redirected(
         new URL(this.access.from),
         { bucket: request.path.split('/')[1] ?? '', region, host },
@@ -170,9 +171,9 @@ export class Source {
     throw new Refusal(status, field('Code') ?? '', field('Message') ?? '');
   }
 
-  async #exchange({ method, path, query = {}, headers, acceptsGzip }: Request): Promise<IncomingMessage> {
+  async #exchange({ method, path, query = {}, headers, acceptsGzip }: SourceRequest): Promise<IncomingMessage> {
     const encoding = acceptsGzip === true ? 'gzip' : undefined;
-    const call: Call = {
+    const call: BucketHttpCall = {
       method: method ?? 'GET',
       key: path.slice(1),
       query,
@@ -240,7 +241,7 @@ export class Source {
     return readBody(this.pieces(response), XML_BYTES_MAX);
   }
 
-  bytes(request: Request): Promise<Buffer> {
+  bytes(request: SourceRequest): Promise<Buffer> {
     return this.retrying(async () => this.#body(await this.send(request)));
   }
 
@@ -248,12 +249,12 @@ export class Source {
    * Returns undefined if the source has no such setting. One that does not know the request may send nothing, or list
    * the bucket.
    */
-  async setting(request: Request): Promise<Buffer | undefined> {
+  async setting(request: SourceRequest): Promise<Buffer | undefined> {
     const body = await this.bytes(request).catch(ifAbsent);
     return /^\s*(?:<\?[^>]*>\s*)?(?:$|<ListBucketResult\b)/.test(body?.toString() ?? '') ? undefined : body;
   }
 
-  async xml(request: Request, root: string): Promise<XmlElement> {
+  async xml(request: SourceRequest, root: string): Promise<XmlElement> {
     return this.parse(await this.bytes(request), root);
   }
 
@@ -269,7 +270,7 @@ export class Source {
     });
   }
 
-  async head(request: Request): Promise<IncomingMessage> {
+  async head(request: SourceRequest): Promise<IncomingMessage> {
     try {
       const response = await this.retrying(() => this.send({ ...request, method: 'HEAD' }));
       return response.resume();
@@ -278,7 +279,7 @@ export class Source {
       // SeaweedFS finds an object that is also a prefix only for a GET. That succeeds for a mere prefix too.
       const response = await this.retrying(() => this.send(request));
       response.destroy();
-      if (Number(headerOf(response, 'content-length')) > 0) return response;
+      if (Number(responseHeader(response, 'content-length')) > 0) return response;
       throw thrown;
     }
   }

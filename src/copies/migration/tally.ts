@@ -1,10 +1,10 @@
 /** The figures and the problems of one run of one bucket. */
-import { digestOf } from '../../engine/namespace/api/migration-marks.js';
+import { shortDigest } from '../../engine/namespace/api/migration-marks.js';
 import { EXPLAINED_KEYS_MAX, REASON_CHARACTERS_MAX } from './limits.js';
-import type { Migration, Problem } from './reports.js';
+import type { Migration, MigrationProblem } from './reports.js';
 
-export class Tally {
-  readonly problems: Problem[] = [];
+export class MigrationTally {
+  readonly problems: MigrationProblem[] = [];
   /** Whether each key with a problem has failed. */
   readonly #keys = new Map<string, boolean>();
 
@@ -27,7 +27,7 @@ export class Tally {
     this.report.done_bytes += size;
   }
 
-  problem(problem: Problem): void {
+  problem(problem: MigrationProblem): void {
     const { key, version, failed, reason } = problem;
     this.report[failed ? 'failures' : 'left_out']++;
     if (this.room.problems <= 0) return;
@@ -45,12 +45,12 @@ export class Tally {
   }
 
   explain(key: string): void {
-    if (this.#explained.size < EXPLAINED_KEYS_MAX) this.#explained.add(digestOf(key));
+    if (this.#explained.size < EXPLAINED_KEYS_MAX) this.#explained.add(shortDigest(key));
     else this.#unnamed++;
   }
 
   isExplained(key: string): boolean {
-    return this.hasFailed(key) || (this.#explained.size > 0 && this.#explained.has(digestOf(key)));
+    return this.hasFailed(key) || (this.#explained.size > 0 && this.#explained.has(shortDigest(key)));
   }
 
   /** Returns true as often as explained keys were only counted. */

@@ -4,13 +4,13 @@
  * the run has copied from.
  */
 import { asOperatingError, refuse } from '../../base/errors.js';
-import { markOf } from '../../engine/namespace/api/migration-marks.js';
+import { readMigrationMark } from '../../engine/namespace/api/migration-marks.js';
 import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 import type { KeyCopier } from './key-copier.js';
 import { SECOND_PAGE_ENTRIES } from './limits.js';
-import { etagAtSource, pairedKeys, sourceKeys, type KeyPair, type SourceBucket } from './listings.js';
+import { etagAtSource, pairedKeys, sourceKeys, type KeyOnBothSides, type SourceBucket } from './listings.js';
 import { Refusal } from './source.js';
-import type { Tally } from './tally.js';
+import type { MigrationTally } from './tally.js';
 
 async function differenceOf(
   from: SourceBucket,
@@ -21,7 +21,9 @@ async function differenceOf(
   // A listing can be wrong or outdated too, so the objects themselves decide.
   const etag = await etagAtSource(from, key);
   const info = await store.head(bucket, key);
-  if (etag === info?.etag || (etag === undefined && info !== undefined && markOf(info) === undefined)) return undefined;
+  if (etag === info?.etag || (etag === undefined && info !== undefined && readMigrationMark(info) === undefined)) {
+    return undefined;
+  }
   let what = 'its contents differ';
   if (info === undefined) what = 'this pool lacks it';
   else if (etag === undefined) what = 'the source no longer serves it';
@@ -32,15 +34,15 @@ export async function verifyCurrent(
   from: SourceBucket,
   store: ObjectStore,
   bucket: Bucket,
-  tally: Tally,
+  tally: MigrationTally,
   copier: KeyCopier,
 ): Promise<void> {
-  const agrees = async ({ key, there: [theirs], here }: KeyPair): Promise<boolean> => {
+  const agrees = async ({ key, there: [theirs], here }: KeyOnBothSides): Promise<boolean> => {
     const ours = here.at(-1);
     if (ours === undefined || ours.isMarker) return theirs === undefined;
     if (theirs !== undefined) return theirs.etag === ours.etag && theirs.size === ours.size;
     const info = await store.head(bucket, key);
-    return info === undefined || markOf(info) === undefined;
+    return info === undefined || readMigrationMark(info) === undefined;
   };
   const listing = sourceKeys({ ...from, isVersioned: false }, { 'max-keys': String(SECOND_PAGE_ENTRIES) });
   try {

@@ -29,7 +29,7 @@ export const accessFields = {
   ),
 };
 const accessSchema = v.object(accessFields);
-export type Access = Infer<typeof accessSchema>;
+export type TargetAccess = Infer<typeof accessSchema>;
 
 const OPTIONS = {
   webhook: ['token', 'ca', 'batch'],
@@ -65,11 +65,11 @@ function parseUrl(url: string, schemes: readonly string[], example: string): URL
   return refuse('EINVAL', 'the URL of the target is not valid', `Give one such as ${example}.`);
 }
 
-export function natsUrl({ url }: Access): URL {
+export function natsUrl({ url }: TargetAccess): URL {
   return parseUrl(url.includes('://') ? url : `nats://${url}`, ['nats:', 'tls:'], 'nats://broker.example.com:4222');
 }
 
-export function natsSubject(access: Access): string {
+export function natsSubject(access: TargetAccess): string {
   const subject = access.subject ?? (natsUrl(access).pathname.slice(1) || 'ostraka.events');
   if (/^[^\s.*>\p{Cc}]+(\.[^\s.*>\p{Cc}]+)*$/u.test(subject) && subject.length <= 255) return subject;
   return refuse(
@@ -80,7 +80,7 @@ export function natsSubject(access: Access): string {
 }
 
 /** Returns the parts of a target's row that follow from its access. @throws OperatingError EINVAL */
-export function describeAccess(access: Access): Pick<TargetRow, 'kind' | 'address' | 'destination'> {
+export function describeAccess(access: TargetAccess): Pick<TargetRow, 'kind' | 'address' | 'destination'> {
   const { kind, url, token, ca } = access;
   for (const [name, value] of Object.entries(access)) {
     if (value !== undefined && name !== 'kind' && name !== 'url' && !OPTIONS[kind].includes(name)) {
@@ -101,7 +101,7 @@ export function describeAccess(access: Access): Pick<TargetRow, 'kind' | 'addres
 }
 
 /** @throws OperatingError EIO */
-export function parseAccess(json: string): Access {
+export function parseAccess(json: string): TargetAccess {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), accessSchema), json);
   return parsed.success ? parsed.output : refuse('EIO', 'the definition of the target cannot be read');
 }

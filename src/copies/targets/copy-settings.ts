@@ -4,10 +4,10 @@
  */
 import { asOperatingError, type OperatingError, refuse } from '../../base/errors.js';
 import { escapeXml } from '../../base/values/xml-text.js';
-import { dateMsOf } from '../../data/disk/s3/answers.js';
-import { type Answer, type Call, withDocument } from '../../data/disk/s3/bucket-http.js';
+import { parseDateMs } from '../../data/disk/s3/answers.js';
+import { type BucketHttpAnswer, type BucketHttpCall, withDocument } from '../../data/disk/s3/bucket-http.js';
 import { settingCall } from '../../data/disk/s3/bucket-settings.js';
-import { isTransient, statusOf } from '../../data/disk/s3/failures.js';
+import { isTransient, errorHttpStatus } from '../../data/disk/s3/failures.js';
 import { retentionCall } from '../../data/disk/s3/object-versions.js';
 import { objectTags } from '../../frontend/s3/protocol/tags.js';
 import type { Retention } from '../../engine/namespace/api/locks.js';
@@ -15,16 +15,16 @@ import type { ObjectInfo } from '../../engine/namespace/api/object-store.js';
 
 export const MODES = { governance: 'GOVERNANCE', compliance: 'COMPLIANCE' } as const;
 
-export interface Copy {
+export interface ReplicatedObject {
   readonly key: string;
   readonly versionId: string | undefined;
-  readonly ask: (call: Call) => Promise<Answer>;
+  readonly ask: (call: BucketHttpCall) => Promise<BucketHttpAnswer>;
 }
 
 /** The server, or this bucket of it, does not offer what a request has asked for. */
-export function isUnsupported(error: OperatingError): boolean {
+export function isUnsupportedByTarget(error: OperatingError): boolean {
   if (error.code === 'ENOTSUP') return true;
-  return error.code === 'EIO' && !isTransient(error) && [400, 405, 501].includes(statusOf(error) ?? 0);
+  return error.code === 'EIO' && !isTransient(error) && [400, 405, 501].includes(errorHttpStatus(error) ?? 0);
 }
 
 /** Some servers keep whole seconds, so the end is rounded up. */
@@ -36,10 +36,10 @@ export function inForce(retention: Retention | undefined, nowMs: number): Retent
 
 /** A key that may only write learns nothing, and so writes in any case. */
 function unknownIfDenied(thrown: unknown): undefined {
-  if (statusOf(asOperatingError(thrown)) !== 403) throw thrown;
+  if (errorHttpStatus(asOperatingError(thrown)) !== 403) throw thrown;
 }
 
-export async function copyTags({ key, versionId, ask }: Copy, { metadata }: ObjectInfo): Promise<void> {
+export async function copyTags({ key, versionId, ask }: ReplicatedObject, { metadata }: ObjectInfo): Promise<void> {
   const tags = objectTags(metadata);
   const tagging = { key, query: { versionId, tagging: '' } };
   const isSame = async (): Promise<boolean | undefined> => {
@@ -59,7 +59,7 @@ export async function copyTags({ key, versionId, ask }: Copy, { metadata }: Obje
       await ask(await withDocument({ ...tagging, method: 'PUT' }, 'Tagging', `<TagSet>${elements.join('')}</TagSet>`));
     }
   } catch (thrown) {
-    if (tags.length > 0 || !isUnsupported(asOperatingError(thrown))) throw thrown;
+    if (tags.length > 0 || !isUnsupportedByTarget(asOperatingError(thrown))) throw thrown;
   }
 }
 
@@ -68,7 +68,7 @@ export async function copyTags({ key, versionId, ask }: Copy, { metadata }: Obje
  * @param isNew the copy cannot have a legal hold that must be lifted
  */
 export async function copyLock(
-  { key, versionId, ask }: Copy,
+  { key, versionId, ask }: ReplicatedObject,
   lock: ObjectInfo['lock'],
   nowMs: number,
   isNew: boolean,
@@ -77,7 +77,7 @@ export async function copyLock(
   // SeaweedFS stores and shows a lock in any bucket, but enforces it only with Object Lock.
   if (wanted !== undefined || lock.legalHold) {
     await ask(settingCall('object-lock')).catch((thrown: unknown) =>
-      statusOf(asOperatingError(thrown)) === 404
+      errorHttpStatus(asOperatingError(thrown)) === 404
         ? refuse('ENOTSUP', 'the bucket has no Object Lock')
         : unknownIfDenied(thrown),
     );
@@ -88,7 +88,7 @@ export async function copyLock(
     const call = { method: 'PUT', key, query: { versionId, 'legal-hold': '' } } as const;
     await ask(await withDocument(call, 'LegalHold', `<Status>${lock.legalHold ? 'ON' : 'OFF'}</Status>`));
   }
-  const foundMs = dateMsOf(shown('retain-until-date')) ?? 0;
+  const foundMs = parseDateMs(shown('retain-until-date')) ?? 0;
   const isStrict = shown('mode') === 'COMPLIANCE' && foundMs > nowMs;
   if (wanted === undefined || (wanted.untilMs <= foundMs && (isStrict || wanted.mode === 'governance'))) return;
   const mode = MODES[isStrict ? 'compliance' : wanted.mode];

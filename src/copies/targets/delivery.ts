@@ -24,7 +24,7 @@ import {
   TRIM_MS,
   WINDOW_EVENTS,
 } from './limits.js';
-import type { Sender } from './sender.js';
+import type { EventSender } from './sender.js';
 
 /** One step reads this many rows, which take about a millisecond. */
 const READ_ROWS = 512;
@@ -37,10 +37,10 @@ export interface DeliveryOptions {
   readonly tasks: Supervisor;
   readonly clock: Clock;
   readonly log: Log;
-  /** The most calls of `Sender.send` in progress. */
+  /** The most calls of `EventSender.send` in progress. */
   readonly parallel: number;
   /** Connects to the target. It is called again after a failure. */
-  readonly connect: () => Promise<Sender>;
+  readonly connect: () => Promise<EventSender>;
   /** Takes the next step of the target's scan. */
   readonly scan: () => Promise<void>;
   readonly onDelivered: (events: number) => void;
@@ -61,7 +61,7 @@ interface Entry {
 
 const keyOf = ({ directory, key }: EventRow): string => `${directory}/${key}`;
 
-export class Delivery {
+export class TargetDelivery {
   /** The present failure of the delivery. It is set from a failure until a repetition succeeds. */
   failure: { readonly since: number; readonly message: string } | undefined;
   readonly #options: DeliveryOptions;
@@ -72,7 +72,7 @@ export class Delivery {
   readonly #refused: Entry[] = [];
   readonly #lastOfKey = new Map<string, Entry>();
   readonly #sending = new Set<Promise<void>>();
-  #sender: Sender | undefined;
+  #sender: EventSender | undefined;
   /** The number of the first row that is not in the window yet. */
   #unread = 0;
   #trimmedMs = -Infinity;

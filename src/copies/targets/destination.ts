@@ -5,22 +5,27 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import type { Clock } from '../../base/async/clock.js';
-import { md5Of } from '../../base/crypto/md5.js';
+import { computeMd5 } from '../../base/crypto/md5.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { readBody } from '../../base/net/http.js';
 import { sha256 } from '../../base/net/signing.js';
 import { retry } from '../../base/tasks/backoff.js';
 import { escapeXml } from '../../base/values/xml-text.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
-import { accessOf, LazySdk } from '../../data/disk/s3/bucket-access.js';
-import { type Answer, BucketHttp, type Call, withDocument } from '../../data/disk/s3/bucket-http.js';
+import { createBucketAccess, LazySdk } from '../../data/disk/s3/bucket-access.js';
+import {
+  type BucketHttpAnswer,
+  BucketHttp,
+  type BucketHttpCall,
+  withDocument,
+} from '../../data/disk/s3/bucket-http.js';
 import { settingCall } from '../../data/disk/s3/bucket-settings.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
 import {
   isTransient,
-  isUnsupported as lacksCall,
+  isUnsupportedByStore as lacksCall,
   storeFailure,
-  statusOf,
+  errorHttpStatus,
   StoreError,
 } from '../../data/disk/s3/failures.js';
 import { CONTINUE_BYTES_MIN } from '../../data/disk/s3/limits.js';
@@ -31,7 +36,7 @@ import { copiedTags, objectTags } from '../../frontend/s3/protocol/tags.js';
 import type { Lack } from '../../metadata/index/schema/outbox-rows.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import type { ObjectInfo, ObjectReader } from '../../engine/namespace/api/object-store.js';
-import { type Copy, copyLock, copyTags, inForce, isUnsupported, MODES } from './copy-settings.js';
+import { type ReplicatedObject, copyLock, copyTags, inForce, isUnsupportedByTarget, MODES } from './copy-settings.js';
 import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BACKOFF, PART_BYTES, PARTS_MAX, SILENCE_MS } from './limits.js';
 import { Watchdog } from './sender.js';
 import { StreamedBody } from './streamed-body.js';
@@ -75,7 +80,7 @@ function unreadable(thrown: unknown): OperatingError {
   return error.code === 'EIO' ? new VersionFailure('EIO', `the version cannot be read: ${error.message}`) : error;
 }
 
-export class Destination {
+export class ReplicationDestination {
   readonly #sdk: LazySdk;
   readonly #http: BucketHttp;
   readonly #prefix: string;
@@ -90,7 +95,7 @@ export class Destination {
     const parsed = parseStoreAddress(address);
     const given = { address, parsed, ca, keys };
     this.#sdk = new LazySdk(given);
-    this.#http = new BucketHttp(accessOf(given, this.#sdk));
+    this.#http = new BucketHttp(createBucketAccess(given, this.#sdk));
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
     setMaxListeners(0, this.#closing.signal);
   }
@@ -123,7 +128,7 @@ export class Destination {
     const all = Object.entries(this.#headersOf(reader.info, storageClass));
     const plain = all.filter(([name]) => !/^x-amz-(tagging|object-lock)/.test(name));
     return this.#put(reader, Object.fromEntries(all)).catch((thrown: unknown) => {
-      if (plain.length === all.length || !isUnsupported(asOperatingError(thrown))) throw thrown;
+      if (plain.length === all.length || !isUnsupportedByTarget(asOperatingError(thrown))) throw thrown;
       // `update` then adds what the server can hold.
       return this.#put(reader, Object.fromEntries(plain));
     });
@@ -171,14 +176,18 @@ export class Destination {
     id: string,
     { hasLocks, isNew }: { hasLocks: boolean; isNew: boolean },
   ): Promise<Lack[]> {
-    const copy: Copy = { key: this.#prefix + info.key, versionId: id || undefined, ask: (call) => this.#ask(call) };
+    const copy: ReplicatedObject = {
+      key: this.#prefix + info.key,
+      versionId: id || undefined,
+      ask: (call) => this.#ask(call),
+    };
     const { lock } = info;
     const nowMs = toMs(this.clock.now());
     const lacks: Lack[] = [];
     const lacking = (lack: Lack) => (thrown: unknown) => {
       const error = asOperatingError(thrown);
       // The content of a new copy has just been accepted, so the credentials are valid.
-      if (!isUnsupported(error) && !(isNew && statusOf(error) === 403)) throw error;
+      if (!isUnsupportedByTarget(error) && !(isNew && errorHttpStatus(error) === 403)) throw error;
       lacks.push(lack);
     };
     if (isNew ? lock.legalHold || inForce(lock.retention, nowMs) !== undefined : hasLocks) {
@@ -191,7 +200,7 @@ export class Destination {
   /**
    * An ETag that is not the MD5, as of a server that encrypts, counts only if the server then shows the object with it.
    */
-  async #checkStored({ key, size }: ObjectInfo, { headers }: Answer, md5: string): Promise<void> {
+  async #checkStored({ key, size }: ObjectInfo, { headers }: BucketHttpAnswer, md5: string): Promise<void> {
     const { etag } = headers;
     if (etag === undefined) throw this.#unproven();
     const isMd5 = etag.toLowerCase().includes(Buffer.from(md5, 'base64').toString('hex'));
@@ -215,7 +224,7 @@ export class Destination {
       return readKey === whole;
     };
     const isKept = await keeps(`${key}//x`).catch((thrown: unknown) => {
-      if (!isUnsupported(asOperatingError(thrown))) throw thrown;
+      if (!isUnsupportedByTarget(asOperatingError(thrown))) throw thrown;
       return keeps(key);
     });
     if (!isKept) {
@@ -277,7 +286,7 @@ export class Destination {
     reader: ObjectReader,
     { start, end, md5: known }: { readonly start: number; readonly end: number; readonly md5?: string | undefined },
     upload: Upload,
-  ): Promise<{ answer: Answer; md5: string }> {
+  ): Promise<{ answer: BucketHttpAnswer; md5: string }> {
     const { clock } = this;
     const failRead = (thrown: unknown): Promise<never> => Promise.reject(unreadable(thrown));
     const bytes = end - start;
@@ -285,7 +294,7 @@ export class Destination {
     const headers = { ...upload.headers, ...AS_REPLICA };
     if (bytes < CONTINUE_BYTES_MIN) {
       const content = await readBody(copiesOf(reader.read(start, end))).catch(failRead);
-      const md5 = await md5Of([content], clock);
+      const md5 = await computeMd5([content], clock);
       const body = new StreamedBody([content], bytes, clock);
       const answer = await this.#ask({
         ...call,
@@ -295,7 +304,7 @@ export class Destination {
       });
       return { answer, md5 };
     }
-    const md5 = known ?? (await md5Of(reader.read(start, end), clock, this.#closing.signal).catch(failRead));
+    const md5 = known ?? (await computeMd5(reader.read(start, end), clock, this.#closing.signal).catch(failRead));
     // With an expectation, Node would encode the bytes of the other headers as UTF-8 again.
     const expect = Object.values(headers).some((value) => NOT_ASCII.test(value)) ? undefined : '100-continue';
     const pieces = copiesOf(reader.read(start, end));
@@ -311,7 +320,7 @@ export class Destination {
     }
   }
 
-  async #ask(call: Call, limitMs = SILENCE_MS): Promise<Answer> {
+  async #ask(call: BucketHttpCall, limitMs = SILENCE_MS): Promise<BucketHttpAnswer> {
     const watchdog = new Watchdog(this.clock, limitMs, this.#closing.signal);
     const asked = this.#http.ask(call, plainAttempt(watchdog.signal, watchdog.progress));
     const answer = await watchdog.guard(
@@ -323,7 +332,7 @@ export class Destination {
 }
 
 /** S3 answers with XML or with nothing, except that a HEAD has the type of its object. */
-function isPage({ method }: Call, { status, headers, document }: Answer): boolean {
+function isPage({ method }: BucketHttpCall, { status, headers, document }: BucketHttpAnswer): boolean {
   if (method === 'GET' && document === undefined) return true;
   if (method === 'HEAD' || status === 204 || headers['content-length'] === '0' || 'x-amz-request-id' in headers) {
     return false;
@@ -331,7 +340,7 @@ function isPage({ method }: Call, { status, headers, document }: Answer): boolea
   return method === 'PUT' || /html|json/.test(headers['content-type'] ?? '');
 }
 
-function idOf({ headers }: Answer): string {
+function idOf({ headers }: BucketHttpAnswer): string {
   const id = headers['x-amz-version-id']?.toString() ?? '';
   return id === 'null' ? '' : id;
 }

@@ -8,12 +8,12 @@ import { jetstream } from '@nats-io/jetstream';
 import { connect, credsAuthenticator, type NatsConnection, type NodeConnectionOptions } from '@nats-io/transport-node';
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import { identityOf, trustOf } from '../../base/net/trust.js';
-import { messageOf, sequencerOf } from '../../frontend/s3/events/message.js';
+import { serverIdentityOptions, createTrustContext } from '../../base/net/trust.js';
+import { buildEventMessage, eventSequencer } from '../../frontend/s3/events/message.js';
 import type { EventRow } from '../../engine/namespace/api/outbox.js';
-import { type Access, natsSubject, natsUrl } from './access.js';
+import { type TargetAccess, natsSubject, natsUrl } from './access.js';
 import { SILENCE_MS } from './limits.js';
-import { type Sender, Watchdog } from './sender.js';
+import { type EventSender, Watchdog } from './sender.js';
 
 /** Events that share one round trip to the server. */
 const BATCH = 64;
@@ -24,7 +24,7 @@ interface Link {
   refusal?: Error;
 }
 
-function loginOf({ token }: Access, url: URL): NodeConnectionOptions {
+function loginOf({ token }: TargetAccess, url: URL): NodeConnectionOptions {
   if (token?.includes('-----BEGIN') === true) return { authenticator: credsAuthenticator(Buffer.from(token)) };
   const [user = '', ...rest] =
     token?.split(':') ?? [url.username, ...(url.password === '' ? [] : [url.password])].map(decodeURIComponent);
@@ -47,7 +47,7 @@ function natsFailure(thrown: unknown): never {
   );
 }
 
-export class NatsSender implements Sender {
+export class NatsSender implements EventSender {
   readonly batch = BATCH;
   readonly #closing = new AbortController();
   readonly #subject: string;
@@ -55,7 +55,7 @@ export class NatsSender implements Sender {
 
   /** @param origin distinguishes the message ids of different pools and targets */
   constructor(
-    private readonly access: Access,
+    private readonly access: TargetAccess,
     private readonly ca: string | undefined,
     private readonly clock: Clock,
     private readonly region: () => string,
@@ -67,7 +67,10 @@ export class NatsSender implements Sender {
 
   send(events: readonly EventRow[]): Promise<void> {
     return this.#publish(
-      events.map((event) => ({ text: messageOf([event], this.region()), id: `${this.origin}-${sequencerOf(event)}` })),
+      events.map((event) => ({
+        text: buildEventMessage([event], this.region()),
+        id: `${this.origin}-${eventSequencer(event)}`,
+      })),
     );
   }
 
@@ -100,7 +103,7 @@ export class NatsSender implements Sender {
     const options = { servers: url.host, ...fixed, ...loginOf(access, url) };
     const secure = () => {
       // The library passes `secureContext` on to Node, although its types lack the option.
-      const tls = { ca, ...identityOf(url.hostname), secureContext: trustOf({ ca }) };
+      const tls = { ca, ...serverIdentityOptions(url.hostname), secureContext: createTrustContext({ ca }) };
       return connect({ ...options, tls });
     };
     // The library also begins TLS if the server offers it, but then takes no options.

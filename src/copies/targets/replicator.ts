@@ -4,23 +4,29 @@
  */
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { isTransient, statusOf } from '../../data/disk/s3/failures.js';
+import { isTransient, errorHttpStatus } from '../../data/disk/s3/failures.js';
 import { objectTags } from '../../frontend/s3/protocol/tags.js';
 import { type CopyState, type Lack, REMOVAL } from '../../metadata/index/schema/outbox-rows.js';
 import type { Bucket, ListedVersion, ObjectStore } from '../../engine/namespace/api/object-store.js';
-import { type EventRow, replicationRuleFor, rulesOf, type TargetRow } from '../../engine/namespace/api/outbox.js';
+import {
+  type EventRow,
+  findReplicationRule,
+  readOutboxRules,
+  type TargetRow,
+} from '../../engine/namespace/api/outbox.js';
 import type { TargetQueues, VersionName } from '../../engine/objects/outbox/target-queues.js';
-import { type Destination, VersionFailure } from './destination.js';
+import { type ReplicationDestination, VersionFailure } from './destination.js';
 import { MESSAGE_CHARACTERS_MAX, NEWER_VERSIONS, SCAN_VERSIONS } from './limits.js';
 import { lacksCopy } from './scan.js';
-import type { Sender } from './sender.js';
+import type { EventSender } from './sender.js';
 
 /** With these, a server refuses one version rather than all. */
 const REFUSALS: ReadonlySet<number | undefined> = new Set([400, 409, 411, 413, 414, 431, 501]);
 
 function isFinal(error: OperatingError): boolean {
   return (
-    error instanceof VersionFailure || (error.code === 'EIO' && !isTransient(error) && REFUSALS.has(statusOf(error)))
+    error instanceof VersionFailure ||
+    (error.code === 'EIO' && !isTransient(error) && REFUSALS.has(errorHttpStatus(error)))
   );
 }
 
@@ -34,11 +40,11 @@ export interface ReplicatorOptions {
   readonly target: Pick<TargetRow, 'name' | 'generation' | 'refillBelow'>;
   readonly store: ObjectStore;
   readonly queues: TargetQueues;
-  readonly destination: Pick<Destination, 'put' | 'update' | 'markDeleted' | 'isVersioned' | 'close'>;
+  readonly destination: Pick<ReplicationDestination, 'put' | 'update' | 'markDeleted' | 'isVersioned' | 'close'>;
   readonly log: Log;
 }
 
-export class Replicator implements Sender {
+export class Replicator implements EventSender {
   readonly batch = 1;
   readonly #options: ReplicatorOptions;
   /** The transfers are numbered as they begin. These are the last number, and the highest of one that has succeeded. */
@@ -161,7 +167,7 @@ export class Replicator implements Sender {
       this.#accepted = Math.max(this.#accepted, number);
     }
     if (!(outcome instanceof OperatingError) || isFinal(outcome)) return outcome;
-    if (outcome.code !== 'EACCES' || statusOf(outcome) !== 403) throw outcome;
+    if (outcome.code !== 'EACCES' || errorHttpStatus(outcome) !== 403) throw outcome;
     if (isAdmitted) return outcome;
     const takesOthers = this.#accepted > (this.#denied.get(name.key) ?? Infinity);
     this.#denied.set(name.key, this.#begun);
@@ -184,8 +190,8 @@ export class Replicator implements Sender {
     try {
       const { info } = reader;
       if (info.customerKey !== undefined) throw new VersionFailure('ENOKEY', 'only its S3 client has the key (SSE-C)');
-      const rule = replicationRuleFor(
-        rulesOf(bucket).replication,
+      const rule = findReplicationRule(
+        readOutboxRules(bucket).replication,
         target.name,
         key,
         new Map(objectTags(info.metadata)),
@@ -197,7 +203,7 @@ export class Replicator implements Sender {
       const copy = id ?? (await destination.put(reader, rule?.storage_class));
       const lacks = await destination.update(info, copy, { hasLocks, isNew }).catch((thrown: unknown) => {
         // The target's own rules may have removed the copy.
-        if (isNew || statusOf(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') {
+        if (isNew || errorHttpStatus(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') {
           throw thrown;
         }
         return [];
@@ -212,7 +218,7 @@ export class Replicator implements Sender {
   async #sendRemoval(key: string): Promise<Sent> {
     const { destination } = this.#options;
     const isVersioned = await destination.isVersioned().catch((thrown: unknown) => {
-      if (statusOf(asOperatingError(thrown)) !== 403 && !isFinal(asOperatingError(thrown))) throw thrown;
+      if (errorHttpStatus(asOperatingError(thrown)) !== 403 && !isFinal(asOperatingError(thrown))) throw thrown;
     });
     return isVersioned === true ? { id: await destination.markDeleted(key) } : { id: undefined, lacks: ['deletions'] };
   }

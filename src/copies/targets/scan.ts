@@ -2,7 +2,7 @@
 import { ignoreFailure } from '../../base/errors.js';
 import { objectTags } from '../../frontend/s3/protocol/tags.js';
 import type { Bucket, ListedVersion, ObjectStore } from '../../engine/namespace/api/object-store.js';
-import { replicationRuleFor, rulesOf, type TargetRow } from '../../engine/namespace/api/outbox.js';
+import { findReplicationRule, readOutboxRules, type TargetRow } from '../../engine/namespace/api/outbox.js';
 import { admits, rulesForScan } from '../../engine/objects/outbox/rules.js';
 import type { TargetQueues, VersionName } from '../../engine/objects/outbox/target-queues.js';
 import { SCAN_VERSIONS } from './limits.js';
@@ -23,7 +23,7 @@ export async function lacksCopy(
   const info =
     !isMarker && rules.some(({ tags }) => tags.length > 0) ? await store.head(bucket, key, version) : undefined;
   const tags = isMarker ? undefined : new Map(info && objectTags(info.metadata));
-  return replicationRuleFor(rules, target.name, key, tags) !== undefined && 'unmarked';
+  return findReplicationRule(rules, target.name, key, tags) !== undefined && 'unmarked';
 }
 
 /** Takes one step, unless the queue is long. */
@@ -35,7 +35,9 @@ export async function scanStep(store: ObjectStore, queues: TargetQueues, name: s
   if (room < Math.min(queue.target.backlogMax, SCAN_VERSIONS)) return;
   const bucket = store.buckets
     .all()
-    .find((each) => admits(queue.target, each) && rulesOf(each).replication.some(({ target }) => target === name));
+    .find(
+      (each) => admits(queue.target, each) && readOutboxRules(each).replication.some(({ target }) => target === name),
+    );
   const { after, afterVersion, ofRemovals = false } = scan;
   const limit = Math.min(room, SCAN_VERSIONS);
   const listing =

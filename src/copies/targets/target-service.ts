@@ -10,14 +10,14 @@ import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { isSameStore, parseStoreAddress } from '../../data/disk/s3/address.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
-import { arnOf, rulesOf, type TargetRow } from '../../engine/namespace/api/outbox.js';
+import { targetArn, readOutboxRules, type TargetRow } from '../../engine/namespace/api/outbox.js';
 import { noSuchTarget, type TargetQueues } from '../../engine/objects/outbox/target-queues.js';
 import type { Pool } from '../../pool/pool.js';
-import { type Access, checkTargetName, describeAccess, parseAccess } from './access.js';
-import { Delivery } from './delivery.js';
+import { type TargetAccess, checkTargetName, describeAccess, parseAccess } from './access.js';
+import { TargetDelivery } from './delivery.js';
 import { PARALLEL } from './limits.js';
 import { scanStep } from './scan.js';
-import type { Sender } from './sender.js';
+import type { EventSender } from './sender.js';
 import type { TargetReport } from './target-report.js';
 
 export interface TargetServiceOptions {
@@ -28,13 +28,13 @@ export interface TargetServiceOptions {
   /** Returns the region that events name. */
   readonly region: () => string;
   /** The simulation replaces the network with this. */
-  readonly connect?: (target: TargetRow) => Promise<Sender>;
+  readonly connect?: (target: TargetRow) => Promise<EventSender>;
 }
 
 export class TargetService {
   readonly #options: TargetServiceOptions;
   readonly #queues: TargetQueues;
-  readonly #deliveries = new Map<string, Delivery>();
+  readonly #deliveries = new Map<string, TargetDelivery>();
   readonly #delivered = new Map<string, number>();
   /** Starting, stopping and changing a target take turns. The control connections bound the waiters. */
   readonly #mutex = new Mutex();
@@ -73,7 +73,7 @@ export class TargetService {
    */
   async add(
     name: string,
-    access: Access,
+    access: TargetAccess,
     settings: Pick<TargetRow, 'buckets' | 'backlogMax'>,
     replaces: boolean,
   ): Promise<void> {
@@ -113,7 +113,7 @@ export class TargetService {
   }
 
   /** Returns a target's row, and a function that opens its secrets. That one throws ENOKEY if they are lost. */
-  definitionOf(name: string): { readonly row: TargetRow; readonly access: () => Access } | undefined {
+  definitionOf(name: string): { readonly row: TargetRow; readonly access: () => TargetAccess } | undefined {
     const { namespace, secrets } = this.#options.pool;
     const row = namespace.outbox.targets().find((each) => each.name === name);
     return row && { row, access: () => parseAccess(secrets.open(row.access)) };
@@ -202,7 +202,7 @@ export class TargetService {
       const lagMs = toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity);
       reports.push({
         name,
-        arn: arnOf(name),
+        arn: targetArn(name),
         kind,
         address,
         buckets,
@@ -228,7 +228,9 @@ export class TargetService {
     return buckets
       .all()
       .flatMap((each) =>
-        rulesOf(each).notification.some(names) || rulesOf(each).replication.some(names) ? each.name : [],
+        readOutboxRules(each).notification.some(names) || readOutboxRules(each).replication.some(names)
+          ? each.name
+          : [],
       );
   }
 
@@ -254,7 +256,7 @@ export class TargetService {
     const queues = this.#queues;
     const target = this.#queues.get(name)?.target;
     if (!this.#isRunning || target === undefined || this.#deliveries.has(name)) return;
-    const delivery = new Delivery({
+    const delivery = new TargetDelivery({
       name,
       queues,
       clock,
@@ -270,7 +272,7 @@ export class TargetService {
   }
 
   /** Contacts nothing yet. */
-  async #connect(target: TargetRow): Promise<Sender> {
+  async #connect(target: TargetRow): Promise<EventSender> {
     const { pool, clock, log, region, connect } = this.#options;
     if (connect !== undefined) return connect(target);
     const access = parseAccess(pool.secrets.open(target.access));
@@ -280,11 +282,11 @@ export class TargetService {
     if (access.kind === 'nats') {
       return new (await import('./nats.js')).NatsSender(access, ca, clock, region, target.generation);
     }
-    const [{ Replicator }, { Destination }] = await Promise.all([
+    const [{ Replicator }, { ReplicationDestination }] = await Promise.all([
       import('./replicator.js'),
       import('./destination.js'),
     ]);
-    const destination = new Destination(target.address, ca, access.credentials, clock);
+    const destination = new ReplicationDestination(target.address, ca, access.credentials, clock);
     return new Replicator({ target, store: pool.namespace.objects, queues: this.#queues, destination, log });
   }
 }

@@ -2,20 +2,20 @@
 import type { Clock } from '../../base/async/clock.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { HttpClient } from '../../base/net/http.js';
-import { messageOf } from '../../frontend/s3/events/message.js';
+import { buildEventMessage } from '../../frontend/s3/events/message.js';
 import type { EventRow } from '../../engine/namespace/api/outbox.js';
-import type { Access } from './access.js';
+import type { TargetAccess } from './access.js';
 import { SILENCE_MS } from './limits.js';
-import type { Sender } from './sender.js';
+import type { EventSender } from './sender.js';
 
-export class WebhookSender implements Sender {
+export class WebhookSender implements EventSender {
   readonly batch: number;
   readonly #http: HttpClient;
   readonly #headers: Record<string, string> = { 'Content-Type': 'application/json', 'User-Agent': 'Ostraka' };
   #isClosed = false;
 
   constructor(
-    { url, token, batch = 1 }: Access,
+    { url, token, batch = 1 }: TargetAccess,
     ca: string | undefined,
     clock: Clock,
     private readonly region: () => string,
@@ -27,7 +27,7 @@ export class WebhookSender implements Sender {
   }
 
   send(events: readonly EventRow[]): Promise<void> {
-    return this.#post(messageOf(events, this.region()));
+    return this.#post(buildEventMessage(events, this.region()));
   }
 
   async test(message: string | undefined): Promise<string[]> {

@@ -14,10 +14,10 @@ import { ignoreCodes } from '../../base/expected-errors.js';
 import { KiB, MiB } from '../../base/limits.js';
 import { checksum } from '../../base/native/checksums.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
-import { HeldDirectory, isUnreadable } from './device/held-directory.js';
-import type { VersionedClient, Versions, WriteOptions } from './s3/versioned-client.js';
+import { HeldDirectory, isMediumError } from './device/held-directory.js';
+import type { VersionedClient, StoreVersions, WriteOptions } from './s3/versioned-client.js';
 import { DirectoryListing } from './object/directory-listing.js';
-import type { ListedPage, ListOptions } from './object/object-client.js';
+import type { ListedPage, StoreListOptions } from './object/object-client.js';
 
 const TEMPORARY = '.ostraka-partial';
 /** Writers that have deleted each other's files pause for a random time, which grows with each attempt. */
@@ -44,7 +44,7 @@ const unlessMissing = ignoreCodes('ENOENT');
 export class DirectoryClient implements VersionedClient {
   readonly address: string;
   readonly isLocal = true;
-  readonly versions: Versions = {
+  readonly versions: StoreVersions = {
     protection: async () => ({ isVersioned: false, hasLock: false }),
     list: noVersions,
     delete: noVersions,
@@ -194,7 +194,7 @@ export class DirectoryClient implements VersionedClient {
       return await this.held.read(key, offset, bytes);
     } catch (thrown) {
       await this.held.checkReadable();
-      if (isUnreadable(thrown) || isErrno(thrown, 'ELOOP') || isErrno(thrown, 'EINVAL')) return Buffer.alloc(0);
+      if (isMediumError(thrown) || isErrno(thrown, 'ELOOP') || isErrno(thrown, 'EINVAL')) return Buffer.alloc(0);
       throw thrown;
     }
   }
@@ -216,7 +216,7 @@ export class DirectoryClient implements VersionedClient {
     }
   }
 
-  list(options: ListOptions): Promise<ListedPage> {
+  list(options: StoreListOptions): Promise<ListedPage> {
     return this.#listing.page(options);
   }
 

@@ -6,7 +6,7 @@
  *   online ──(probe fails, I/O error, stall)──▶ offline ──(probe finds it good and locks it again)──▶ online
  */
 import type { Disk } from './device/disk.js';
-import type { Member, Membership } from './identity/membership.js';
+import type { PoolMember, Membership } from './identity/membership.js';
 import type { Fence } from './identity/membership-writer.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -21,7 +21,7 @@ export type DiskState = 'online' | 'suspect' | 'offline';
 
 /** A member of the pool with the present state of its disk. */
 export interface SetMember {
-  readonly member: Member;
+  readonly member: PoolMember;
   readonly state: DiskState;
   /** The open disk, or undefined while it is offline. */
   readonly disk: Disk | undefined;
@@ -86,7 +86,7 @@ export interface DiskSet {
   /** Rereads all superblocks. Resolves with true if none has a newer membership than the current one. */
   membershipStands(): Promise<boolean>;
   /** Returns the offline member whose disk is in this directory, if there is one, and expects it there from now on. */
-  findAt(directory: string): Promise<Member | undefined>;
+  findAt(directory: string): Promise<PoolMember | undefined>;
   /** Probes all members now. */
   probeNow(): Promise<void>;
   close(): Promise<void>;

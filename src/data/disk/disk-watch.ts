@@ -18,7 +18,7 @@ import { TRIAL_MS } from '../../base/limits.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { DiskHealth, Disk } from './device/disk.js';
 import type { DiskState, SetMember, DiskSet } from './disk-set.js';
-import type { Member } from './identity/membership.js';
+import type { PoolMember } from './identity/membership.js';
 import { readSuperblock } from './identity/superblock-file.js';
 import { SUPERBLOCK_FILE } from './identity/superblock.js';
 import { dropCache } from './device/media.js';
@@ -56,21 +56,21 @@ export interface WatchHost extends Pick<DiskSet, 'reportFailure'> {
    * Opens, identifies and locks the member's disk at `directory`, and updates its superblock.
    * @param forReading also accepts a disk whose file system is read-only
    */
-  open(member: Member, directory: string, forReading: boolean): Promise<Disk>;
+  open(member: PoolMember, directory: string, forReading: boolean): Promise<Disk>;
   /** Brings the superblock of an open disk up to date. */
   update(disk: Disk): Promise<void>;
   /** Reports that the disk's state has changed. */
-  changed(watch: DiskWatch): void;
+  changed(watch: WatchedDisk): void;
   /** Reports that the reserve was released because the disk is full, or was allocated. */
-  reserved(watch: DiskWatch, held: boolean): void;
+  reserved(watch: WatchedDisk, held: boolean): void;
 }
 
 function sum(health: DiskHealth): number {
   return health.readErrors + health.writeErrors + health.syncErrors + health.checksumErrors + health.stalls;
 }
 
-export class DiskWatch implements SetMember {
-  member: Member;
+export class WatchedDisk implements SetMember {
+  member: PoolMember;
   /** The directory in which the disk is expected. */
   directory: string;
   /** Whether the disk's reads are repeatedly late. */
@@ -101,7 +101,7 @@ export class DiskWatch implements SetMember {
   readonly #host: WatchHost;
 
   /** @param returned the member joins a set that is already in use */
-  constructor(host: WatchHost, member: Member, directory: string, returned = false) {
+  constructor(host: WatchHost, member: PoolMember, directory: string, returned = false) {
     this.#host = host;
     this.#returned = returned;
     this.member = member;

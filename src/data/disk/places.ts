@@ -13,7 +13,7 @@ import { nativeOpener } from './open-disk-set.js';
 import { normaliseStoreAddress } from './s3/address.js';
 import { connectS3 } from './s3/connect.js';
 
-export type OpenPlace = NativeDirectory | ObjectDirectory;
+export type OpenDiskDirectory = NativeDirectory | ObjectDirectory;
 
 /**
  * Returns what a user typed as an absolute path, or as a store's address in normal form.
@@ -24,7 +24,7 @@ export function resolvePlace(text: string): string {
 }
 
 /** Names a file on a disk, for messages. */
-export function pathIn(place: string, path: string): string {
+export function describeDiskPath(place: string, path: string): string {
   return isStoreAddress(place) ? `${place.replace(/\?.*/s, '')}/${path}` : join(place, path);
 }
 
@@ -34,12 +34,12 @@ export function placeOpener(): DiskOpener {
 }
 
 /** Opens a place without writing or locking anything. It offers more than `DiskOpener.openDirectory` promises. */
-export async function openPlace(place: string): Promise<OpenPlace> {
+export async function openPlace(place: string): Promise<OpenDiskDirectory> {
   return isStoreAddress(place) ? openObjectDirectory(await connectS3(place)) : openNativeDirectory(place);
 }
 
 /** Returns the total and the free space at a directory. It writes nothing. */
-export async function capacityAt(directory: string): Promise<Capacity> {
+export async function readCapacity(directory: string): Promise<Capacity> {
   const place = await openPlace(directory);
   return place.capacity().finally(() => place.close());
 }

@@ -15,10 +15,10 @@ import { asOperatingError, ignoreFailure, OperatingError } from '../../base/erro
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { Disk } from './device/disk.js';
-import type { Inspection } from './device/media.js';
+import type { FileInspection } from './device/media.js';
 import { takesWrites, type DiskSet } from './disk-set.js';
 import { ENCRYPTION_FEATURE } from './identity/features.js';
-import type { Member } from './identity/membership.js';
+import type { PoolMember } from './identity/membership.js';
 import { inspectSuperblock, readSuperblock, writeKeySlots } from './identity/superblock-file.js';
 import type { Superblock } from './identity/superblock.js';
 
@@ -92,7 +92,7 @@ export class PoolKeySlots {
    * @throws OperatingError EACCES without a valid proof; EBUSY if the list has changed meanwhile; EINVAL if no slot
    * would remain; EROFS without a majority of the voters
    */
-  change(change: SlotChange): Promise<Member[]> {
+  change(change: SlotChange): Promise<PoolMember[]> {
     return this.#writing.enqueue(async () => {
       const { diskSet, keys, leader } = this.#options;
       if (!isProven(keys, change.base, change, change.proof)) {
@@ -121,7 +121,7 @@ export class PoolKeySlots {
   }
 
   /** Works like `inspectSuperblock`, and also finds key slots that are damaged or outdated. */
-  async inspect(disk: Disk): Promise<Inspection> {
+  async inspect(disk: Disk): Promise<FileInspection> {
     const { damage, rewrite } = await inspectSuperblock(disk);
     const fault = await this.#writing.enqueue(async () => {
       const superblock = await readSuperblock(disk).catch(ignoreFailure);
@@ -156,8 +156,8 @@ export class PoolKeySlots {
     });
   }
 
-  #isMajority(members: readonly Member[]): boolean {
-    const votes = (some: readonly Member[]): number => some.filter(({ voter }) => voter).length;
+  #isMajority(members: readonly PoolMember[]): boolean {
+    const votes = (some: readonly PoolMember[]): number => some.filter(({ voter }) => voter).length;
     return 2 * votes(members) > votes(this.#options.diskSet.membership.members);
   }
 
@@ -183,7 +183,7 @@ export class PoolKeySlots {
   }
 
   /** Resolves with the members that hold the list in force. */
-  async #updateAll(): Promise<Member[]> {
+  async #updateAll(): Promise<PoolMember[]> {
     const members = this.#options.diskSet.members().filter(takesWrites);
     const updated = await Promise.all(
       members.map(async ({ member, disk }) => (disk && (await this.#update(disk)) ? [member] : [])),

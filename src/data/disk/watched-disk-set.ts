@@ -17,9 +17,9 @@ import type { Disk } from './device/disk.js';
 import type { DiskGate } from './identity/disk-gate.js';
 import { forEachBounded, withDirectory, type DiskOpener, type OpenDirectory } from './identity/disk-opener.js';
 import { takesWrites, type DiskChange, type DiskSet, type DiskState, type SetMember } from './disk-set.js';
-import { DiskWatch, shortageCodes, type WatchHost } from './disk-watch.js';
+import { WatchedDisk, shortageCodes, type WatchHost } from './disk-watch.js';
 import { makeDisk } from './identity/initialise-disks.js';
-import { isNewer, type Member, type Membership } from './identity/membership.js';
+import { isNewer, type PoolMember, type Membership } from './identity/membership.js';
 import { MembershipWriter, type Fence } from './identity/membership-writer.js';
 import { readSuperblock, updateSuperblock } from './identity/superblock-file.js';
 import type { Superblock } from './identity/superblock.js';
@@ -44,7 +44,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   readonly clock: Clock;
   readonly #writer: MembershipWriter;
   readonly #options: WatchedDiskSetOptions;
-  readonly #watches = new Map<DiskNumber, DiskWatch>();
+  readonly #watches = new Map<DiskNumber, WatchedDisk>();
   readonly #listeners: DiskChange[] = [];
   /** Where `findAt` has found members. */
   readonly #named = new Map<DiskNumber, string>();
@@ -127,7 +127,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     await Promise.all([...this.#watches.values()].map((watch) => watch.check(true)));
   }
 
-  async findAt(directory: string): Promise<Member | undefined> {
+  async findAt(directory: string): Promise<PoolMember | undefined> {
     const found = await this.#readCandidates([directory]);
     const watch = [...this.#watches.values()].find(({ member, disk }) => disk === undefined && found.has(member.id));
     if (watch === undefined) return undefined;
@@ -156,12 +156,12 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     for (const member of this.membership.members) {
       this.#watches.set(
         member.number,
-        new DiskWatch(this, member, found.get(member.id)?.directory ?? member.directory),
+        new WatchedDisk(this, member, found.get(member.id)?.directory ?? member.directory),
       );
     }
     const watches = [...this.#watches.values()];
     // Lock one disk first. Two processes that start together could otherwise each lock some disks, and both would fail.
-    const tried = new Set<DiskWatch>();
+    const tried = new Set<WatchedDisk>();
     for (const watch of watches.filter(({ member }) => found.has(member.id))) {
       tried.add(watch);
       await this.#startAll([watch]);
@@ -170,7 +170,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     await this.#startAll(watches.filter((watch) => !tried.has(watch)));
   }
 
-  async #startAll(watches: readonly DiskWatch[]): Promise<void> {
+  async #startAll(watches: readonly WatchedDisk[]): Promise<void> {
     const outcomes = await allSettled(watches.map((watch) => watch.start()));
     const refused = outcomes.find((outcome) => outcome.status === 'rejected');
     if (!refused) return;
@@ -235,7 +235,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
    * log, for a drain, for data that already lacks shards, and when m data disks are missing, because any further damage
    * would then lose data.
    */
-  #tooFewWithout(watch: DiskWatch | undefined): boolean {
+  #tooFewWithout(watch: WatchedDisk | undefined): boolean {
     const { members, m } = this.membership;
     const data = members.filter(({ role }) => role === 'data');
     if (this.endangered || data.some(({ state }) => state === 'draining')) return true;
@@ -270,7 +270,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     return this.#tooFewWithout(undefined);
   }
 
-  async open(member: Member, directory: string, forReading: boolean): Promise<Disk> {
+  async open(member: PoolMember, directory: string, forReading: boolean): Promise<Disk> {
     if (member.state === 'failed' && !member.voter) {
       throw new OperatingError(
         'ENODEV',
@@ -321,7 +321,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     }
   }
 
-  changed(watch: DiskWatch): void {
+  changed(watch: WatchedDisk): void {
     if (!this.#started || this.#closed) return;
     const { number } = watch.member;
     if (watch.disk) {
@@ -336,7 +336,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     for (const listener of this.#listeners) listener(number, watch.disk, watch.reason);
   }
 
-  reserved(watch: DiskWatch, held: boolean): void {
+  reserved(watch: WatchedDisk, held: boolean): void {
     const { number } = watch.member;
     if (held) {
       this.#options.log('info', `disk ${number} has allocated its reserve space`, describe(watch));
@@ -369,7 +369,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   /** Makes a directory a disk of this pool. It stays locked until the change is written. */
-  async #makeDisk(member: Member, membership: Membership): Promise<OpenDirectory> {
+  async #makeDisk(member: PoolMember, membership: Membership): Promise<OpenDirectory> {
     const other = this.members().find(({ disk }) => disk !== undefined)?.disk;
     const { settings, features, keySlots } = await readSuperblock(must(other, 'a pool that is led has a disk'));
     const { seconds } = this.clock.now();
@@ -403,14 +403,14 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     }
     for (const member of members) {
       if (!this.#watches.has(member.number)) {
-        const watch = new DiskWatch(this, member, member.directory, true);
+        const watch = new WatchedDisk(this, member, member.directory, true);
         this.#watches.set(member.number, watch);
         await watch.start();
       }
     }
   }
 
-  #checkIdentity(member: Member, directory: string, found: Superblock): void {
+  #checkIdentity(member: PoolMember, directory: string, found: Superblock): void {
     if (found.diskId === member.id && found.membership.poolId === this.membership.poolId) return;
     const actual = `disk ${found.diskNumber} of pool "${found.membership.poolName}" (${found.diskId})`;
     throw new OperatingError(
@@ -495,7 +495,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 }
 
-function describe(watch: DiskWatch): Record<string, unknown> {
+function describe(watch: WatchedDisk): Record<string, unknown> {
   return { disk: watch.member.number, id: watch.member.id, directory: watch.directory, code: watch.reason?.code };
 }
 

@@ -21,12 +21,12 @@ import { Damaged } from './operations/damaged.js';
 import { Freeing } from './operations/freeing.js';
 import { Inspector } from './operations/inspector.js';
 import { MISSING, missingShards } from './format/location-codec.js';
-import { Moves } from './operations/moves.js';
-import { Pool, presentShards, type StorageOptions } from './disks/pool.js';
+import { ShardMoves } from './operations/moves.js';
+import { StorageState, presentShards, type StorageOptions } from './disks/pool.js';
 import { Readability } from './operations/readability.js';
-import { Reader } from './operations/reader.js';
-import { geometryOf, recordSeeds, shardBytesOf } from './format/record.js';
-import { Rebuilder } from './operations/rebuilder.js';
+import { ShardReader } from './operations/reader.js';
+import { stripeGeometry, recordSeeds, bytesPerShard } from './format/record.js';
+import { ShardRebuilder } from './operations/rebuilder.js';
 import type {
   BlobProfile,
   ByteRange,
@@ -45,10 +45,10 @@ import type {
   SegmentFilter,
   InspectionDepth,
 } from './api/storage.js';
-import type { Protection } from './api/protection.js';
+import type { BlobSurvival } from './api/protection.js';
 import { blobProtection, newBlobProtection } from './disks/blob-protection.js';
 import type { BlobSource, RemoteContent } from './api/direct.js';
-import { sourceOf, storeFrom } from './direct/leases.js';
+import { describeBlobSource, storeRemoteContent } from './direct/leases.js';
 import { synchronousCodec } from './codec/chunk-codec.js';
 import { Encoder, type Encoded } from './codec/encoder.js';
 import { StoredBuffers } from './codec/stored-buffers.js';
@@ -65,8 +65,8 @@ class BlobStorage implements Storage {
   readonly m: number;
   readonly blobBytesMax: number;
   readonly smallBytesMax: number;
-  readonly #pool: Pool;
-  readonly #reader: Reader;
+  readonly #pool: StorageState;
+  readonly #reader: ShardReader;
   readonly #readability: Readability;
   readonly #buffers: StoredBuffers;
   readonly #encoder: Encoder;
@@ -76,9 +76,9 @@ class BlobStorage implements Storage {
   readonly #freeing: Freeing;
   readonly #inspector: Inspector;
   readonly #damaged: Damaged;
-  readonly #rebuilder: Rebuilder;
+  readonly #rebuilder: ShardRebuilder;
   readonly #voterSpace: VoterSpace;
-  readonly #moves = new Moves();
+  readonly #moves = new ShardMoves();
   readonly #slots = new Semaphore(STORES_IN_FLIGHT_MAX);
   readonly #rebuilds = new Semaphore(REBUILD_BYTES_MAX);
   #running = 0;
@@ -95,9 +95,9 @@ class BlobStorage implements Storage {
     this.m = m;
     this.blobBytesMax = Math.min(options.blobBytesMax ?? BLOB_BYTES_MAX, BLOB_BYTES_MAX);
     this.smallBytesMax = Math.min(k * FRAME_BYTES, COMMIT_INLINE_BYTES_MAX);
-    this.#pool = new Pool(options);
+    this.#pool = new StorageState(options);
     this.#voterSpace = new VoterSpace(options.diskSet, options.clock);
-    this.#reader = new Reader(this.#pool);
+    this.#reader = new ShardReader(this.#pool);
     const { chunkCodec: codec = synchronousCodec, keys, random, mayCompress } = options;
     this.#buffers = new StoredBuffers(options.clock);
     this.#encoder = new Encoder({ codec, buffers: this.#buffers, keys, random, mayCompress });
@@ -109,7 +109,7 @@ class BlobStorage implements Storage {
     this.#freeing = new Freeing(this.#pool);
     this.#inspector = new Inspector(this.#pool);
     this.#damaged = new Damaged(this.#pool);
-    this.#rebuilder = new Rebuilder({
+    this.#rebuilder = new ShardRebuilder({
       pool: this.#pool,
       reader: this.#reader,
       decoder: this.#decoder,
@@ -181,7 +181,7 @@ class BlobStorage implements Storage {
       if (content.length > this.blobBytesMax) refuse('EFBIG', 'another node has offered a blob that is too large');
       await this.#boundUnsynced();
       const blob = this.#nextBlobId();
-      return stored(await storeFrom(this.#pool, this.#writer, blob, content, profile));
+      return stored(await storeRemoteContent(this.#pool, this.#writer, blob, content, profile));
     });
   }
 
@@ -195,7 +195,7 @@ class BlobStorage implements Storage {
   }
 
   sourceOf(location: Location, bytes: number): BlobSource | undefined {
-    return sourceOf(this.#pool, location, bytes);
+    return describeBlobSource(this.#pool, location, bytes);
   }
 
   async #write(blob: BlobId, { fields, data }: Encoded, profile: BlobProfile, streamed: boolean): Promise<StoredBlob> {
@@ -216,7 +216,7 @@ class BlobStorage implements Storage {
       computed: (computed) => (digests = computed),
     };
     const fill: Fill = (records, watch) =>
-      stripeIo.store(geometryOf(location), data, records, watch, streamed, digests ? undefined : request);
+      stripeIo.store(stripeGeometry(location), data, records, watch, streamed, digests ? undefined : request);
     const result = await this.#writer.write({
       purpose: 'store',
       usesReserve,
@@ -280,11 +280,11 @@ class BlobStorage implements Storage {
     this.#readability.doubt();
   }
 
-  protectionOf(location: Location, bad: readonly number[]): Protection {
+  protectionOf(location: Location, bad: readonly number[]): BlobSurvival {
     return blobProtection(this.#pool, location, bad);
   }
 
-  protectionOfNewBlob(storageClass: number): Protection {
+  protectionOfNewBlob(storageClass: number): BlobSurvival {
     return newBlobProtection(this.#pool, this.#pool.classes.get(storageClass));
   }
 
@@ -351,7 +351,7 @@ class BlobStorage implements Storage {
 
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob> {
     const bytes = location.digests
-      ? (location.k + shards.length) * shardBytesOf(location.bytes, location.k)
+      ? (location.k + shards.length) * bytesPerShard(location.bytes, location.k)
       : comparedBytes(location);
     return this.#runOn(location, () =>
       this.#rebuilds.run(() => this.#rebuilder.rebuild(location, shards, options), bytes),
@@ -471,7 +471,7 @@ class BlobStorage implements Storage {
 
 /** The memory of a comparison: all shards as they were read, and m as they were computed. */
 function comparedBytes({ k, m, bytes }: Location): number {
-  return (k + 2 * m) * shardBytesOf(bytes, k);
+  return (k + 2 * m) * bytesPerShard(bytes, k);
 }
 
 function stored(location: Location): StoredBlob {

@@ -6,7 +6,7 @@ import { PoolGate } from '../namespace/gate.js';
 import { PoolObjects } from '../objects/pool-objects.js';
 import { AttributeChanges } from '../namespace/files/attributes.js';
 import { BlobWriter } from '../namespace/content/blob-writer.js';
-import { Budget } from '../namespace/inodes/budget.js';
+import { MemoryBudget } from '../namespace/inodes/budget.js';
 import { BufferPool } from '../../base/data/buffers.js';
 import { Pins } from '../../base/data/pins.js';
 import { Committer, type CommitterOptions } from '../namespace/write/commits.js';
@@ -26,21 +26,21 @@ import { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import type { NamespaceOptions } from './options.js';
 import { Packer } from '../namespace/packing/packer.js';
 import { Repacker, type RepackerOptions } from '../namespace/packing/repacker.js';
-import { Meter } from '../namespace/usage/meter.js';
-import { Ranges } from '../namespace/files/ranges.js';
-import { Reader } from '../namespace/read/reader.js';
+import { UsageMeter } from '../namespace/usage/meter.js';
+import { RangeOperations } from '../namespace/files/ranges.js';
+import { FileDataReader } from '../namespace/read/reader.js';
 import { OwnerQuotaKeeper } from '../namespace/tree/owner-quota-keeper.js';
 import { QuotaKeeper } from '../namespace/tree/quota-keeper.js';
 import { Renames } from '../namespace/tree/rename.js';
 import { CommitScheduler } from '../namespace/write/scheduler.js';
-import { Space } from '../namespace/content/space.js';
+import { PoolSpace } from '../namespace/content/space.js';
 import { PoolDedup } from '../rewriting/dedup/pool-dedup.js';
 import { LockedFiles } from '../namespace/files/locked-files.js';
-import { Unsaved } from '../namespace/inodes/unsaved.js';
+import { UnsavedFiles } from '../namespace/inodes/unsaved.js';
 import { Locker } from '../objects/locks/locker.js';
 import { OldState } from '../history/snapshots/old-state.js';
 import { PoolOutbox } from '../objects/outbox/pool-outbox.js';
-import { PoolPaths } from '../history/paths/pool-paths.js';
+import { PoolPathStore } from '../history/paths/pool-paths.js';
 import { PoolMirrors } from '../history/mirrors/pool-mirrors.js';
 import { PoolSnapshots } from '../history/snapshots/pool-snapshots.js';
 import { PoolPurges } from '../history/purge/pool-purges.js';
@@ -81,9 +81,9 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const pins = new Pins();
   const gate = new PoolGate(metadataStore, options.readOnly);
   const tasks = new Supervisor({ clock, log, gate });
-  const space = new Space(index, storage, clock, metadataStore.classes);
-  const budget = new Budget(settings.writeBackBytesMax);
-  const unsaved = new Unsaved(options.unsaved, options.written);
+  const space = new PoolSpace(index, storage, clock, metadataStore.classes);
+  const budget = new MemoryBudget(settings.writeBackBytesMax);
+  const unsaved = new UnsavedFiles(options.unsaved, options.written);
   const activeInodes = new ActiveInodes(metadataStore, epoch, unsaved, tasks);
   const windows = windowPool(options);
   const memory = new ChunkMemory(budget, windows);
@@ -92,7 +92,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, tasks, unsaved };
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
   const kept = new KeptBlobs({ ...common, backedUpBelow: options.backedUpBelow ?? 0 });
-  const meter = new Meter({ ...common, stopped, previousEpoch: options.previousEpoch });
+  const meter = new UsageMeter({ ...common, stopped, previousEpoch: options.previousEpoch });
   const rewriting = {
     ...common,
     activeInodes,
@@ -106,7 +106,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const { packer, repacker } = packersOf({ ...rewriting, stopped });
   const committer = committerOf({ ...common, memory, writeBack }, { space, packer, activeInodes });
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
-  const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
+  const reader = new FileDataReader(metadataStore, new Manifests(index), fetcher, pins);
   const linkedLocks = new LinkedLocks(index, clock, metadataStore.clockWatch);
   metadataStore.hooks.guardLocks = lockGuard(metadataStore, linkedLocks);
   const lockedFiles = new LockedFiles({
@@ -199,7 +199,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     outbox,
     snapshots,
     mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, ownerQuotas, windows, checkWritable }),
-    paths: new PoolPaths({
+    paths: new PoolPathStore({
       ...objects.contentOptions,
       changes,
       directories,
@@ -243,7 +243,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     quotas,
     ownerQuotas,
     scheduler,
-    ranges: new Ranges({
+    ranges: new RangeOperations({
       ...common,
       writeBack,
       committer,
@@ -268,7 +268,7 @@ function packersOf(options: RepackerOptions): { packer: Packer; repacker: Repack
 
 function committerOf(
   options: Omit<CommitterOptions, 'onPackable' | 'onInline' | 'onSettled'>,
-  { space, packer, activeInodes }: { space: Space; packer: Packer; activeInodes: ActiveInodes },
+  { space, packer, activeInodes }: { space: PoolSpace; packer: Packer; activeInodes: ActiveInodes },
 ): Committer {
   return new Committer({
     ...options,

@@ -11,7 +11,7 @@ import { type InodeRow, ROOT_INO } from '../../metadata/index/schema/inode-row.j
 import { isUndecided } from '../../metadata/index/schema/pool-rows.js';
 import type { Counters } from '../../metadata/index/schema/work-rows.js';
 import type { StoredBlob } from '../../data/storage/api/storage.js';
-import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import { isBlobDeleted } from '../namespace/content/deleted-blobs.js';
 import { mayMoveShards, WeakerCopy } from '../namespace/content/replacement-rule.js';
 import type { Quota } from '../namespace/transactions/quotas.js';
@@ -20,24 +20,24 @@ import type {
   AllocateMode,
   AttributeChange,
   Attributes,
-  Caller,
+  FileCaller,
   DirectoryEntry,
   FileSystemStatus,
-  Handle,
+  OpenHandle,
   Ino,
   Namespace,
-  OpenPlace,
+  OpenFileOffset,
   RenameFlags,
   StaleFile,
 } from '../namespace/api/namespace.js';
 import { createComponents, type Components } from './components.js';
-import { attributesOf, type ActiveInode } from '../namespace/inodes/active-inode.js';
+import { statAttributes, type ActiveInode } from '../namespace/inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
-import { placementOf, type Placement } from '../namespace/read/placement.js';
+import { readPlacementPage, type Placement } from '../namespace/read/placement.js';
 import type { ReadResult } from '../namespace/read/reader.js';
 import type { QuotaLimits } from '../namespace/tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
-import { statusOf } from '../namespace/content/space.js';
+import { buildStatfs } from '../namespace/content/space.js';
 import { PublicComponents } from './public-components.js';
 
 /** The pauses before each request to the kernel to forget a file whose size it has wrong. */
@@ -151,7 +151,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   #made(change: () => Awaitable<Committed<InodeRow>>): Awaitable<Attributes> {
     this.#checkWritable();
     return when(this.#components.writeBack.room(), () =>
-      when(this.#settled(change), (row) => attributesOf(row, this.#components.activeInodes.get(row.ino))),
+      when(this.#settled(change), (row) => statAttributes(row, this.#components.activeInodes.get(row.ino))),
     );
   }
 
@@ -226,14 +226,14 @@ export class PoolNamespace extends PublicComponents implements Namespace {
    * @throws OperatingError ESTALE
    */
   placement(ino: Ino, from: number): Promise<Placement> {
-    return placementOf(this.metadataStore, this.#components.activeInodes, ino, from);
+    return readPlacementPage(this.metadataStore, this.#components.activeInodes, ino, from);
   }
 
-  getattr(ino: Ino, handle?: Handle): Awaitable<Attributes> {
+  getattr(ino: Ino, handle?: OpenHandle): Awaitable<Attributes> {
     return this.#components.files.attributes(ino, handle);
   }
 
-  setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
+  setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes> {
     this.#checkWritable();
     const { attributes, lockedFiles } = this.#components;
     const { chattr } = change;
@@ -260,11 +260,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return this.#components.directories.readlink(ino);
   }
 
-  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes> {
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: FileCaller): Awaitable<Attributes> {
     return this.#made(() => this.#components.directories.symlink(parent, name, target, caller));
   }
 
-  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes> {
+  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: FileCaller): Awaitable<Attributes> {
     const type = fileType(mode) === 0 ? S_IFREG : fileType(mode);
     if (isDirectory(type)) refuse('EPERM', 'mknod cannot create a directory');
     return this.#made(() =>
@@ -272,7 +272,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     );
   }
 
-  mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes> {
+  mkdir(parent: Ino, name: string, mode: number, caller: FileCaller): Awaitable<Attributes> {
     return this.#made(() =>
       this.#components.directories.make(parent, name, S_IFDIR | (mode & PERMISSION_BITS), caller),
     );
@@ -309,7 +309,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     );
   }
 
-  open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+  open(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     if (opensForWrite(flags)) this.#checkWritable();
     return this.#components.files.open(ino, flags, caller);
   }
@@ -319,8 +319,8 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     name: string,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Awaitable<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Awaitable<{ attributes: Attributes; handle: OpenHandle }> {
     this.#checkWritable();
     this.#components.files.checkCount();
     let handle = 0;
@@ -345,8 +345,8 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     parent: Ino,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Promise<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Promise<{ attributes: Attributes; handle: OpenHandle }> {
     this.#checkWritable();
     this.#components.files.checkCount();
     await this.#components.writeBack.room();
@@ -360,18 +360,18 @@ export class PoolNamespace extends PublicComponents implements Namespace {
         handle = this.#components.files.created(row, flags);
       },
     );
-    return { attributes: attributesOf(value, this.#components.activeInodes.get(value.ino)), handle };
+    return { attributes: statAttributes(value, this.#components.activeInodes.get(value.ino)), handle };
   }
 
-  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<ReadResult> {
+  read(ino: Ino, handle: OpenHandle, offset: number, bytes: number): Awaitable<ReadResult> {
     return this.activity.during(() => this.#components.files.read(ino, handle, offset, bytes));
   }
 
-  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+  contentAtHand(ino: Ino, handle: OpenHandle, bytesMax: number): readonly Uint8Array[] | undefined {
     return this.#components.files.contentAtHand(ino, handle, bytesMax);
   }
 
-  write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
+  write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
     try {
       this.#checkWritable();
     } catch (error) {
@@ -382,15 +382,15 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return this.activity.during(() => this.#components.files.write(ino, handle, offset, data, caller));
   }
 
-  flush(ino: Ino, handle: Handle): Awaitable<void> {
+  flush(ino: Ino, handle: OpenHandle): Awaitable<void> {
     return this.activity.during(() => this.#components.files.flush(ino, handle));
   }
 
-  fsync(ino: Ino, handle: Handle): Awaitable<void> {
+  fsync(ino: Ino, handle: OpenHandle): Awaitable<void> {
     return this.activity.during(() => this.#components.files.fsync(ino, handle));
   }
 
-  release(ino: Ino, handle: Handle): Awaitable<void> {
+  release(ino: Ino, handle: OpenHandle): Awaitable<void> {
     const staleTimes = this.#components.activeInodes.get(ino)?.staleTimes === true;
     return when(this.#components.files.release(ino, handle), () => {
       if (staleTimes || this.#components.writeBack.staleSizes.has(ino)) {
@@ -429,17 +429,17 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return this.#components.writeBack.full;
   }
 
-  async seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+  async seek(ino: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
     return this.#components.ranges.seek(this.#components.files.active(ino, handle), offset, whence);
   }
 
   async allocate(
     ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
     mode: AllocateMode,
-    caller: Caller,
+    caller: FileCaller,
   ): Promise<void> {
     this.#checkWritable();
     return await this.#components.ranges.allocate(
@@ -451,9 +451,9 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     );
   }
 
-  async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
+  async copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number, caller: FileCaller): Promise<number> {
     this.#checkWritable();
-    const place = ({ ino, handle, offset }: OpenPlace): { active: ActiveInode; offset: number } => ({
+    const place = ({ ino, handle, offset }: OpenFileOffset): { active: ActiveInode; offset: number } => ({
       active: this.#components.files.active(ino, handle),
       offset,
     });
@@ -491,8 +491,8 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
     const { quotas, classes, counters } = this.metadataStore;
     const row = quotas.size > 0 || classes.areUsed ? await this.#components.activeInodes.row(ino) : undefined;
-    const pool = statusOf(
-      await this.space.capacity(row && classOf(row)),
+    const pool = buildStatfs(
+      await this.space.capacity(row && inodeStorageClass(row)),
       this.#components.budget.usedBytes,
       counters.inodes,
     );

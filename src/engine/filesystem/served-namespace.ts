@@ -10,12 +10,12 @@ import { opensForWrite, truncatesOnOpen } from '../namespace/api/modes.js';
 import type {
   AttributeChange,
   Attributes,
-  Caller,
+  FileCaller,
   DirectoryEntry,
   FileSystemStatus,
-  Handle,
+  OpenHandle,
   Ino,
-  OpenPlace,
+  OpenFileOffset,
   RenameFlags,
 } from '../namespace/api/namespace.js';
 import { MirrorError } from '../namespace/api/mirror-error.js';
@@ -70,7 +70,7 @@ class ServedNamespace extends PoolNamespace {
     );
   }
 
-  override getattr(ino: Ino, handle?: Handle): Awaitable<Attributes> {
+  override getattr(ino: Ino, handle?: OpenHandle): Awaitable<Attributes> {
     const saved = this.oldState.filesOf(ino);
     if (!this.showsOldState && saved === undefined) return super.getattr(ino, handle);
     return when(
@@ -134,7 +134,7 @@ class ServedNamespace extends PoolNamespace {
       : super.hold(ino);
   }
 
-  override open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+  override open(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     if (!this.#isGuarded) return super.open(ino, flags, caller);
     if (opensForWrite(flags) || truncatesOnOpen(flags)) {
       return when(this.#checkOutside(ino), () => super.open(ino, flags, caller));
@@ -144,7 +144,7 @@ class ServedNamespace extends PoolNamespace {
     );
   }
 
-  async #openOld(tree: OldTree, ino: Ino, flags: number, caller: Caller): Promise<Handle> {
+  async #openOld(tree: OldTree, ino: Ino, flags: number, caller: FileCaller): Promise<OpenHandle> {
     try {
       return await super.open(ino, flags, caller);
     } catch (error) {
@@ -153,37 +153,42 @@ class ServedNamespace extends PoolNamespace {
     }
   }
 
-  override read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<ReadResult> {
+  override read(ino: Ino, handle: OpenHandle, offset: number, bytes: number): Awaitable<ReadResult> {
     return this.oldState.filesOf(ino)?.read(ino, offset, bytes) ?? super.read(ino, handle, offset, bytes);
   }
 
-  override contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+  override contentAtHand(ino: Ino, handle: OpenHandle, bytesMax: number): readonly Uint8Array[] | undefined {
     return this.oldState.filesOf(ino) ? undefined : super.contentAtHand(ino, handle, bytesMax);
   }
 
-  override seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+  override seek(ino: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
     return this.oldState.filesOf(ino)?.seek(ino, offset, whence) ?? super.seek(ino, handle, offset, whence);
   }
 
-  override flush(ino: Ino, handle: Handle): Awaitable<void> {
+  override flush(ino: Ino, handle: OpenHandle): Awaitable<void> {
     return this.oldState.filesOf(ino) ? undefined : super.flush(ino, handle);
   }
 
-  override fsync(ino: Ino, handle: Handle): Awaitable<void> {
+  override fsync(ino: Ino, handle: OpenHandle): Awaitable<void> {
     return this.oldState.filesOf(ino) ? undefined : super.fsync(ino, handle);
   }
 
-  override release(ino: Ino, handle: Handle): Awaitable<void> {
+  override release(ino: Ino, handle: OpenHandle): Awaitable<void> {
     return this.oldState.filesOf(ino) ? this.oldState.release(ino, handle) : super.release(ino, handle);
   }
 
-  override async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
+  override async copyRange(
+    source: OpenFileOffset,
+    target: OpenFileOffset,
+    bytes: number,
+    caller: FileCaller,
+  ): Promise<number> {
     // On EXDEV the kernel falls back to reading and writing.
     if (this.oldState.filesOf(source.ino)) refuse('EXDEV', 'a file that only a snapshot has cannot share its data');
     return super.copyRange(source, target, bytes, caller);
   }
 
-  override setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
+  override setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes> {
     if (!this.#isGuarded) return super.setattr(ino, change, caller, handle);
     // The kernel repeats the times of a file that has lost a name outside the mirror. The guard refuses them if they
     // differ.
@@ -216,7 +221,7 @@ class ServedNamespace extends PoolNamespace {
     );
   }
 
-  override mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes> {
+  override mkdir(parent: Ino, name: string, mode: number, caller: FileCaller): Awaitable<Attributes> {
     if (!this.showsOldState) return super.mkdir(parent, name, mode, caller);
     return this.#inDirectory(parent, () => super.mkdir(parent, name, mode, caller));
   }
@@ -226,8 +231,8 @@ class ServedNamespace extends PoolNamespace {
     name: string,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Awaitable<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Awaitable<{ attributes: Attributes; handle: OpenHandle }> {
     if (!this.showsOldState) return super.create(parent, name, mode, flags, caller);
     return this.#inDirectory(parent, () => super.create(parent, name, mode, flags, caller));
   }
@@ -236,8 +241,8 @@ class ServedNamespace extends PoolNamespace {
     parent: Ino,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Promise<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Promise<{ attributes: Attributes; handle: OpenHandle }> {
     if (this.#isGuarded) await this.#checkOutside(parent);
     return super.createUnnamed(parent, mode, flags, caller);
   }

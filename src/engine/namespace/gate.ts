@@ -1,9 +1,9 @@
 /** Decides what background work may do while the pool is read-only, is undecided (I14), or doubts its clock. */
 import { OperatingError } from '../../base/errors.js';
-import type { Effect, Gate } from '../../base/tasks/task.js';
+import type { Effect, TaskGate } from '../../base/tasks/task.js';
 import type { MetadataStore } from './transactions/metadata-store.js';
 
-export class PoolGate implements Gate {
+export class PoolGate implements TaskGate {
   /** The index was restored, and the operator has not accepted it yet. It may lack newer files, locks and holds. */
   undecided = false;
 

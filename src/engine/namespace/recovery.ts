@@ -3,7 +3,7 @@
  * finished before any file can grow. The write-backs and orphans of dead daemons are removed in the background, in
  * bounded steps (I10).
  */
-import { attempt } from '../../base/data/bytes.js';
+import { tryDecode } from '../../base/data/bytes.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -100,7 +100,7 @@ export async function clearDeadSessions(
 ): Promise<{ writeBacks: number; orphans: number }> {
   /** Returns false for a damaged row, which is left for `check`. */
   const isDead = (session: () => number): boolean =>
-    attempt(
+    tryDecode(
       () => session() !== epoch,
       ({ message }) => log('warn', `a row left by the previous daemon cannot be read: ${message}`),
     ) ?? false;

@@ -34,7 +34,7 @@ import { makeDirectory } from '../namespace/tree/entries.js';
 import type { WriteBack } from '../namespace/write/write-back.js';
 import type { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
-import { listObjects } from './listing.js';
+import { listBucketKeys } from './listing.js';
 import type { MountVersions } from './mount-versions.js';
 import type { Multipart } from './multipart.js';
 import type { ObjectChanges } from './object-changes.js';
@@ -348,7 +348,7 @@ export class BucketStore implements Buckets {
   /** The caller holds the lock and has written nothing, so the committed state is the transaction's. */
   async #checkEmpty({ name, directory: ino }: Bucket): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    const { objects } = await listObjects(new KeyWalker(metadataStore, clock, ino), {
+    const { objects } = await listBucketKeys(new KeyWalker(metadataStore, clock, ino), {
       prefix: '',
       delimiter: '',
       after: '',

@@ -6,14 +6,14 @@
  *   write, append, share ──▶ seal ──▶ take (in the publishing transaction) ──▶ close
  */
 import { Buffer } from 'node:buffer';
-import { lengthOf } from '../../base/data/bytes.js';
+import { totalLength } from '../../base/data/bytes.js';
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { keyAfter } from '../../metadata/index/kv/keys.js';
-import { classOf, withClass } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass, withClass } from '../../metadata/index/schema/class-rows.js';
 import { sliceExtent, type Extent } from '../../metadata/index/schema/extent-row.js';
 import {
   changedInode,
@@ -32,14 +32,14 @@ import type { RemoteContent } from '../../data/storage/api/direct.js';
 import type { Storage, StoredBlob } from '../../data/storage/api/storage.js';
 import type { Activity } from '../namespace/api/activity.js';
 import { S_IFREG } from '../namespace/api/modes.js';
-import type { Draft, ObjectReader, OwnDraft, Owner } from '../namespace/api/object-store.js';
+import type { Draft, ObjectReader, OwnDraft, FileOwner } from '../namespace/api/object-store.js';
 import { extentsToCopy } from '../namespace/files/ranges.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
 import { OBJECT_DIRECT_BYTES_MIN } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import type { WriteBack } from '../namespace/write/write-back.js';
 import type { DraftBuffers } from './draft-buffers.js';
-import { summaryOf } from './key-lookup.js';
+import { summariseObject } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
 import type { SharedBlobs, SmallObject } from './shared-blobs.js';
 
@@ -62,7 +62,7 @@ export class ContentDraft implements OwnDraft {
   /** The class in which the blobs are stored, if the client has chosen it. */
   chosenClass: number | undefined;
   /** The sender of a part, in whose quotas it counts. */
-  owner: Owner | undefined;
+  owner: FileOwner | undefined;
   /** Is called when the draft is first closed. */
   onClose: (() => void) | undefined;
   readonly #options: DraftOptions;
@@ -126,7 +126,7 @@ export class ContentDraft implements OwnDraft {
   }
 
   async appendRun(blobs: readonly Uint8Array[]): Promise<void> {
-    const offset = await this.#extend(lengthOf(blobs));
+    const offset = await this.#extend(totalLength(blobs));
     this.#storing = this.#attempt(() => this.#storeRun(blobs, offset));
     await this.#awaitStore();
   }
@@ -134,8 +134,8 @@ export class ContentDraft implements OwnDraft {
   /** The writer takes blobs in the order of the calls, so no other upload comes between these. */
   async #storeRun(blobs: readonly Uint8Array[], start: number): Promise<void> {
     const { writer, writeBack } = this.#options;
-    await writeBack.room(lengthOf(blobs), this.storageClass);
-    const bypassesCache = start + lengthOf(blobs) >= OBJECT_DIRECT_BYTES_MIN;
+    await writeBack.room(totalLength(blobs), this.storageClass);
+    const bypassesCache = start + totalLength(blobs) >= OBJECT_DIRECT_BYTES_MIN;
     const writes = blobs.map((data) => ({
       bytes: data.length,
       outcome: writer.store(data, this.storageClass, bypassesCache).catch(asOperatingError),
@@ -312,7 +312,7 @@ export class ContentDraft implements OwnDraft {
    */
   async copyFile(file: InodeRow, source: (change: MetadataTransaction) => Promise<InodeRow>): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    this.storageClass = classOf(file);
+    this.storageClass = inodeStorageClass(file);
     await this.shareInode(source, 0, file.size);
     if (file.etag !== '') {
       await metadataStore.change(async (change) => {
@@ -354,7 +354,7 @@ export class ContentDraft implements OwnDraft {
     const { ino, allocatedBytes, generation, flags: copied } = await this.take(change);
     const flags =
       (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | (copied & ~INODE_CLASS_MASK);
-    const etag = file.etag || summaryOf('', file).etag;
+    const etag = file.etag || summariseObject('', file).etag;
     return changedInode(
       { ...file, ino },
       { links: 0, allocatedBytes, generation, flags, etag, quota: change.quotas.effective(file.quota) },

@@ -42,7 +42,7 @@ import { withBindingRetention } from './versioning-rules.js';
 type RowReader = Pick<IndexStore, 'get' | 'scan'>;
 
 /** A transaction on one key. */
-export interface KeyChange {
+export interface KeyTransaction {
   readonly change: MetadataTransaction;
   readonly now: Time;
   readonly bucket: Bucket;
@@ -92,14 +92,14 @@ export async function newestContent(
 /**
  * Returns false if the version, or the newest older one of its key, was in directories that may have kept users out.
  */
-export async function hadOrdinaryPath({ change, bucket, key }: KeyChange, row: InodeRow): Promise<boolean> {
+export async function hadOrdinaryPath({ change, bucket, key }: KeyTransaction, row: InodeRow): Promise<boolean> {
   const newest = await newestContent(change, bucket.directory, key);
   return (row.flags & (newest ?? row).flags & INODE_ORDINARY_PATH) !== 0;
 }
 
 /** Returns true if at least `count` older versions of the key are newer than this one. Delete markers do not count. */
 export async function hasNewerVersions(
-  { change, bucket, key }: KeyChange,
+  { change, bucket, key }: KeyTransaction,
   version: VersionId,
   count: number,
 ): Promise<boolean> {
@@ -149,7 +149,7 @@ export async function fileOfDirectory(change: MetadataTransaction, from: RowRead
   return writeMetadata(change, file, await readMetadata(from, row));
 }
 
-export class History {
+export class VersionHistory {
   constructor(
     private readonly directories: Directories,
     private readonly activeInodes: ActiveInodes,
@@ -159,7 +159,7 @@ export class History {
    * Makes a file without a name the newest older version of the key. Lifecycle rules count its age from the new time of
    * change.
    */
-  async keep({ change, now, bucket, key }: KeyChange, row: InodeRow): Promise<void> {
+  async keep({ change, now, bucket, key }: KeyTransaction, row: InodeRow): Promise<void> {
     const { ino, version } = row;
     const path = (await isOrdinaryPath(change, row.parent, bucket.directory)) ? INODE_ORDINARY_PATH : 0;
     // The inode keeps its `parent`, from which a quota that is set later learns whether it must count the version.
@@ -188,7 +188,7 @@ export class History {
    * Keeps or removes a file whose name S3 has taken away, as the bucket's versioning demands. A lock prevents only the
    * removal.
    */
-  async retire(at: KeyChange, row: InodeRow): Promise<void> {
+  async retire(at: KeyTransaction, row: InodeRow): Promise<void> {
     if (!isKept(at.bucket, row)) return this.directories.dropLink(at.change, row, at.now);
     allowDespiteLock(at.change, row.ino, 'versioning');
     await this.keep(at, row);
@@ -198,7 +198,7 @@ export class History {
    * Returns the id for a new current version or delete marker. If versioning is suspended, it removes the older null
    * version.
    */
-  async nextId(at: KeyChange): Promise<VersionId> {
+  async nextId(at: KeyTransaction): Promise<VersionId> {
     const { change, bucket, key } = at;
     if (bucket.versioning === 'enabled') return change.newPublicId();
     const replaced = bucket.versioning && (await olderVersion(change, bucket.directory, key, 0));
@@ -207,7 +207,7 @@ export class History {
   }
 
   /** The key must have no file. */
-  async addMarker(at: KeyChange): Promise<VersionId> {
+  async addMarker(at: KeyTransaction): Promise<VersionId> {
     const { change, bucket, key, now } = at;
     const version = await this.nextId(at);
     const deleted = at.isImported === true ? now : markerTime(now);
@@ -223,7 +223,7 @@ export class History {
   }
 
   /** Removes an older version or a delete marker permanently. @throws LockError */
-  async remove(at: KeyChange, older: VersionRow, bypassGovernance = false): Promise<void> {
+  async remove(at: KeyTransaction, older: VersionRow, bypassGovernance = false): Promise<void> {
     deleteVersion(at.change, older);
     at.change.reports?.removed.push({ ...at, version: older.version });
     const row = older.ino === 0 ? undefined : await at.change.inode(older.ino);
@@ -231,7 +231,7 @@ export class History {
   }
 
   /** Removes the link of a version permanently. @throws LockError */
-  async destroy({ change, now }: KeyChange, row: InodeRow, bypassGovernance: boolean): Promise<void> {
+  async destroy({ change, now }: KeyTransaction, row: InodeRow, bypassGovernance: boolean): Promise<void> {
     checkRemovable(withBindingRetention(row), change.clockWatch.trustedMs, bypassGovernance);
     if (bypassGovernance) allowDespiteLock(change, row.ino, 'governance');
     await this.directories.dropLink(change, row, now);

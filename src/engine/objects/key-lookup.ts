@@ -4,7 +4,7 @@
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { refuse } from '../../base/errors.js';
-import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import type { DirentRow } from '../../metadata/index/schema/dirent-row.js';
 import {
   INODE_APPEND_ONLY,
@@ -18,8 +18,8 @@ import { parseEtag } from '../../metadata/index/schema/object-rows.js';
 import { toMs } from '../namespace/api/locks.js';
 import { isDirectory, S_IFDIR, S_IFREG, S_ISGID } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
-import type { Bucket, ObjectAge, ObjectSummary, Owner } from '../namespace/api/object-store.js';
-import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf, toText } from './keys.js';
+import type { Bucket, ObjectAge, ObjectSummary, FileOwner } from '../namespace/api/object-store.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedKeyPath, keyToPath, toText } from './keys.js';
 
 /** A transaction, or the committed state. */
 export interface TreeReader {
@@ -37,7 +37,7 @@ export interface Walk {
 }
 
 /** An object, and the path at which it is. */
-export interface Found extends Walk {
+export interface FoundObject extends Walk {
   readonly entry: DirentRow;
   readonly row: InodeRow;
 }
@@ -57,7 +57,7 @@ export function takes({ names, parents, entry }: Walk, type: number): boolean {
   return entry === undefined || (parents.length === names.length && entry.type === type);
 }
 
-async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<Found | undefined> {
+async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<FoundObject | undefined> {
   const { names, parents, entry } = path;
   if (entry === undefined || !takes(path, type)) return undefined;
   const row =
@@ -66,18 +66,18 @@ async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<Fou
   return type === S_IFDIR && row.etag === '' ? undefined : { names, parents, entry, row };
 }
 
-export async function findAtPath(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
-  const names = pathOf(bucket, key);
+export async function findAtPath(tree: TreeReader, bucket: Ino, key: string): Promise<FoundObject | undefined> {
+  const names = keyToPath(bucket, key);
   return names && objectAt(tree, await walk(tree, bucket, names), key.endsWith('/') ? S_IFDIR : S_IFREG);
 }
 
-export async function findEscaped(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+export async function findEscaped(tree: TreeReader, bucket: Ino, key: string): Promise<FoundObject | undefined> {
   if ((await tree.dirent(bucket, ESCAPED_KEYS_DIRECTORY)) === undefined) return undefined;
-  return objectAt(tree, await walk(tree, bucket, escapedPathOf(key)), S_IFREG);
+  return objectAt(tree, await walk(tree, bucket, escapedKeyPath(key)), S_IFREG);
 }
 
 /** A key has both files only if the mount made the one at its path later, so that one counts. */
-export async function findObject(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+export async function findObject(tree: TreeReader, bucket: Ino, key: string): Promise<FoundObject | undefined> {
   return (await findAtPath(tree, bucket, key)) ?? findEscaped(tree, bucket, key);
 }
 
@@ -88,7 +88,7 @@ function ageOf(row: InodeRow): ObjectAge {
   const isCurrent = (flags & INODE_HIDDEN) === 0;
   const hasOpenLock = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0;
   // S3 and a restore create a new inode for each content. Otherwise only the time of change bounds the age of the
-  // content. The copy of a file that a mount has written stores the ETag that `summaryOf` has derived.
+  // content. The copy of a file that a mount has written stores the ETag that `summariseObject` has derived.
   const isNewInode =
     isCurrent &&
     etag !== '' &&
@@ -101,7 +101,7 @@ function ageOf(row: InodeRow): ObjectAge {
   return { isCurrent, sinceMs, lockedUntilMs: hasOpenLock ? Infinity : row.lockedUntilMs, changed: ctime };
 }
 
-export function summaryOf(key: string, row: InodeRow): ObjectSummary {
+export function summariseObject(key: string, row: InodeRow): ObjectSummary {
   const { etag: given, encryption } = parseEtag(row.etag);
   // A directory's modification time changes with its entries, which are other objects.
   if (isDirectory(row.mode)) {
@@ -125,18 +125,18 @@ export function summaryOf(key: string, row: InodeRow): ObjectSummary {
     version: row.version,
     age: ageOf(row),
   };
-  return classOf(row) === 0 ? summary : { ...summary, storageClass: classOf(row) };
+  return inodeStorageClass(row) === 0 ? summary : { ...summary, storageClass: inodeStorageClass(row) };
 }
 
 /** Returns the deepest directory that exists on the path of a key. */
 async function nearestDirectory(tree: TreeReader, bucket: Ino, key: string): Promise<InodeRow | undefined> {
-  const { parents } = await walk(tree, bucket, pathOf(bucket, key) ?? escapedPathOf(key));
+  const { parents } = await walk(tree, bucket, keyToPath(bucket, key) ?? escapedKeyPath(key));
   return tree.inode(parents.at(-1) ?? bucket);
 }
 
 /** Returns the storage class that a new file with this key would inherit. */
 export async function classOfKey(tree: TreeReader, bucket: Ino, key: string): Promise<number> {
-  return classOf((await nearestDirectory(tree, bucket, key)) ?? { flags: 0 });
+  return inodeStorageClass((await nearestDirectory(tree, bucket, key)) ?? { flags: 0 });
 }
 
 /** Returns the quota in which a new file with this key would count, or 0. */
@@ -145,13 +145,13 @@ export async function quotaOfKey(tree: TreeReader, bucket: Ino, key: string): Pr
 }
 
 /** A bucket may name the uid and gid of its files. They count in the quota of the user who writes them all the same. */
-export function ownerIn({ files }: Bucket, sender: Owner): Owner {
+export function newFileOwner({ files }: Bucket, sender: FileOwner): FileOwner {
   return files === undefined ? sender : { ...sender, uid: files.uid, gid: files.gid };
 }
 
 /** Returns the owner that a new file with this key would get. */
-export async function ownerOfKey(tree: TreeReader, bucket: Bucket, key: string, sender: Owner): Promise<Owner> {
-  const owner = ownerIn(bucket, sender);
+export async function ownerOfKey(tree: TreeReader, bucket: Bucket, key: string, sender: FileOwner): Promise<FileOwner> {
+  const owner = newFileOwner(bucket, sender);
   const above = await nearestDirectory(tree, bucket.directory, key);
   return above !== undefined && (above.mode & S_ISGID) !== 0 ? { ...owner, gid: above.gid } : owner;
 }

@@ -13,8 +13,8 @@ import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';
 import { FREED_NAMES_MAX, KEY_MOVE_DELAY_MS } from './limits.js';
 import { direntName } from '../namespace/transactions/metadata-transaction.js';
-import { placeOf } from './key-places.js';
-import { freePathOf, type KeyTree } from './key-tree.js';
+import { findBucketPath } from './key-places.js';
+import { findFreePath, type KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { ESCAPED_KEYS_DIRECTORY, pastPrefix } from './keys.js';
 import type { ObjectChanges } from './object-changes.js';
@@ -100,7 +100,7 @@ export class KeyMover {
     for (const { parent, name } of freed) {
       if (stopped()) return;
       const { value: place } = await metadataStore.change((change) =>
-        placeOf(change, (ino) => buckets.get(ino), parent, name),
+        findBucketPath(change, (ino) => buckets.get(ino), parent, name),
       );
       if (place !== undefined) {
         const path = place.names.join('/');
@@ -116,7 +116,7 @@ export class KeyMover {
     let tried = 0;
     for await (const { key, row } of new KeyWalker(metadataStore, clock, bucket.directory).escaped(from, end)) {
       if (stopped()) break;
-      if ((await freePathOf(metadataStore, bucket.directory, key, row)) === undefined) continue;
+      if ((await findFreePath(metadataStore, bucket.directory, key, row)) === undefined) continue;
       await changes
         .commit((change, now) => tree.moveToPath({ change, now, bucket: changes.checkBucket(bucket), key }))
         .catch((thrown: unknown) => {

@@ -13,14 +13,14 @@ import { isDirectory, S_IFDIR, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import { ObjectError, type Bucket } from '../namespace/api/object-store.js';
 import { DIRECTORY_DEPTH_MAX } from '../namespace/limits.js';
-import { nameOf } from '../namespace/transactions/entry-names.js';
+import { findEntryName } from '../namespace/transactions/entry-names.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { findAtPath, findEscaped } from './key-lookup.js';
-import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapedPathOf, isText, pathOf, toText, unescapeKey } from './keys.js';
+import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapedKeyPath, isText, keyToPath, toText, unescapeKey } from './keys.js';
 
 /** A name in a bucket. */
-export interface Place {
+export interface BucketPath {
   readonly bucket: Bucket;
   /** The path from the bucket's directory. */
   readonly names: readonly string[];
@@ -33,12 +33,12 @@ export type PlaceReader = Pick<MetadataTransaction, 'inode' | 'get' | 'scan'>;
 export type BucketAt = (directory: Ino) => Bucket | undefined;
 
 /** Returns the key of a file or a directory, or undefined if no key maps to its path. */
-export function keyAt({ bucket, names }: Place, isDir = false): string | undefined {
+export function pathToObjectKey({ bucket, names }: BucketPath, isDir = false): string | undefined {
   const escaped = names[0] === ESCAPED_KEYS_DIRECTORY;
   const steps = names.slice(1).map((name, at) => (at < names.length - 2 ? name.slice(0, -CONTINUED.length) : name));
   const key = escaped ? unescapeKey(steps.join('')) : names.join('/') + (isDir ? '/' : '');
   if (key === '' || key.length > KEY_BYTES_MAX || !isText(key) || (escaped && isDir)) return undefined;
-  return (escaped ? escapedPathOf(key) : pathOf(bucket.directory, key))?.join('/') === names.join('/')
+  return (escaped ? escapedKeyPath(key) : keyToPath(bucket.directory, key))?.join('/') === names.join('/')
     ? key
     : undefined;
 }
@@ -68,8 +68,8 @@ async function ancestry(change: PlaceReader, bucketAt: BucketAt, ino: Ino): Prom
 }
 
 /** A repair by `check` can outdate a hint, so this falls back on a search. */
-export async function nameIn(change: PlaceReader, row: InodeRow): Promise<string | undefined> {
-  const name = await nameOf(change, row);
+export async function findNameByHint(change: PlaceReader, row: InodeRow): Promise<string | undefined> {
+  const name = await findEntryName(change, row);
   // The hint of such a file may lead to a name that it lost before versioning began.
   if (name !== undefined || (row.version === 0 && (row.flags & INODE_HAD_NAMES) !== 0)) return name;
   for await (const rows of pages(change, orderRange(row.parent, 0, CHANGE_STEP_ROWS))) {
@@ -81,22 +81,28 @@ export async function nameIn(change: PlaceReader, row: InodeRow): Promise<string
 }
 
 /** Returns the bucket that contains a name, and the names that lead to it. Undefined outside all buckets. */
-export async function placeOf(
+export async function findBucketPath(
   change: PlaceReader,
   bucketAt: BucketAt,
   parent: Ino,
   name: string,
-): Promise<Place | undefined> {
+): Promise<BucketPath | undefined> {
   const [bucket, rows = []] = (await ancestry(change, bucketAt, parent)) ?? [];
   if (bucket === undefined) return undefined;
   const names: string[] = [];
-  for (const row of rows) names.push((await nameIn(change, row)) ?? refuse('EIO', `directory ${row.ino} has no name`));
+  for (const row of rows) {
+    names.push((await findNameByHint(change, row)) ?? refuse('EIO', `directory ${row.ino} has no name`));
+  }
   return { bucket, names: [...names, name] };
 }
 
-export async function placeOfFile(change: PlaceReader, bucketAt: BucketAt, row: InodeRow): Promise<Place | undefined> {
-  const name = (await ancestry(change, bucketAt, row.parent)) && (await nameIn(change, row));
-  return name === undefined ? undefined : placeOf(change, bucketAt, row.parent, name);
+export async function placeOfFile(
+  change: PlaceReader,
+  bucketAt: BucketAt,
+  row: InodeRow,
+): Promise<BucketPath | undefined> {
+  const name = (await ancestry(change, bucketAt, row.parent)) && (await findNameByHint(change, row));
+  return name === undefined ? undefined : findBucketPath(change, bucketAt, row.parent, name);
 }
 
 /** The entries of a directory that follow a cookie. */
@@ -153,7 +159,7 @@ async function prepareEntries(
   return left;
 }
 
-async function checkVersionable(change: MetadataTransaction, place: Place, row: InodeRow): Promise<void> {
+async function checkVersionable(change: MetadataTransaction, place: BucketPath, row: InodeRow): Promise<void> {
   const refusal = (reason: string, hint: string): ObjectError =>
     new ObjectError(
       'InvalidBucketState',
@@ -161,7 +167,7 @@ async function checkVersionable(change: MetadataTransaction, place: Place, row: 
       hint,
     );
   if (row.links > 1) throw refusal('has several hard links', 'Replace each hard link in the bucket by a copy.');
-  const key = place.names[0] === ESCAPED_KEYS_DIRECTORY ? keyAt(place) : undefined;
+  const key = place.names[0] === ESCAPED_KEYS_DIRECTORY ? pathToObjectKey(place) : undefined;
   if (key !== undefined && (await hasTwoFiles(change, place.bucket, key))) {
     throw refusal('has the same key as another file', 'Remove or rename one of the two.');
   }

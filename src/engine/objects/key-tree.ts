@@ -5,7 +5,7 @@
 import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
-import { classOf, withClass } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass, withClass } from '../../metadata/index/schema/class-rows.js';
 import {
   changedInode,
   INODE_IMPLICIT,
@@ -18,12 +18,12 @@ import {
 import { encodeObject, objectKey, storedEtag } from '../../metadata/index/schema/object-rows.js';
 import { versionRange, type VersionRow } from '../../metadata/index/schema/version-rows.js';
 import { PRIVATE_FILES_SETTING } from '../namespace/api/access-settings.js';
-import { hasLock, withLock, type LockChange, protectionOf } from '../namespace/api/locks.js';
+import { hasLock, withLock, type LockChange, explainProtection } from '../namespace/api/locks.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import {
   ObjectError,
-  type Owner,
+  type FileOwner,
   type Precondition,
   type PutOptions,
   type Deleted,
@@ -36,7 +36,7 @@ import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../namespace/t
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { type Directories, directory, changedDirectory } from '../namespace/tree/directories.js';
 import { addEntry, makeDirectory, newRow } from '../namespace/tree/entries.js';
-import { admitsOnly, directoriesUpTo, isOrdinaryPath, madePrivate } from '../namespace/tree/private-paths.js';
+import { admitsOnly, listAncestors, isOrdinaryPath, madePrivate } from '../namespace/tree/private-paths.js';
 import { restoreAccess } from '../namespace/tree/restored-access.js';
 import type { Xattrs } from '../namespace/tree/xattrs.js';
 import {
@@ -49,31 +49,31 @@ import {
   newestContent,
   newestOlder,
   olderVersion,
-  type History,
-  type KeyChange,
+  type VersionHistory,
+  type KeyTransaction,
 } from './history.js';
 import {
   findAtPath,
   findEscaped,
-  ownerIn,
-  summaryOf,
+  newFileOwner,
+  summariseObject,
   takes,
   walk,
-  type Found,
+  type FoundObject,
   type TreeReader,
   type Walk,
   findObject,
 } from './key-lookup.js';
-import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf } from './keys.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedKeyPath, keyToPath } from './keys.js';
 import { replaceMetadata, writeMetadata, readMetadata } from './metadata.js';
 import { lockOfPut, withSoftRetention } from './versioning-rules.js';
 
 /** Makes the missing directories for the first `count` names of a path, and returns the last directory. */
 export async function makeDirectories(
-  { change, now }: KeyChange,
+  { change, now }: KeyTransaction,
   { names, parents }: Walk,
   count: number,
-  owner: Owner,
+  owner: FileOwner,
 ): Promise<Ino> {
   let parent = must(parents.at(-1), 'a walk begins at the bucket');
   for (const name of names.slice(parents.length - 1, count)) {
@@ -85,7 +85,7 @@ export async function makeDirectories(
 /** Closes the directories that this transaction has added to a path, of which `last` is the deepest. */
 async function makeNewPrivate(change: MetadataTransaction, { parents, entry }: Walk, last: Ino): Promise<void> {
   const made =
-    entry === undefined ? await directoriesUpTo(change, last, must(parents.at(-1), 'a walk begins at the bucket')) : [];
+    entry === undefined ? await listAncestors(change, last, must(parents.at(-1), 'a walk begins at the bucket')) : [];
   for (const row of made ?? []) change.putInode(await madePrivate(change, row));
 }
 
@@ -93,10 +93,15 @@ async function makeNewPrivate(change: MetadataTransaction, { parents, entry }: W
  * Keeps other users from a version whose directories are gone. New directories do that if they can, and otherwise the
  * file's mode.
  */
-async function keptPrivate({ change, bucket }: KeyChange, path: Walk, parent: Ino, row: InodeRow): Promise<InodeRow> {
+async function keptPrivate(
+  { change, bucket }: KeyTransaction,
+  path: Walk,
+  parent: Ino,
+  row: InodeRow,
+): Promise<InodeRow> {
   // All escaped keys share their directories.
   if (path.names[0] !== ESCAPED_KEYS_DIRECTORY) await makeNewPrivate(change, path, parent);
-  const above = (await directoriesUpTo(change, parent, bucket.directory)) ?? [];
+  const above = (await listAncestors(change, parent, bucket.directory)) ?? [];
   return above.some((each) => admitsOnly(each, row.uid)) ? row : madePrivate(change, row);
 }
 
@@ -107,14 +112,14 @@ interface VersionPlace {
 }
 
 /** Returns the place at its path to which the file of an escaped key can move now. */
-export async function freePathOf(
+export async function findFreePath(
   tree: TreeReader,
   bucket: Ino,
   key: string,
   row: InodeRow,
 ): Promise<VersionPlace | undefined> {
   const isDir = key.endsWith('/');
-  const names = isDir && (!canBeDirectory(row) || row.links > 1) ? undefined : pathOf(bucket, key);
+  const names = isDir && (!canBeDirectory(row) || row.links > 1) ? undefined : keyToPath(bucket, key);
   if (names === undefined || (await findAtPath(tree, bucket, key)) !== undefined) return undefined;
   const path = await walk(tree, bucket, names);
   return takes(path, isDir ? S_IFDIR : S_IFREG) && (await admitsWriters(tree, bucket, path))
@@ -153,7 +158,7 @@ export class KeyTree {
     private readonly directories: Directories,
     private readonly activeInodes: ActiveInodes,
     private readonly xattrs: Xattrs,
-    private readonly history: History,
+    private readonly history: VersionHistory,
   ) {}
 
   /**
@@ -163,7 +168,7 @@ export class KeyTree {
    * @param isEmpty true if the object has no content, so that a key with a final slash can be a directory
    */
   async put(
-    at: KeyChange,
+    at: KeyTransaction,
     content: () => Promise<InodeRow>,
     isEmpty: boolean,
     options: PutOptions,
@@ -175,7 +180,7 @@ export class KeyTree {
       change.clockWatch.checkForNewLock();
     }
     const lock = lockOfPut(bucket, options.lock, change.clockWatch.retentionStartMs(now));
-    const owner = ownerIn(bucket, options.owner);
+    const owner = newFileOwner(bucket, options.owner);
     // A copy onto itself, with which clients change a header, must not publish a private file of a website.
     const old =
       bucket.settings.get(PRIVATE_FILES_SETTING) === 'refuse'
@@ -197,7 +202,10 @@ export class KeyTree {
       : await this.#putFile(at, path, owner, async (parent) => {
           const { ino, size, allocatedBytes, generation } = await content();
           const inherited = await newRow(change, parent, mode, owner, now, ino);
-          const made = withClass(inherited, change.classes.get(options.storageClass ?? classOf(inherited)).number);
+          const made = withClass(
+            inherited,
+            change.classes.get(options.storageClass ?? inodeStorageClass(inherited)).number,
+          );
           return writeMetadata(
             change,
             changedInode(made, { size, allocatedBytes, generation, etag, version }),
@@ -214,7 +222,7 @@ export class KeyTree {
   }
 
   /** Publishes the copy of a version as a new one. */
-  async restore(at: KeyChange, copy: InodeRow): Promise<InodeRow> {
+  async restore(at: KeyTransaction, copy: InodeRow): Promise<InodeRow> {
     at.change.skipVersioning();
     const unlocked = changedInode(
       { ...copy, btime: at.now },
@@ -233,7 +241,7 @@ export class KeyTree {
     return restored;
   }
 
-  async delete(at: KeyChange, options: DeleteOptions): Promise<Deleted> {
+  async delete(at: KeyTransaction, options: DeleteOptions): Promise<Deleted> {
     const { change, bucket, key } = at;
     const mayUncover = change.reports !== undefined && options.version !== undefined;
     const old = mayUncover ? await findObject(change, bucket.directory, key) : undefined;
@@ -247,7 +255,7 @@ export class KeyTree {
     return deleted;
   }
 
-  async #delete(at: KeyChange, options: DeleteOptions): Promise<Deleted> {
+  async #delete(at: KeyTransaction, options: DeleteOptions): Promise<Deleted> {
     const { versioning } = at.bucket;
     const { version } = options;
     at.change.skipVersioning();
@@ -277,7 +285,7 @@ export class KeyTree {
     return { existed: found.length > 0, marker: versioning && (await this.history.addMarker(at)) };
   }
 
-  async #isIdleMarker({ change, bucket: { directory: bucket }, key }: KeyChange, version = NaN): Promise<boolean> {
+  async #isIdleMarker({ change, bucket: { directory: bucket }, key }: KeyTransaction, version = NaN): Promise<boolean> {
     if ((await olderVersion(change, bucket, key, version))?.ino !== 0) return false;
     if (
       (await findObject(change, bucket, key)) !== undefined ||
@@ -289,14 +297,14 @@ export class KeyTree {
   }
 
   async #deleteVersion(
-    at: KeyChange,
+    at: KeyTransaction,
     version: VersionId,
     { precondition, bypassGovernance = false }: DeleteOptions,
   ): Promise<Deleted> {
     const { change, bucket, key } = at;
     const current = bucket.versioning && (await findObject(change, bucket.directory, key));
     if (current?.row.version === version) {
-      precondition?.(summaryOf(key, current.row));
+      precondition?.(summariseObject(key, current.row));
       await this.#unname(at, current);
       const file = isDirectory(current.row.mode) ? undefined : current.row;
       await this.#promote(at, file);
@@ -306,7 +314,7 @@ export class KeyTree {
     }
     const older = await olderVersion(change, bucket.directory, key, version);
     precondition?.(
-      older === undefined || older.ino === 0 ? undefined : summaryOf(key, await inodeOfVersion(change, older)),
+      older === undefined || older.ino === 0 ? undefined : summariseObject(key, await inodeOfVersion(change, older)),
     );
     if (older === undefined) return { existed: false, marker: undefined };
     if (current === undefined) await this.#limitNext(at, older);
@@ -319,7 +327,7 @@ export class KeyTree {
    * Makes the newest older version of a key without a file the current one, unless it is a delete marker.
    * @param replaced the file that was current, whose permissions limit those of the version
    */
-  async #promote(at: KeyChange, replaced?: InodeRow): Promise<void> {
+  async #promote(at: KeyTransaction, replaced?: InodeRow): Promise<void> {
     const { change, bucket, key } = at;
     const newest = await newestOlder(change, bucket.directory, key);
     if (newest === undefined || newest.ino === 0) return;
@@ -337,7 +345,7 @@ export class KeyTree {
   }
 
   /** If the newest version behind a delete marker is removed, the next one loses the permissions that it lacked. */
-  async #limitNext(at: KeyChange, removed: VersionRow): Promise<void> {
+  async #limitNext(at: KeyTransaction, removed: VersionRow): Promise<void> {
     const { change, bucket, key } = at;
     const newest = removed.ino === 0 ? undefined : await newestContent(change, bucket.directory, key);
     if (newest?.ino !== removed.ino) return;
@@ -351,8 +359,8 @@ export class KeyTree {
    * Returns `row` itself if the version has no permission that `limit` lacks, or if it is locked. A stolen key could
    * otherwise change a locked file by storing a newer version and deleting it again (I12).
    */
-  async #limited({ change }: KeyChange, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
-    if (limit === undefined || protectionOf(row, change.clockWatch.trustedMs) !== undefined) return row;
+  async #limited({ change }: KeyTransaction, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
+    if (limit === undefined || explainProtection(row, change.clockWatch.trustedMs) !== undefined) return row;
     const made = await restoreAccess(
       change,
       change,
@@ -364,7 +372,7 @@ export class KeyTree {
   }
 
   /** Changes the lock of a version of the key. */
-  async lock(at: KeyChange, row: InodeRow, lock: LockChange, cause?: Cause): Promise<void> {
+  async lock(at: KeyTransaction, row: InodeRow, lock: LockChange, cause?: Cause): Promise<void> {
     const { change, bucket, key, now } = at;
     change.skipVersioning();
     change.reports?.only({ ...at, name: 'ObjectRetention:Put', version: row.version, row, cause });
@@ -384,12 +392,12 @@ export class KeyTree {
    * Moves a key from `.s3-keys` to its path, if that is free. The object stays the same, with its version and its
    * times.
    */
-  async moveToPath(at: KeyChange): Promise<void> {
+  async moveToPath(at: KeyTransaction): Promise<void> {
     const { change, bucket, key } = at;
     change.skipVersioning();
     change.reports?.only();
     const found = await findEscaped(change, bucket.directory, key);
-    const target = found && (await freePathOf(change, bucket.directory, key, found.row));
+    const target = found && (await findFreePath(change, bucket.directory, key, found.row));
     if (found === undefined || target === undefined) return;
     const { row } = found;
     const isOrdinary = await isOrdinaryPath(
@@ -407,10 +415,10 @@ export class KeyTree {
   }
 
   /** Moves a key from its path back into `.s3-keys`, if its file is `ino`. Returns whether it did. */
-  async moveFromPath(at: KeyChange, ino: Ino): Promise<boolean> {
+  async moveFromPath(at: KeyTransaction, ino: Ino): Promise<boolean> {
     const { change, bucket, key } = at;
     const found = await findAtPath(change, bucket.directory, key);
-    const path = await walk(change, bucket.directory, escapedPathOf(key));
+    const path = await walk(change, bucket.directory, escapedKeyPath(key));
     if (found?.row.ino !== ino || found.row.links > 1 || path.entry !== undefined) return false;
     change.skipVersioning();
     change.reports?.only();
@@ -436,12 +444,12 @@ export class KeyTree {
   }
 
   async #find(
-    { change, bucket, key }: KeyChange,
+    { change, bucket, key }: KeyTransaction,
     precondition: Precondition | undefined,
-  ): Promise<(Found | undefined)[]> {
+  ): Promise<(FoundObject | undefined)[]> {
     const found = [await findAtPath(change, bucket.directory, key), await findEscaped(change, bucket.directory, key)];
     const current = found[0] ?? found[1];
-    precondition?.(current && summaryOf(key, current.row));
+    precondition?.(current && summariseObject(key, current.row));
     return found;
   }
 
@@ -449,16 +457,16 @@ export class KeyTree {
    * Retires the key's current version, and returns the place for the next one. An entry that is there stays for the
    * caller to replace.
    */
-  async #vacate(at: KeyChange, mayBeDirectory: boolean, precondition?: Precondition): Promise<VersionPlace> {
+  async #vacate(at: KeyTransaction, mayBeDirectory: boolean, precondition?: Precondition): Promise<VersionPlace> {
     const { change, bucket, key } = at;
     const [atPath, escaped] = await this.#find(at, precondition);
     const type = key.endsWith('/') ? S_IFDIR : S_IFREG;
-    const names = type === S_IFREG || mayBeDirectory ? pathOf(bucket.directory, key) : undefined;
+    const names = type === S_IFREG || mayBeDirectory ? keyToPath(bucket.directory, key) : undefined;
     const fits = names !== undefined && takes(await walk(change, bucket.directory, names), type);
     // The key's other file goes first, because that may remove directories.
     const [replaced, other] = fits ? [atPath, escaped] : [escaped, atPath];
     if (other !== undefined) await this.#remove(at, other);
-    const path = await walk(change, bucket.directory, fits ? names : escapedPathOf(key));
+    const path = await walk(change, bucket.directory, fits ? names : escapedKeyPath(key));
     if (!fits && !takes(path, S_IFREG)) {
       throw new ObjectError(
         'KeyConflict',
@@ -469,7 +477,7 @@ export class KeyTree {
     return { path, isDir: fits && type === S_IFDIR };
   }
 
-  async #retire(at: KeyChange, row: InodeRow): Promise<void> {
+  async #retire(at: KeyTransaction, row: InodeRow): Promise<void> {
     if (!isDirectory(row.mode)) await this.history.retire(at, row);
     else if (isKept(at.bucket, row)) await this.history.keep(at, await fileOfDirectory(at.change, at.change, row));
   }
@@ -478,7 +486,12 @@ export class KeyTree {
    * Gives a complete file its name, or replaces it by a directory.
    * @param isOrdinary false if the file's earlier directories may have kept users out
    */
-  async #publish(at: KeyChange, { path, isDir }: VersionPlace, row: InodeRow, isOrdinary: boolean): Promise<InodeRow> {
+  async #publish(
+    at: KeyTransaction,
+    { path, isDir }: VersionPlace,
+    row: InodeRow,
+    isOrdinary: boolean,
+  ): Promise<InodeRow> {
     const { change, bucket, now } = at;
     const owner = bucket.files ?? row;
     if (!isDir) {
@@ -505,7 +518,12 @@ export class KeyTree {
     return made;
   }
 
-  async #putFile(at: KeyChange, path: Walk, owner: Owner, file: (parent: Ino) => Promise<InodeRow>): Promise<InodeRow> {
+  async #putFile(
+    at: KeyTransaction,
+    path: Walk,
+    owner: FileOwner,
+    file: (parent: Ino) => Promise<InodeRow>,
+  ): Promise<InodeRow> {
     const { names, entry } = path;
     const parent = await makeDirectories(at, path, names.length - 1, owner);
     return addEntry(
@@ -519,9 +537,9 @@ export class KeyTree {
   }
 
   async #putDirectory(
-    at: KeyChange,
+    at: KeyTransaction,
     path: Walk,
-    owner: Owner,
+    owner: FileOwner,
     object: DirectoryObject & { readonly modified: Time },
   ): Promise<InodeRow> {
     const row = await directory(
@@ -534,7 +552,7 @@ export class KeyTree {
 
   /** Makes a directory a key, or with an empty ETag a plain directory. */
   async #mark(
-    { change, now }: KeyChange,
+    { change, now }: KeyTransaction,
     old: InodeRow,
     { etag, metadata, version, writer = old.writer }: DirectoryObject,
   ): Promise<InodeRow> {
@@ -545,14 +563,14 @@ export class KeyTree {
     return row;
   }
 
-  async #remove(at: KeyChange, found: Found): Promise<void> {
+  async #remove(at: KeyTransaction, found: FoundObject): Promise<void> {
     await this.#retire(at, found.row);
     await this.#unname(at, found);
     await this.#prune(at, found);
   }
 
   /** Removes the entry of a file, or the object of a directory. */
-  async #unname(at: KeyChange, { names, parents, entry, row }: Found): Promise<void> {
+  async #unname(at: KeyTransaction, { names, parents, entry, row }: FoundObject): Promise<void> {
     const { change, now } = at;
     if (isDirectory(row.mode)) {
       await this.#mark(at, row, { etag: '', metadata: new Map(), version: 0 });
@@ -564,7 +582,7 @@ export class KeyTree {
   }
 
   /** Removes the directories on the path of a removed key that were made for keys and are now empty. */
-  async #prune({ change, now }: KeyChange, { names, parents, row }: Found): Promise<void> {
+  async #prune({ change, now }: KeyTransaction, { names, parents, row }: FoundObject): Promise<void> {
     const directories = [...parents.slice(1), ...(isDirectory(row.mode) ? [row.ino] : [])];
     for (const [depth, ino] of [...directories.entries()].reverse()) {
       const empty = await directory(change, ino);

@@ -15,7 +15,7 @@ import {
   CONTINUED,
   ESCAPED_KEYS_DIRECTORY,
   ESCAPED_NAME_BYTES,
-  escapedPathOf,
+  escapedKeyPath,
   escapeKey,
   isReserved,
   isText,
@@ -170,7 +170,7 @@ export class KeyWalker {
         const key = unescapeKey(base + name);
         if (type !== S_IFREG || name < from || key.length > KEY_BYTES_MAX || !isText(key)) continue;
         // The mount can make names here that no key maps to.
-        if (escapedPathOf(key).slice(1).join('/') !== [...above, name].join('/')) continue;
+        if (escapedKeyPath(key).slice(1).join('/') !== [...above, name].join('/')) continue;
         const row = await this.#file(directory, entry);
         if (row !== undefined) yield { key, row };
       }

@@ -57,7 +57,7 @@ export function isReserved(bucket: Ino, name: string): boolean {
 }
 
 /** Returns the names on the key's path, without a final slash, or undefined if the key cannot be a path. */
-export function pathOf(bucket: Ino, key: string): string[] | undefined {
+export function keyToPath(bucket: Ino, key: string): string[] | undefined {
   const names = (key.endsWith('/') ? key.slice(0, -1) : key).split('/');
   const isName = (name: string): boolean =>
     name !== '' && name !== '.' && name !== '..' && name.length <= NAME_BYTES_MAX;
@@ -79,7 +79,7 @@ export function unescapeKey(escaped: string): string {
 }
 
 /** Returns the names on the path of an escaped key, beginning with `.s3-keys`. */
-export function escapedPathOf(key: string): string[] {
+export function escapedKeyPath(key: string): string[] {
   const names = [ESCAPED_KEYS_DIRECTORY];
   for (let rest = escapeKey(key); ;) {
     let end = ESCAPED_NAME_BYTES;

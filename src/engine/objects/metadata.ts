@@ -21,7 +21,7 @@ const textOf = (value: Uint8Array): string => Buffer.from(decodeBytes(value, 'xa
 export type MetadataChanges = ReadonlyMap<string, string | undefined>;
 
 /** @throws ObjectError MetadataTooLarge */
-export function checkMetadata(metadata: MetadataChanges): void {
+export function checkMetadataSize(metadata: MetadataChanges): void {
   let bytes = 0;
   for (const [name, value = ''] of metadata) {
     if (PREFIX.length + name.length > NAME_BYTES_MAX) {

@@ -28,8 +28,23 @@ import type { Bucket } from '../namespace/api/object-store.js';
 import { NEW_FILES_MAX, VERSION_COPY_ATTEMPTS_MAX } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
-import { fileOfDirectory, isKept, newestOlder, putVersion, type History, type KeyChange } from './history.js';
-import { hasTwoFiles, keyAt, placeOf, placeOfFile, prepareFiles, type BucketAt, type Place } from './key-places.js';
+import {
+  fileOfDirectory,
+  isKept,
+  newestOlder,
+  putVersion,
+  type VersionHistory,
+  type KeyTransaction,
+} from './history.js';
+import {
+  hasTwoFiles,
+  pathToObjectKey,
+  findBucketPath,
+  placeOfFile,
+  prepareFiles,
+  type BucketAt,
+  type BucketPath,
+} from './key-places.js';
 import { ESCAPED_KEYS_DIRECTORY, isText } from './keys.js';
 import { withSoftRetention } from './versioning-rules.js';
 
@@ -48,7 +63,7 @@ interface Copy {
 /** A name that leads to another inode than before. */
 interface Renamed {
   /** Undefined outside versioned buckets. */
-  readonly place: Place | undefined;
+  readonly place: BucketPath | undefined;
   readonly before: DirentRow | undefined;
   readonly after: DirentRow | undefined;
 }
@@ -58,7 +73,7 @@ const isUnchanged = (a: InodeRow, b: InodeRow): boolean => a.changes === b.chang
 
 export class MountVersions {
   readonly #options: DraftOptions;
-  readonly #history: History;
+  readonly #history: VersionHistory;
   /** The copies that wait for their transactions. The requests in progress bound them. */
   readonly #copies = new Map<Ino, Copy>();
   /** Files that the mount has created, that still have their first name and version, and that S3 has not shown. */
@@ -68,7 +83,7 @@ export class MountVersions {
   /** The ids below this one are known to be durable. */
   #durableBelow = 0;
 
-  constructor(options: DraftOptions, history: History) {
+  constructor(options: DraftOptions, history: VersionHistory) {
     this.#options = options;
     this.#history = history;
   }
@@ -217,7 +232,7 @@ export class MountVersions {
 
   async #overwritten(change: MetadataTransaction, before: InodeRow, row: InodeRow, now: Time): Promise<void> {
     const place = await placeOfFile(change, this.#bucketAt, before);
-    const key = place?.bucket.versioning && keyAt(place);
+    const key = place?.bucket.versioning && pathToObjectKey(place);
     if (place === undefined || key === undefined) return;
     const at = { change, now, bucket: place.bucket, key };
     const active = this.#options.activeInodes.get(row.ino);
@@ -241,7 +256,7 @@ export class MountVersions {
   }
 
   /** Every commit takes a new id, so that an id cannot denote other bytes after a crash has undone later commits. */
-  async #becomesCurrent(at: KeyChange, row: InodeRow): Promise<void> {
+  async #becomesCurrent(at: KeyTransaction, row: InodeRow): Promise<void> {
     const retained = withSoftRetention(row, at.bucket, at.change.clockWatch.retentionStartMs(at.now));
     const version = await this.#history.nextId(at);
     at.change.putInode(changedInode(retained, { version }));
@@ -252,7 +267,7 @@ export class MountVersions {
     for (const { parent, name, row: after } of change.names.values()) {
       const before = await this.#options.metadataStore.dirent(parent, name);
       if (before?.ino !== after?.ino) {
-        names.push({ place: await placeOf(change, this.#bucketAt, parent, name), before, after });
+        names.push({ place: await findBucketPath(change, this.#bucketAt, parent, name), before, after });
       }
     }
     const existing = new Set<Ino>();
@@ -268,7 +283,7 @@ export class MountVersions {
       const row = place && after && (await change.inode(after.ino));
       if (place === undefined || row === undefined) continue;
       // A directory that is restored from a snapshot can be an object.
-      const key = isDirectory(row.mode) && row.etag !== '' ? keyAt(place, true) : undefined;
+      const key = isDirectory(row.mode) && row.etag !== '' ? pathToObjectKey(place, true) : undefined;
       if (key !== undefined) {
         change.putInode(
           changedInode(row, { version: await this.#history.nextId({ change, now, bucket: place.bucket, key }) }),
@@ -291,7 +306,7 @@ export class MountVersions {
   async #checkArrival(
     change: MetadataTransaction,
     ino: Ino,
-    to: Place | undefined,
+    to: BucketPath | undefined,
     names: readonly Renamed[],
   ): Promise<boolean> {
     const { metadataStore } = this.#options;
@@ -321,13 +336,14 @@ export class MountVersions {
   async #left(
     change: MetadataTransaction,
     { before, after }: Renamed,
-    place: Place,
+    place: BucketPath,
     names: readonly Renamed[],
     now: Time,
   ): Promise<void> {
     const { metadataStore } = this.#options;
     const row = before && (await metadataStore.inode(before.ino));
-    const key = row && (isRegular(row.mode) || row.etag !== '') ? keyAt(place, isDirectory(row.mode)) : undefined;
+    const key =
+      row && (isRegular(row.mode) || row.etag !== '') ? pathToObjectKey(place, isDirectory(row.mode)) : undefined;
     if (row === undefined || key === undefined) return;
     const at = { change, now, bucket: place.bucket, key };
     const target = names.find((name) => name.after?.ino === row.ino)?.place;
@@ -347,7 +363,7 @@ export class MountVersions {
    * being written, and for a new file, such as rsync's temporary one. A name that only gains a suffix is that of a
    * backup, as editors make them.
    */
-  #isTemporary(row: InodeRow, from: Place, to: Place, now: Time): boolean {
+  #isTemporary(row: InodeRow, from: BucketPath, to: BucketPath, now: Time): boolean {
     // The new name gets today's default retention, which must not replace a stricter one.
     if (
       isWeaker(withSoftRetention(row, to.bucket, this.#options.metadataStore.clockWatch.retentionStartMs(now)), row)
@@ -391,8 +407,8 @@ function withoutSoftRetention(row: InodeRow): InodeRow {
  * A file without a key of its own could have no versions, so it is refused.
  * @throws OperatingError EILSEQ, EINVAL, ENAMETOOLONG, EEXIST
  */
-async function keyOfNewName(change: MetadataTransaction, place: Place): Promise<string> {
-  const key = keyAt(place);
+async function keyOfNewName(change: MetadataTransaction, place: BucketPath): Promise<string> {
+  const key = pathToObjectKey(place);
   if (key === undefined) {
     if (!place.names.every(isText)) refuse('EILSEQ', 'a path in a versioned bucket must be UTF-8');
     if (place.names[0] === ESCAPED_KEYS_DIRECTORY) refuse('EINVAL', 'no key maps to this name');

@@ -21,7 +21,7 @@ import {
   objectPartsKey,
   partKey,
   partRange,
-  partsIdOf,
+  uploadPartsId,
   uploadKey,
   uploadRange,
   type PartRow,
@@ -37,13 +37,13 @@ import { PARTS_REMOVED_AT_A_TIME } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import type { Directories } from '../namespace/tree/directories.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
-import { classOfKey, ownerOfKey, quotaOfKey, summaryOf } from './key-lookup.js';
+import { classOfKey, ownerOfKey, quotaOfKey, summariseObject } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
 import { keyBytes, toText } from './keys.js';
-import { collect, inBytes, within } from './listing.js';
-import { checkMetadata } from './metadata.js';
+import { collect, inBytes, keysInSpans } from './listing.js';
+import { checkMetadataSize } from './metadata.js';
 import type { ObjectChanges } from './object-changes.js';
-import { partsOf, UPLOAD_ROWS, UploadCensus } from './upload-census.js';
+import { sumUploadParts, UPLOAD_ROWS, UploadCensus } from './upload-census.js';
 import { checkedLock } from './versioning-rules.js';
 
 export interface MultipartOptions extends DraftOptions {
@@ -55,7 +55,7 @@ export interface MultipartOptions extends DraftOptions {
   readonly stopped: () => boolean;
 }
 
-const uploadOf = (row: UploadRow): api.Upload => ({ ...row, key: toText(row.key) });
+const uploadOf = (row: UploadRow): api.MultipartUpload => ({ ...row, key: toText(row.key) });
 
 export class Multipart implements api.MultipartUploads {
   readonly #options: MultipartOptions;
@@ -84,7 +84,7 @@ export class Multipart implements api.MultipartUploads {
 
   async usage(upload: Pick<UploadRow, 'id' | 'partsId' | 'created'>): Promise<api.UploadUsage> {
     const { id, created } = upload;
-    const { parts, bytes, newestMs } = await partsOf(this.#options, partsIdOf(upload));
+    const { parts, bytes, newestMs } = await sumUploadParts(this.#options, uploadPartsId(upload));
     return { parts, bytes, activeMs: this.#users.has(id) ? Infinity : Math.max(toMs(created), newestMs) };
   }
 
@@ -98,7 +98,7 @@ export class Multipart implements api.MultipartUploads {
     const rowKey = uploadKey(directory, objectKey, upload);
     const row = await metadataStore.index.get(rowKey);
     if (row === undefined) return undefined;
-    const key = partKey(partsIdOf(decodeUpload({ key: rowKey, value: row })), number);
+    const key = partKey(uploadPartsId(decodeUpload({ key: rowKey, value: row })), number);
     const value = await metadataStore.index.get(key);
     return value && metadataStore.inode(decodePart({ key, value }).ino);
   }
@@ -124,7 +124,7 @@ export class Multipart implements api.MultipartUploads {
       for (const row of uploads) {
         try {
           const upload = decodeUpload(row);
-          for await (const parts of pages(index, partRange(partsIdOf(upload), CHANGE_STEP_ROWS), clock)) {
+          for await (const parts of pages(index, partRange(uploadPartsId(upload), CHANGE_STEP_ROWS), clock)) {
             if (stopped()) return;
             await metadataStore.change((change) => assign(change, upload, parts.map(decodePart)));
           }
@@ -151,10 +151,10 @@ export class Multipart implements api.MultipartUploads {
     }
   }
 
-  async create(bucket: api.Bucket, upload: Omit<api.Upload, 'id' | 'created'>): Promise<api.Upload> {
+  async create(bucket: api.Bucket, upload: Omit<api.MultipartUpload, 'id' | 'created'>): Promise<api.MultipartUpload> {
     const { changes, writeBack } = this.#options;
     const key = keyBytes(upload.key);
-    checkMetadata(upload.metadata);
+    checkMetadataSize(upload.metadata);
     await writeBack.room();
     return this.#run(async (change, created) => {
       const lock = checkedLock(changes.checkKey(bucket, key, change), upload.lock);
@@ -165,12 +165,12 @@ export class Multipart implements api.MultipartUploads {
     });
   }
 
-  async get(bucket: api.Bucket, name: api.UploadName): Promise<api.Upload> {
+  async get(bucket: api.Bucket, name: api.UploadName): Promise<api.MultipartUpload> {
     return this.#reported(await this.#row(undefined, bucket, name));
   }
 
   /** Returns the upload with the class that its object would get now. */
-  async #reported(row: UploadRow): Promise<api.Upload> {
+  async #reported(row: UploadRow): Promise<api.MultipartUpload> {
     const { metadataStore } = this.#options;
     if (!metadataStore.classes.areUsed) return uploadOf(row);
     return uploadOf({
@@ -196,7 +196,7 @@ export class Multipart implements api.MultipartUploads {
 
   async list(
     bucket: api.Bucket,
-    given: api.ListOptions & { readonly afterId?: number | undefined },
+    given: api.ObjectListOptions & { readonly afterId?: number | undefined },
   ): Promise<api.UploadListing> {
     const { metadataStore, clock } = this.#options;
     const options = inBytes(given);
@@ -222,11 +222,11 @@ export class Multipart implements api.MultipartUploads {
       }
     }
     const items = await this.#options.changes.listing(bucket, given.span, (spans) =>
-      collect(within(spans, uploads), options, afterId === undefined ? undefined : options.after),
+      collect(keysInSpans(spans, uploads), options, afterId === undefined ? undefined : options.after),
     );
     const page = items.slice(0, options.limit);
     const last = page.at(-1);
-    const reported: api.Upload[] = [];
+    const reported: api.MultipartUpload[] = [];
     for (const { row } of page) {
       if (row !== undefined) reported.push(await this.#reported(row));
     }
@@ -246,7 +246,7 @@ export class Multipart implements api.MultipartUploads {
     const content = await sealed(draft);
     return this.#run(async (change, modified) => {
       const upload = await this.#row(change, bucket, name);
-      const key = partKey(partsIdOf(upload), number);
+      const key = partKey(uploadPartsId(upload), number);
       const value = await change.get(key);
       if (value !== undefined) await this.#dropPart(change, decodePart({ key, value }).ino, modified);
       const quota = change.quotas.effective(await quotaOfKey(change, bucket.directory, upload.key));
@@ -257,7 +257,7 @@ export class Multipart implements api.MultipartUploads {
       } = await ownerOfKey(change, bucket, upload.key, content.owner ?? { uid: 0, gid: 0 });
       const linked = { links: 1, quota, flags: INODE_HIDDEN, uid, gid, writer: change.ownerQuotas.writerOf(user) };
       const row = withClass(changedInode(await content.take(change), linked), content.storageClass);
-      const part = { upload: partsIdOf(upload), number, ino: row.ino, size: row.size, etag, checksum, modified };
+      const part = { upload: uploadPartsId(upload), number, ino: row.ino, size: row.size, etag, checksum, modified };
       change.putInode(row);
       change.put(key, encodePart(part));
       return part;
@@ -266,7 +266,7 @@ export class Multipart implements api.MultipartUploads {
 
   async parts(bucket: api.Bucket, name: api.UploadName, after: number, limit: number): Promise<api.Part[]> {
     const { metadataStore, clock } = this.#options;
-    const id = partsIdOf(await this.#row(undefined, bucket, name));
+    const id = uploadPartsId(await this.#row(undefined, bucket, name));
     const parts: api.Part[] = [];
     for await (const rows of pages(
       metadataStore.index,
@@ -312,7 +312,7 @@ export class Multipart implements api.MultipartUploads {
       const [summary, ended] = await this.#run(async (change, now) => {
         const upload = await this.#row(change, bucket, name);
         const { key, metadata, lock, id, storageClass } = upload;
-        if (change.quotas.any || change.ownerQuotas.any) await this.#exemptParts(change, partsIdOf(upload));
+        if (change.quotas.any || change.ownerQuotas.any) await this.#exemptParts(change, uploadPartsId(upload));
         const at = { change, now, bucket: changes.checkBucket(bucket), key };
         const row = await tree.put(
           at,
@@ -322,7 +322,7 @@ export class Multipart implements api.MultipartUploads {
           id,
         );
         change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
-        return [summaryOf(key, row), endUpload(change, upload)] as const;
+        return [summariseObject(key, row), endUpload(change, upload)] as const;
       });
       await this.#cleanUpParts(ended);
       return summary;
@@ -406,6 +406,6 @@ export class Multipart implements api.MultipartUploads {
 /** Returns the number under which the parts wait for their removal. */
 export function endUpload(change: MetadataTransaction, upload: UploadRow): number {
   change.delete(uploadKey(upload.bucket, upload.key, upload.id));
-  change.put(endedUploadKey(partsIdOf(upload)), encodeNumber(0));
-  return partsIdOf(upload);
+  change.put(endedUploadKey(uploadPartsId(upload)), encodeNumber(0));
+  return uploadPartsId(upload);
 }

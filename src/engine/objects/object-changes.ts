@@ -14,7 +14,7 @@ import { isDirectory, S_IFDIR } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { ObjectChangeFeed, Outdated } from '../namespace/api/object-change-feed.js';
 import { ObjectError, type Bucket } from '../namespace/api/object-store.js';
-import type { Space } from '../namespace/content/space.js';
+import type { PoolSpace } from '../namespace/content/space.js';
 import type { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import { exemptFromLocks } from '../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
@@ -24,7 +24,7 @@ export interface ObjectChangesOptions {
   readonly metadataStore: MetadataStore;
   readonly activeInodes: ActiveInodes;
   readonly activity: Pick<Activity, 'during'>;
-  readonly space: Pick<Space, 'paceDeletion'>;
+  readonly space: Pick<PoolSpace, 'paceDeletion'>;
   readonly now: () => Time;
   /** @throws OperatingError EROFS */
   readonly checkWritable: () => void;

@@ -7,35 +7,35 @@ import type { Cancel, Clock, Random } from '../../base/async/clock.js';
 import { UseCounts } from '../../base/data/use-counts.js';
 import { refuse } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
-import { classOf, withClass } from '../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass, withClass } from '../../metadata/index/schema/class-rows.js';
 import { changedInode, type InodeRow } from '../../metadata/index/schema/inode-row.js';
 import { decodeObject, objectKey, parseEtag } from '../../metadata/index/schema/object-rows.js';
 import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
-import type { Space } from '../namespace/content/space.js';
+import type { PoolSpace } from '../namespace/content/space.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import { AccountStore, type AccountStoreOptions } from './accounts/account-store.js';
-import { lockOf } from '../namespace/api/locks.js';
+import { inodeLock } from '../namespace/api/locks.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type * as api from '../namespace/api/object-store.js';
 import { ACL_ENTRY } from '../namespace/api/object-store.js';
-import type { Cause, EventName, Outbox } from '../namespace/api/outbox.js';
+import type { Cause, EventName, EventOutbox } from '../namespace/api/outbox.js';
 import type { LockedFiles } from '../namespace/files/locked-files.js';
 import { allowDespiteLock } from '../namespace/transactions/lock-changes.js';
-import { ownersOf, type OwnerQuotas } from '../namespace/transactions/owner-quotas.js';
+import { listQuotaOwners, type OwnerQuotas } from '../namespace/transactions/owner-quotas.js';
 import type { Directories } from '../namespace/tree/directories.js';
 import { leadsIntoMirror, readSteadily } from '../namespace/tree/mirror-directories.js';
 import type { Xattrs } from '../namespace/tree/xattrs.js';
 import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
-import { History } from './history.js';
-import { classOfKey, ownerOfKey, quotaOfKey, summaryOf, isPrivate } from './key-lookup.js';
+import { VersionHistory } from './history.js';
+import { classOfKey, ownerOfKey, quotaOfKey, summariseObject, isPrivate } from './key-lookup.js';
 import { KeyMover } from './key-mover.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes, toBytes } from './keys.js';
-import { keyRange, listedRange, listObjects } from './listing.js';
-import { checkMetadata, readMetadata, writeMetadata, type MetadataChanges } from './metadata.js';
+import { keyRange, listedRange, listBucketKeys } from './listing.js';
+import { checkMetadataSize, readMetadata, writeMetadata, type MetadataChanges } from './metadata.js';
 import { MountVersions } from './mount-versions.js';
 import { Multipart } from './multipart.js';
 import { ObjectChanges, type ObjectChangesOptions } from './object-changes.js';
@@ -48,7 +48,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers' | 'sharedBlobs'> &
   Omit<OpenObjectOptions, 'fullPieces'> &
   Omit<ObjectChangesOptions, 'now'> & {
     readonly storage: Storage;
-    readonly space: Pick<Space, 'storeSpace'>;
+    readonly space: Pick<PoolSpace, 'storeSpace'>;
     readonly uploadMemoryBytes: number;
     readonly clock: Clock;
     readonly random: Random;
@@ -57,7 +57,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers' | 'sharedBlobs'> &
     readonly xattrs: Xattrs;
     readonly lockedFiles: LockedFiles;
     readonly tasks: Supervisor;
-    readonly outbox: Outbox;
+    readonly outbox: EventOutbox;
     readonly stopped: () => boolean;
   };
 
@@ -73,7 +73,7 @@ export class PoolObjects implements api.ObjectStore {
   readonly uploads: Multipart;
   readonly versions: VersionStore;
   readonly classes: api.ClassNames;
-  readonly outbox: Outbox;
+  readonly outbox: EventOutbox;
   readonly keyMover: KeyMover;
   /** Counts the open drafts, by the name of their bucket. */
   readonly drafts = new UseCounts<string>();
@@ -92,7 +92,7 @@ export class PoolObjects implements api.ObjectStore {
     };
     this.classes = options.metadataStore.classes;
     this.outbox = options.outbox;
-    const history = new History(directories, activeInodes);
+    const history = new VersionHistory(directories, activeInodes);
     this.keyTree = new KeyTree(directories, activeInodes, xattrs, history);
     this.#mountVersions = new MountVersions(this.#options, history);
     this.changes = new ObjectChanges({ ...options, now: () => clock.now() });
@@ -215,12 +215,12 @@ export class PoolObjects implements api.ObjectStore {
       const value = row.etag === '' ? undefined : await metadataStore.index.get(objectKey(row.ino));
       const { checksum, upload } = value === undefined ? { checksum: undefined, upload: 0 } : decodeObject(value);
       const metadata = await readMetadata(metadataStore.index, row);
-      const { retention, legalHold } = lockOf(row);
+      const { retention, legalHold } = inodeLock(row);
       const { encryption } = parseEtag(row.etag);
       const customerKey = encryption && { check: encryption.check, storedBytes: isDirectory(row.mode) ? 0 : row.size };
       // A spread that gains properties would take a tenth of the call's time.
       const details = { version: shown, checksum, upload, metadata, lock: { retention, legalHold }, customerKey };
-      const info = Object.assign(summaryOf(key, row), details);
+      const info = Object.assign(summariseObject(key, row), details);
       const isSite = bucket.settings.has(WEBSITE_SETTING) || bucket.settings.has(PRIVATE_FILES_SETTING);
       return use(
         row,
@@ -231,11 +231,11 @@ export class PoolObjects implements api.ObjectStore {
     return found;
   }
 
-  async list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
+  async list(bucket: api.Bucket, options: api.ObjectListOptions): Promise<api.ObjectListing> {
     const { metadataStore, clock } = this.#options;
     return readSteadily(this.#options, listedRange(bucket, options), () =>
       this.changes.listing(bucket, options.span, (spans) =>
-        listObjects(new KeyWalker(metadataStore, clock, bucket.directory), options, spans),
+        listBucketKeys(new KeyWalker(metadataStore, clock, bucket.directory), options, spans),
       ),
     );
   }
@@ -246,7 +246,7 @@ export class PoolObjects implements api.ObjectStore {
     bytes: number | undefined,
     chosenClass?: number,
     part?: api.PartName,
-    owner?: api.Owner,
+    owner?: api.FileOwner,
   ): Promise<api.OwnDraft> {
     const { metadataStore, writeBack, checkWritable } = this.#options;
     const key = keyBytes(text);
@@ -268,7 +268,7 @@ export class PoolObjects implements api.ObjectStore {
     key: string,
     bytes: number,
     part?: api.PartName,
-    sender?: api.Owner,
+    sender?: api.FileOwner,
   ): Promise<void> {
     const { metadataStore } = this.#options;
     const replaced =
@@ -286,7 +286,7 @@ export class PoolObjects implements api.ObjectStore {
       for (const owner of metadataStore.ownerQuotas.limiting({ uid, gid, writer, links: 1 })) {
         refusal ??= metadataStore.ownerQuotas.refusal(
           [owner],
-          ...added(replaced && ownersOf(replaced).includes(owner) ? replaced : undefined),
+          ...added(replaced && listQuotaOwners(replaced).includes(owner) ? replaced : undefined),
         );
       }
     }
@@ -303,11 +303,11 @@ export class PoolObjects implements api.ObjectStore {
 
   async put(bucket: api.Bucket, text: string, draft: api.Draft, options: api.PutOptions): Promise<api.ObjectSummary> {
     const key = keyBytes(text);
-    checkMetadata(options.metadata);
+    checkMetadataSize(options.metadata);
     const content = await sealed(draft);
     return this.changes.run(async (change, now) => {
       const at = { change, now, bucket: this.changes.checkKey(bucket, key, change), key };
-      return summaryOf(
+      return summariseObject(
         key,
         await this.keyTree.put(at, () => content.take(change), content.isEmpty, {
           storageClass: content.chosenClass,
@@ -326,7 +326,7 @@ export class PoolObjects implements api.ObjectStore {
     cause?: Cause,
   ): Promise<boolean> {
     const key = keyBytes(text);
-    checkMetadata(changes);
+    checkMetadataSize(changes);
     if ([...changes.values()].some((value) => value !== undefined)) await this.#options.writeBack.room();
     return this.changes.run(async (change, ctime) => {
       change.skipVersioning();
@@ -357,9 +357,9 @@ export class PoolObjects implements api.ObjectStore {
       }
       const at = { bucket: this.changes.checkKey(bucket, key, change), key };
       const row = await findVersion(change, change, at.bucket, key, version);
-      precondition?.(row && summaryOf(key, row));
+      precondition?.(row && summariseObject(key, row));
       if (row === undefined || isDirectory(row.mode)) return false;
-      if (classOf(row) === storageClass) return true;
+      if (inodeStorageClass(row) === storageClass) return true;
       change.putInode(withClass(row, storageClass));
       change.reports?.only({
         ...at,

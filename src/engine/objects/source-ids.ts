@@ -7,11 +7,11 @@ import { decodeBytes } from '../../metadata/index/schema/dirent-row.js';
 import { decodeOrigin, originDigest, originKey, recordedKey } from '../../metadata/index/schema/origin-rows.js';
 import { xattrKey } from '../../metadata/index/schema/tables.js';
 import { decodeVersion, versionRange } from '../../metadata/index/schema/version-rows.js';
-import { MARK_ENTRY, markOf, sourceIdOf } from '../namespace/api/migration-marks.js';
+import { MARK_ENTRY, readMigrationMark, parseSourceId } from '../namespace/api/migration-marks.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { VersionId } from '../namespace/api/object-store.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
-import { findObject, summaryOf } from './key-lookup.js';
+import { findObject, summariseObject } from './key-lookup.js';
 import { keyBytes } from './keys.js';
 
 interface Dependencies {
@@ -30,10 +30,11 @@ async function findByMark(
   const hasId = async (ino: Ino): Promise<boolean> => {
     const value = await index.get(xattrKey(ino, `user.s3.${MARK_ENTRY}`));
     const text = value && Buffer.from(decodeBytes(value, 'xattr')).toString('latin1');
-    if (text === undefined || sourceIdOf(text) !== id) return false;
+    if (text === undefined || parseSourceId(text) !== id) return false;
     const row = await metadataStore.exclusively(() => metadataStore.inode(ino));
     return (
-      row !== undefined && markOf({ ...summaryOf(key, row), metadata: new Map([[MARK_ENTRY, text]]) }) !== undefined
+      row !== undefined &&
+      readMigrationMark({ ...summariseObject(key, row), metadata: new Map([[MARK_ENTRY, text]]) }) !== undefined
     );
   };
   const current = async (): Promise<VersionId | undefined> => {

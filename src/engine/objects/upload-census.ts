@@ -27,7 +27,7 @@ interface CensusOptions {
 type Totals = ReadonlyMap<Ino, UploadTotals>;
 
 /** Sums up the parts of one upload. A damaged row is left out, and is for `check` to report. */
-export async function partsOf(
+export async function sumUploadParts(
   { metadataStore, clock }: CensusOptions,
   upload: number,
 ): Promise<{ parts: number; bytes: number; newestMs: number }> {
@@ -80,7 +80,7 @@ export class UploadCensus {
       for (const row of rows) {
         try {
           const { bucket, id, partsId = id, created } = decodeUpload(row);
-          const own = await partsOf(this.options, partsId);
+          const own = await sumUploadParts(this.options, partsId);
           const { count = 0, bytes = 0, oldestMs = Infinity } = totals.get(bucket) ?? {};
           totals.set(bucket, {
             count: count + 1,

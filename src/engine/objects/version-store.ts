@@ -26,11 +26,11 @@ import { readSteadily } from '../namespace/tree/mirror-directories.js';
 import { restoreAccess } from '../namespace/tree/restored-access.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
 import { fileOfDirectory, inodeOfVersion, newestContent, newestOlder, olderVersion } from './history.js';
-import { findObject, summaryOf, type TreeReader } from './key-lookup.js';
+import { findObject, summariseObject, type TreeReader } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes, toText } from './keys.js';
-import { collect, inBytes, keyRange, type Listed, listedRange, within } from './listing.js';
+import { collect, inBytes, keyRange, type ListedKey, listedRange, keysInSpans } from './listing.js';
 import { readMetadata } from './metadata.js';
 import type { MountVersions } from './mount-versions.js';
 import type { ObjectChanges } from './object-changes.js';
@@ -70,14 +70,14 @@ function markerOf({ key, version, deleted }: VersionRow): api.DeleteMarker | und
   return deleted && { isMarker: true, key: toText(key), version, modified: deleted };
 }
 
-export class VersionStore implements api.Versions {
+export class VersionStore implements api.BucketVersions {
   readonly #options: VersionStoreOptions;
 
   constructor(options: VersionStoreOptions) {
     this.#options = options;
   }
 
-  list(bucket: api.Bucket, options: Parameters<api.Versions['list']>[1]): Promise<api.VersionListing> {
+  list(bucket: api.Bucket, options: Parameters<api.BucketVersions['list']>[1]): Promise<api.VersionListing> {
     return readSteadily(this.#options, listedRange(bucket, options), () =>
       this.#options.changes.listing(bucket, options.span, (spans) => this.#list(bucket, options, spans)),
     );
@@ -85,7 +85,7 @@ export class VersionStore implements api.Versions {
 
   async #list(
     bucket: api.Bucket,
-    given: api.ListOptions & { readonly afterVersion?: api.VersionId | undefined },
+    given: api.ObjectListOptions & { readonly afterVersion?: api.VersionId | undefined },
     spans: readonly KeySpan[],
   ): Promise<api.VersionListing> {
     const options = inBytes(given);
@@ -122,18 +122,18 @@ export class VersionStore implements api.Versions {
   async #keys(
     bucket: api.Bucket,
     spans: readonly KeySpan[],
-    options: api.ListOptions,
+    options: api.ObjectListOptions,
     first: string | undefined,
-  ): Promise<{ found: Listed<unknown>[]; hasMore: boolean }> {
+  ): Promise<{ found: ListedKey<unknown>[]; hasMore: boolean }> {
     const { metadataStore, clock, changes } = this.#options;
     const { directory } = changes.checkBucket(bucket);
     const walker = new KeyWalker(metadataStore, clock, directory);
     const older = (from: string, end: string): AsyncGenerator<{ key: string; row: unknown }, void, undefined> =>
       this.#olderKeys(directory, from, end);
-    const byKey = new Map<string, Listed<unknown>>();
+    const byKey = new Map<string, ListedKey<unknown>>();
     // A key can move between the table and the tree in both directions. In this order, one of the walks finds it.
     for (const keys of [older, walker.escaped, walker.paths, older]) {
-      for (const item of await collect(within<unknown>(spans, keys), options, first)) byKey.set(item.key, item);
+      for (const item of await collect(keysInSpans<unknown>(spans, keys), options, first)) byKey.set(item.key, item);
     }
     const found = [...byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
     return { found: found.slice(0, options.limit), hasMore: found.length > options.limit };
@@ -189,7 +189,7 @@ export class VersionStore implements api.Versions {
       const version = versioning === undefined ? 0 : current?.version;
       if (current !== undefined && previous === undefined && version !== after && (version ?? 0) < below) {
         mountVersions.shown(current);
-        found.push({ ...summaryOf(key, current), version: version ?? 0, isMarker: false, isLatest: true });
+        found.push({ ...summariseObject(key, current), version: version ?? 0, isMarker: false, isLatest: true });
       }
       const latest = current === undefined ? await newestOlder(index, directory, key) : undefined;
       const olderRows = versioning === undefined ? [] : await this.#olderRows(directory, key, below, limit);
@@ -197,7 +197,7 @@ export class VersionStore implements api.Versions {
         // An older version can become the current one again.
         mountVersions.shown(row);
         const shown = markerOf(row) ?? {
-          ...summaryOf(key, await inodeOfVersion(metadataStore, row)),
+          ...summariseObject(key, await inodeOfVersion(metadataStore, row)),
           isMarker: false as const,
         };
         found.push({ ...shown, isLatest: row.version === latest?.version });
@@ -274,7 +274,7 @@ export class VersionStore implements api.Versions {
         const limits =
           latest === undefined || isDirectory(latest.mode) ? undefined : { present: [latest], isExposed: false };
         const limited = await restoreAccess(change, change, { source: copy, row: copy }, limits);
-        return summaryOf(key, await tree.restore(at, limited.row));
+        return summariseObject(key, await tree.restore(at, limited.row));
       });
     } finally {
       await draft.close();

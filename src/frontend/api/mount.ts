@@ -45,7 +45,7 @@ export interface MountRequest {
 }
 
 /** The protocol version and options of a connection to the kernel. */
-export interface Connection {
+export interface KernelConnection {
   /**
    * The FUSE version in use, and the newest that the kernel supports. Both are undefined if the binding does not report
    * them.
@@ -126,7 +126,7 @@ export interface Mount {
    * else undefined.
    */
   connectionToKeep(): number | undefined;
-  connection(): Connection;
+  connection(): KernelConnection;
   /** Statistics for each operation, the most frequent first. */
   operations(): OperationStats[];
   /** The reads, writes and fsync calls that this process has served. */

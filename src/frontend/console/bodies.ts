@@ -9,7 +9,7 @@ import type { SiteRequest } from '../s3/api/site.js';
  */
 const DEPTH_MAX = 16;
 
-export async function* bodyOf(request: SiteRequest): AsyncGenerator<Uint8Array, void, undefined> {
+export async function* streamRequestBody(request: SiteRequest): AsyncGenerator<Uint8Array, void, undefined> {
   for (let piece = await request.next(); piece !== undefined; piece = await request.next()) yield piece;
 }
 
@@ -21,7 +21,7 @@ function isPlain(value: unknown, depth = 0): boolean {
 }
 
 /** @throws OperatingError EINVAL, E2BIG */
-export async function readJson<Schema extends v.GenericSchema>(
+export async function readJsonBody<Schema extends v.GenericSchema>(
   request: SiteRequest,
   schema: Schema,
   bytesMax: number,
@@ -34,7 +34,7 @@ export async function readJson<Schema extends v.GenericSchema>(
   }
   const data = Buffer.alloc(request.bodyBytes);
   let filled = 0;
-  for await (const piece of bodyOf(request)) {
+  for await (const piece of streamRequestBody(request)) {
     data.set(piece, filled);
     filled += piece.length;
   }

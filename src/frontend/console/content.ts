@@ -3,7 +3,7 @@ import { ignoreFailure } from '../../base/errors.js';
 import { percentEncode } from '../../base/values/percent-encoding.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import { parseRange } from '../s3/operations/ranges.js';
-import type { Content } from './api/route.js';
+import type { ServedFile } from './api/route.js';
 import { INERT_HEADERS } from './responses.js';
 
 /**
@@ -38,7 +38,7 @@ function contentHeaders(name: string, inline: boolean): Record<string, string> {
 
 /** @param range the Range header @throws S3Error InvalidRange */
 export async function contentResponse(
-  content: Content,
+  content: ServedFile,
   range: string | undefined,
   inline: boolean,
 ): Promise<S3Response> {

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import type { ScreenedRequest } from '../s3/api/site.js';
 
 /** Splits the Host header. Both parts are empty if it is malformed. */
-export function hostOf({ headers }: ScreenedRequest): { name: string; port: string } {
+export function splitHostHeader({ headers }: ScreenedRequest): { name: string; port: string } {
   const [, bracketed, plain, port = ''] =
     /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::(\d{1,5}))?$/i.exec(headers.get('host') ?? '') ?? [];
   return { name: (bracketed ?? plain ?? '').toLowerCase(), port };
@@ -14,7 +14,7 @@ export function hostOf({ headers }: ScreenedRequest): { name: string; port: stri
  * accepted.
  */
 export function hasKnownHost(request: ScreenedRequest, names: readonly string[]): boolean {
-  const { name } = hostOf(request);
+  const { name } = splitHostHeader(request);
   return isIP(name) !== 0 || name === 'localhost' || names.includes(name);
 }
 

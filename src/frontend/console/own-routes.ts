@@ -4,19 +4,19 @@ import { must } from '../../base/assert.js';
 import { integer } from '../../base/data/schemas.js';
 import { PRESIGNED_SECONDS_MAX } from '../s3/protocol/limits.js';
 import { CONNECTION_HEADER } from './api/messages.js';
-import type { Call, Route } from './api/route.js';
+import type { ConsoleCall, ConsoleRoute } from './api/route.js';
 import type { ConsoleBackend } from './api/server.js';
 import type { ControlConnections } from './control-connections.js';
 
 const shareSchema = v.strictObject({ bucket: v.string(), key: v.string(), seconds: integer(1, PRESIGNED_SECONDS_MAX) });
 
-function connectionName({ session, headers }: Call): string | undefined {
+function connectionName({ session, headers }: ConsoleCall): string | undefined {
   const name = headers.get(CONNECTION_HEADER);
   return name === undefined ? undefined : `${session.id} ${name}`;
 }
 
-export function ownRoutes(backend: ConsoleBackend, connections: ControlConnections): Route[] {
-  const control = async (call: Call): ReturnType<Route['run']> => {
+export function ownRoutes(backend: ConsoleBackend, connections: ControlConnections): ConsoleRoute[] {
+  const control = async (call: ConsoleCall): ReturnType<ConsoleRoute['run']> => {
     const message = await call.json(v.unknown());
     return {
       json: await connections.run(connectionName(call), (connection) =>
@@ -24,11 +24,11 @@ export function ownRoutes(backend: ConsoleBackend, connections: ControlConnectio
       ),
     };
   };
-  const endConnection = async (call: Call): ReturnType<Route['run']> => {
+  const endConnection = async (call: ConsoleCall): ReturnType<ConsoleRoute['run']> => {
     connections.end(connectionName(call) ?? '');
     return { json: {} };
   };
-  const share = async (call: Call): ReturnType<Route['run']> => {
+  const share = async (call: ConsoleCall): ReturnType<ConsoleRoute['run']> => {
     const wanted = await call.json(shareSchema);
     // A user's request gets no line among the administrative actions, which it could displace. The use of the link is
     // recorded.

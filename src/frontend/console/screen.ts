@@ -5,7 +5,7 @@
 import type { S3Response } from '../s3/api/exchange.js';
 import type { ScreenedRequest } from '../s3/api/site.js';
 import { API_PATH } from './api/messages.js';
-import { digestOf } from './api/secrets.js';
+import { digestSecret } from './api/secrets.js';
 import type { ConsoleBackend } from './api/server.js';
 import { hasKnownHost, isFromOtherSite, isFromThisMachine } from './origins.js';
 import { errorResponse, textResponse } from './responses.js';
@@ -17,7 +17,7 @@ export const isRead = ({ method }: ScreenedRequest): boolean => method === 'GET'
 export const bearerToken = ({ headers }: ScreenedRequest): string | undefined =>
   /^Bearer +(\S+)$/i.exec(headers.get('authorization') ?? '')?.[1];
 
-export async function refuse(
+export async function refuseRequest(
   request: ScreenedRequest,
   status: number,
   message: string,
@@ -38,9 +38,14 @@ async function health(request: ScreenedRequest, backend: Backend): Promise<S3Res
 
 async function metrics(request: ScreenedRequest, names: readonly string[], backend: Backend): Promise<S3Response> {
   const token = bearerToken(request);
-  const hasToken = token !== undefined && digestOf(token) === backend.metricsTokenSha256();
+  const hasToken = token !== undefined && digestSecret(token) === backend.metricsTokenSha256();
   if (!hasToken && !(isFromThisMachine(request) && hasKnownHost(request, names) && !isFromOtherSite(request))) {
-    return refuse(request, 401, 'the metrics need a valid bearer token', 'Create one with "ostraka console token".');
+    return refuseRequest(
+      request,
+      401,
+      'the metrics need a valid bearer token',
+      'Create one with "ostraka console token".',
+    );
   }
   await request.admit('metrics');
   const { contentType, text } = await backend.metrics();
@@ -62,7 +67,7 @@ export async function screenRequest(
   if (path === '/metrics' && isRead(request)) return metrics(request, names, backend);
   // A browser does not send a bearer token by itself, so another site gains nothing from reaching the admin API.
   if (path.startsWith(API_PATH) || hasKnownHost(request, names)) return undefined;
-  return refuse(
+  return refuseRequest(
     request,
     403,
     'the console does not know this host name',

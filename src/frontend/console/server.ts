@@ -1,6 +1,6 @@
 /** Starts the console's server. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Handler } from '../s3/api/exchange.js';
+import type { S3Handler } from '../s3/api/exchange.js';
 import { Hasher } from '../s3/hashing/hasher.js';
 import { listen } from '../s3/http/listener.js';
 import { s3Handler } from '../s3/server.js';
@@ -26,7 +26,7 @@ export async function startConsole(options: ConsoleOptions): Promise<ConsoleServ
   const fixed = { ...options, store, site, signatureV2: false, limits: HTTP_LIMITS };
   let settings = backend.s3Settings();
   let handler = s3Handler({ ...fixed, ...settings }, hasher);
-  const runS3: Handler = (request) => {
+  const runS3: S3Handler = (request) => {
     if (!isDeepStrictEqual(settings, backend.s3Settings())) {
       settings = backend.s3Settings();
       handler = s3Handler({ ...fixed, ...settings }, hasher);

@@ -2,19 +2,19 @@
 import type { Clock, Random } from '../../base/async/clock.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
-import type { Claims, Identity } from '../s3/api/caller.js';
+import type { ProviderClaims, SignerIdentity } from '../s3/api/caller.js';
 import { activeUser } from '../s3/auth/keyring.js';
 import { WEB_TOKEN_CHARS_MAX } from '../s3/sso/limits.js';
-import { hasRights, isAdministrator, personOf, userOf } from '../s3/sso/persons.js';
+import { hasRights, isAdministrator, describePerson, personToUser } from '../s3/sso/persons.js';
 import { presentProvider, webIdentity, type WebDirectory } from '../s3/sso/web-session.js';
 import { issueWebToken, newTemporaryKeyId, type WebToken } from '../s3/sso/web-token.js';
 import { LINK_SECONDS, LINKS_MAX, OWNER_SESSIONS_MAX, SESSION_SECONDS, SESSIONS_MAX } from './api/limits.js';
 import type { SignInRequest, SsoReturn } from './api/messages.js';
-import type { LocalUser, Session } from './api/route.js';
-import { digestOf, newSecret } from './api/secrets.js';
+import type { LocalUser, ConsoleSession } from './api/route.js';
+import { digestSecret, newSecret } from './api/secrets.js';
 import type { OperatorPassword } from './api/server.js';
 
-export interface OpenSession extends Session {
+export interface OpenSession extends ConsoleSession {
   /** A person has only a name. */
   readonly operator: Partial<LocalUser> | undefined;
   /** The revision of the operator's password, if the session began with it. */
@@ -43,19 +43,19 @@ export class Sessions {
     const expiresSeconds = this.#now + LINK_SECONDS;
     const [oldest = ''] = this.#links.keys();
     if (this.#links.size >= LINKS_MAX) this.#links.delete(oldest);
-    this.#links.set(digestOf(secret), { user, expiresSeconds });
+    this.#links.set(digestSecret(secret), { user, expiresSeconds });
     return { secret, expiresSeconds };
   }
 
   /** Returns undefined if the link or the key is not valid. @throws OperatingError EAGAIN */
   signIn(request: Exclude<SignInRequest, SsoReturn>): OpenSession | undefined {
     if ('link' in request) {
-      const link = this.#links.get(digestOf(request.link));
-      this.#links.delete(digestOf(request.link));
+      const link = this.#links.get(digestSecret(request.link));
+      this.#links.delete(digestSecret(request.link));
       return link !== undefined && this.#now < link.expiresSeconds ? this.#start(link.user, undefined) : undefined;
     }
     const key = this.accounts.accessKey(request.access_key.trim());
-    const matches = digestOf(request.secret_key.trim()) === digestOf(key?.secret ?? '');
+    const matches = digestSecret(request.secret_key.trim()) === digestSecret(key?.secret ?? '');
     return key !== undefined && matches && activeUser(this.accounts, key, this.#now)
       ? this.#start(undefined, key.id)
       : undefined;
@@ -69,9 +69,9 @@ export class Sessions {
   }
 
   /** Starts the session of a person whom a provider has identified. @throws OperatingError EACCES, E2BIG, EAGAIN */
-  signInPerson(provider: Provider, claims: Claims): OpenSession {
-    const user = userOf(this.accounts, provider, claims);
-    const { shownName } = personOf(provider, claims);
+  signInPerson(provider: Provider, claims: ProviderClaims): OpenSession {
+    const user = personToUser(this.accounts, provider, claims);
+    const { shownName } = describePerson(provider, claims);
     const isOperator = isAdministrator(provider, claims);
     if (!isOperator && !hasRights(this.accounts, user)) {
       refuse(
@@ -95,7 +95,7 @@ export class Sessions {
 
   /** A session ends as soon as its key stops working, or its person loses the provider or the rights. */
   find(cookie: string): OpenSession | undefined {
-    const session = this.#sessions.get(digestOf(cookie));
+    const session = this.#sessions.get(digestSecret(cookie));
     if (session === undefined) return undefined;
     if (this.#now < session.expiresSeconds && this.#isEntitled(session)) return session;
     this.end(session);
@@ -103,7 +103,7 @@ export class Sessions {
   }
 
   /** Returns undefined for the operator. */
-  identityOf({ role, keyId, keyDigest, web }: Session): Identity | undefined {
+  identityOf({ role, keyId, keyDigest, web }: ConsoleSession): SignerIdentity | undefined {
     if (web !== undefined) return role === 'user' ? webIdentity(this.accounts, web, []) : undefined;
     const key = keyId === undefined ? undefined : this.accounts.accessKey(keyId);
     if (keyDigest !== this.#digestOfKey(keyId)) return undefined;
@@ -112,7 +112,7 @@ export class Sessions {
   }
 
   end({ cookie }: OpenSession): void {
-    this.#sessions.delete(digestOf(cookie));
+    this.#sessions.delete(digestSecret(cookie));
   }
 
   #isEntitled(session: OpenSession): boolean {
@@ -125,7 +125,7 @@ export class Sessions {
 
   #digestOfKey(id = ''): string | undefined {
     const key = this.accounts.accessKey(id);
-    return key && digestOf(`${key.secret} ${key.tokenSecret}`);
+    return key && digestSecret(`${key.secret} ${key.tokenSecret}`);
   }
 
   get #now(): number {
@@ -156,7 +156,7 @@ export class Sessions {
       ...secrets,
       expiresSeconds: this.#now + SESSION_SECONDS,
     };
-    this.#sessions.set(digestOf(session.cookie), session);
+    this.#sessions.set(digestSecret(session.cookie), session);
     return session;
   }
 }

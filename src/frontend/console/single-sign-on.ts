@@ -3,12 +3,12 @@ import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
-import type { Claims } from '../s3/api/caller.js';
+import type { ProviderClaims } from '../s3/api/caller.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import type { SiteRequest } from '../s3/api/site.js';
 import { SIGN_IN_BYTES_MAX } from './api/limits.js';
 import { SSO_CALLBACK_PATH, type ProviderChoice, type SsoReturn } from './api/messages.js';
-import { readJson } from './bodies.js';
+import { readJsonBody } from './bodies.js';
 import { jsonResponse } from './responses.js';
 import { isRead } from './screen.js';
 
@@ -31,13 +31,13 @@ export class SingleSignOn {
 
   /** Lists the providers, or begins a sign-in. @throws OperatingError */
   async answer(request: SiteRequest): Promise<S3Response> {
-    const wanted = isRead(request) ? undefined : await readJson(request, beginSchema, SIGN_IN_BYTES_MAX);
+    const wanted = isRead(request) ? undefined : await readJsonBody(request, beginSchema, SIGN_IN_BYTES_MAX);
     await request.admit(undefined);
     if (wanted === undefined) return jsonResponse(this.#choices());
     const provider = this.#provider(wanted.provider);
-    const { beginSignIn } = await import('../s3/sso/code-flow.js');
+    const { beginCodeFlow } = await import('../s3/sso/code-flow.js');
     return jsonResponse(
-      await beginSignIn(provider, this.environment, { redirectUri: redirectUriOf(request), again: wanted.again }),
+      await beginCodeFlow(provider, this.environment, { redirectUri: redirectUriOf(request), again: wanted.again }),
     );
   }
 
@@ -45,12 +45,12 @@ export class SingleSignOn {
   async finish(
     request: SiteRequest,
     { provider: name, flow, query }: SsoReturn,
-  ): Promise<{ provider: Provider; claims: Claims }> {
+  ): Promise<{ provider: Provider; claims: ProviderClaims }> {
     const provider = this.#provider(name);
-    const { finishSignIn } = await import('../s3/sso/code-flow.js');
+    const { finishCodeFlow } = await import('../s3/sso/code-flow.js');
     return {
       provider,
-      claims: await finishSignIn(provider, this.environment.clock, {
+      claims: await finishCodeFlow(provider, this.environment.clock, {
         redirectUri: redirectUriOf(request),
         flow,
         query,

@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { S3Response } from '../s3/api/exchange.js';
-import type { Site, SiteRequest } from '../s3/api/site.js';
+import type { HttpSite, SiteRequest } from '../s3/api/site.js';
 import { S3Error } from '../s3/protocol/errors.js';
 import { parseQuery, parseRequestUri } from '../s3/protocol/request-uri.js';
-import { personOf } from '../s3/sso/persons.js';
+import { describePerson } from '../s3/sso/persons.js';
 import { JSON_BYTES_MAX, SESSION_SECONDS, SIGN_IN_BYTES_MAX } from './api/limits.js';
 import {
   INLINE_PARAMETER,
@@ -16,20 +16,20 @@ import {
   API_PATH,
 } from './api/messages.js';
 import { PARTITION_PARAMETER, SSO_CALLBACK_PATH, SSO_PATH, type SsoReturn } from './api/messages.js';
-import type { Actor, Answer, Call, Route, Session } from './api/route.js';
-import { digestOf } from './api/secrets.js';
+import type { Actor, ConsoleAnswer, ConsoleCall, ConsoleRoute, ConsoleSession } from './api/route.js';
+import { digestSecret } from './api/secrets.js';
 import type { AuditedAction, ConsoleOptions } from './api/server.js';
 import type { Assets } from './assets.js';
-import { bodyOf, readJson } from './bodies.js';
+import { streamRequestBody, readJsonBody } from './bodies.js';
 import { contentResponse, harmlessS3Response } from './content.js';
-import { hostOf, isFromOtherSite } from './origins.js';
+import { splitHostHeader, isFromOtherSite } from './origins.js';
 import { COMMON_HEADERS, errorResponse, failureResponse, jsonResponse } from './responses.js';
-import { isRead, refuse, screenRequest } from './screen.js';
+import { isRead, refuseRequest, screenRequest } from './screen.js';
 import type { OpenSession, Sessions } from './sessions.js';
 import { SingleSignOn } from './single-sign-on.js';
 
 type Query = ReadonlyMap<string, string>;
-type Asked = Pick<Call, 'session' | 'actor' | 'query'>;
+type Asked = Pick<ConsoleCall, 'session' | 'actor' | 'query'>;
 
 const SESSION_PATH = '/api/session';
 const S3_PATH = '/api/s3';
@@ -42,13 +42,13 @@ const signInSchema = v.union([
 ]);
 
 const matches = (given: string | undefined, secret: string): boolean =>
-  given !== undefined && digestOf(given) === digestOf(secret);
+  given !== undefined && digestSecret(given) === digestSecret(secret);
 const actorOf = ({ operator }: OpenSession, { client }: SiteRequest): Actor => ({
   ...operator,
   address: client.address,
 });
 /** Cookies ignore the port, so the name keeps the consoles of several pools apart. */
-const cookieName = (request: SiteRequest): string => `ostraka-${hostOf(request).port}`;
+const cookieName = (request: SiteRequest): string => `ostraka-${splitHostHeader(request).port}`;
 
 function partitionOf(query: Query): number {
   const text = query.get(PARTITION_PARAMETER) ?? '0';
@@ -63,8 +63,8 @@ function setCookie(request: SiteRequest, value: string, seconds: number): Record
   };
 }
 
-export class ConsoleSite implements Site {
-  readonly headers: Site['headers'];
+export class ConsoleSite implements HttpSite {
+  readonly headers: HttpSite['headers'];
   readonly #names: readonly string[];
   readonly #sso: SingleSignOn;
 
@@ -72,7 +72,7 @@ export class ConsoleSite implements Site {
     private readonly options: ConsoleOptions,
     private readonly sessions: Sessions,
     private readonly assets: Assets,
-    private readonly routes: readonly Route[],
+    private readonly routes: readonly ConsoleRoute[],
   ) {
     // Partition 0 adds them to what it passes on.
     this.headers = options.isDelegate === true ? {} : COMMON_HEADERS;
@@ -108,12 +108,12 @@ export class ConsoleSite implements Site {
       return request.admit(undefined).then(() => this.assets.signInPage(headers));
     }
     const isPage = path === '/' && isRead(request);
-    if (!isPage && isFromOtherSite(request)) return refuse(request, 403, 'the request comes from another site');
+    if (!isPage && isFromOtherSite(request)) return refuseRequest(request, 403, 'the request comes from another site');
     if (path === SESSION_PATH && request.method === 'POST') return this.#signIn(request);
     if (path === SSO_PATH && (isRead(request) || request.method === 'POST')) return this.#sso.answer(request);
     const session = this.#sessionOf(request);
     if (session === undefined && isPage) return request.admit(undefined).then(() => this.assets.signInPage(headers));
-    if (session === undefined) return refuse(request, 401, 'you are not signed in');
+    if (session === undefined) return refuseRequest(request, 401, 'you are not signed in');
     const file = isRead(request) ? this.assets.file(path, headers) : undefined;
     if (file !== undefined) return request.admit(this.#sender(session)).then(() => file);
     // A browser that has lost its token must be able to get back to the sign-in page.
@@ -127,14 +127,14 @@ export class ConsoleSite implements Site {
     const readsContent = method === 'GET' && (path === S3_PATH || route?.content === true);
     const hasToken = matches(request.headers.get(TOKEN_HEADER), session.token);
     if (!hasToken && !(readsContent && matches(query.get(TICKET_PARAMETER), session.ticket))) {
-      return refuse(request, 401, "the request lacks the session's token");
+      return refuseRequest(request, 401, "the request lacks the session's token");
     }
     if (path === S3_PATH) return this.#runS3(request, session, query, hasToken);
     await request.admit(this.#sender(session));
     if (path === SESSION_PATH && method === 'GET') return jsonResponse(this.#report(session));
     if (route === undefined) return errorResponse(404, { code: 'ENOENT', message: 'the console has no such route' });
     if (route.access !== session.role) {
-      return refuse(request, 403, `only ${route.access === 'user' ? 'an S3 user' : 'the operator'} may do this`);
+      return refuseRequest(request, 403, `only ${route.access === 'user' ? 'an S3 user' : 'the operator'} may do this`);
     }
     const actor = actorOf(session, request);
     const partition = partitionOf(query);
@@ -152,35 +152,35 @@ export class ConsoleSite implements Site {
     const route = this.#routeOf(request, path);
     const sender = request.headers.get(DELEGATED_HEADER);
     if (route?.ofPartition !== true || sender === undefined) {
-      return refuse(request, 403, 'only partition 0 serves the console');
+      return refuseRequest(request, 403, 'only partition 0 serves the console');
     }
     const { id, actor } = JSON.parse(decodeURIComponent(sender)) as { id: number; actor: Actor };
-    const session: Session = { id, role: 'operator', keyId: undefined };
+    const session: ConsoleSession = { id, role: 'operator', keyId: undefined };
     await request.admit(this.#sender(session));
     return this.#respond(route, request, { session, actor, query });
   }
 
-  #routeOf(request: SiteRequest, path: string): Route | undefined {
+  #routeOf(request: SiteRequest, path: string): ConsoleRoute | undefined {
     return this.routes.find((each) => each.path === path && each.method === (isRead(request) ? 'GET' : request.method));
   }
 
-  async #respond(route: Route, request: SiteRequest, asked: Asked): Promise<S3Response> {
+  async #respond(route: ConsoleRoute, request: SiteRequest, asked: Asked): Promise<S3Response> {
     const answer = await this.#run(route, request, asked);
     if ('json' in answer) return jsonResponse(answer.json);
     return contentResponse(answer.content, request.headers.get('range'), asked.query.has(INLINE_PARAMETER));
   }
 
-  async #run(route: Route, request: SiteRequest, { session, actor, query }: Asked): Promise<Answer> {
+  async #run(route: ConsoleRoute, request: SiteRequest, { session, actor, query }: Asked): Promise<ConsoleAnswer> {
     const actions: Omit<AuditedAction, 'failure'>[] = [];
-    const call: Call = {
+    const call: ConsoleCall = {
       session,
       actor,
       query,
       partition: partitionOf(query),
       headers: request.headers,
       bodyBytes: request.bodyBytes,
-      body: () => bodyOf(request),
-      json: (schema) => readJson(request, schema, JSON_BYTES_MAX),
+      body: () => streamRequestBody(request),
+      json: (schema) => readJsonBody(request, schema, JSON_BYTES_MAX),
       audit: (operation, details) => void actions.push({ operation, details }),
     };
     let failure: AuditedAction['failure'];
@@ -196,13 +196,13 @@ export class ConsoleSite implements Site {
 
   async #runS3(request: SiteRequest, session: OpenSession, query: Query, hasToken: boolean): Promise<S3Response> {
     const identity = this.sessions.identityOf(session);
-    if (identity === undefined) return refuse(request, 403, 'only an S3 user may do this');
+    if (identity === undefined) return refuseRequest(request, 403, 'only an S3 user may do this');
     const target = query.get(S3_TARGET_PARAMETER) ?? '';
     if (!/^\/[!-~]*$/.test(target)) throw new S3Error('InvalidURI');
     const parsed = parseRequestUri(target, '', undefined);
     const { key, query: parameters } = parsed;
     if (!hasToken && (key === '' || [...parameters.keys()].some((name) => name !== 'versionId'))) {
-      return refuse(request, 403, 'a ticket allows only downloads');
+      return refuseRequest(request, 403, 'a ticket allows only downloads');
     }
     const forwarded = await this.options.backend.forward?.(
       request,
@@ -214,7 +214,7 @@ export class ConsoleSite implements Site {
 
   async #signIn(request: SiteRequest): Promise<S3Response> {
     // The body is read before the admission, so a sender who withholds it occupies no place and has a fixed deadline.
-    const credentials = await readJson(request, signInSchema, SIGN_IN_BYTES_MAX);
+    const credentials = await readJsonBody(request, signInSchema, SIGN_IN_BYTES_MAX);
     await request.admit(undefined);
     if ('flow' in credentials) return this.#welcome(request, await this.#signInPerson(request, credentials));
     const isLink = 'link' in credentials;
@@ -232,13 +232,13 @@ export class ConsoleSite implements Site {
     }
     if (session === undefined) {
       return isLink
-        ? refuse(
+        ? refuseRequest(
             request,
             401,
             'this link was used before, or has expired',
             'Get a new one with "ostraka console login".',
           )
-        : refuse(request, 401, 'the name or its secret is wrong, or the key is disabled or has expired');
+        : refuseRequest(request, 401, 'the name or its secret is wrong, or the key is disabled or has expired');
     }
     return this.#welcome(request, session);
   }
@@ -248,7 +248,7 @@ export class ConsoleSite implements Site {
     let user: string | undefined;
     try {
       const { provider, claims } = await this.#sso.finish(request, returned);
-      user = personOf(provider, claims).shownName;
+      user = describePerson(provider, claims).shownName;
       const session = this.sessions.signInPerson(provider, claims);
       if (session.role === 'user') {
         request.record({ operation, identity: this.sessions.identityOf(session), failed: false });
@@ -296,14 +296,14 @@ export class ConsoleSite implements Site {
     return cookies.map((each) => this.sessions.find(each.slice(prefix.length))).find((each) => each !== undefined);
   }
 
-  #sender({ keyId }: Session): string {
+  #sender({ keyId }: ConsoleSession): string {
     return keyId ?? 'operator';
   }
 
   #report(session: OpenSession): SessionReport {
     const { web } = session;
     const user = web
-      ? personOf(web.provider, new Map(web.claims.claims)).shownName
+      ? describePerson(web.provider, new Map(web.claims.claims)).shownName
       : (this.sessions.identityOf(session)?.user.name ?? null);
     return {
       pool: this.options.pool,

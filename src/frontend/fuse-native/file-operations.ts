@@ -2,14 +2,14 @@
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
 import { isVirtual, refuseVirtual, virtualValue } from '../fuse/session/virtual-attributes.js';
-import { madeMode, type Context } from './operations.js';
+import { madeMode, type FuseNativeContext } from './operations.js';
 import { checkedUtf8, statNumbers } from './values.js';
 
 const O_RDWR = 2;
 const O_CREAT = 0o100;
 
 export class FileOperations {
-  constructor(readonly context: Context) {}
+  constructor(readonly context: FuseNativeContext) {}
 
   async open(path: string, flags: number): Promise<number> {
     const { namespace, paths, files, caller } = this.context;
@@ -106,7 +106,7 @@ function fill(room: Buffer, value: Buffer): number {
 }
 
 export class XattrOperations {
-  constructor(readonly context: Context) {}
+  constructor(readonly context: FuseNativeContext) {}
 
   #own(text: string): string {
     const name = Buffer.from(text, 'utf8').toString('latin1');

@@ -46,10 +46,10 @@ export const OPERATIONS = [
   'mkdir',
   'rmdir',
 ] as const;
-export type Operation = (typeof OPERATIONS)[number];
+export type FuseNativeOperation = (typeof OPERATIONS)[number];
 
 /** `record` is the package's state for this call. The remaining arguments depend on the operation. */
-export type Handler = (record: Buffer, operation: number, ...args: never[]) => void;
+export type FuseNativeHandler = (record: Buffer, operation: number, ...args: never[]) => void;
 
 /** The exports of the native module, as defined in fuse-native.c. */
 export type Library = {
@@ -65,13 +65,15 @@ export type Library = {
     thread: Buffer,
     context: object,
     allocate: (bytes: number) => Buffer,
-    handlers: readonly Handler[],
+    handlers: readonly FuseNativeHandler[],
     implemented: Uint32Array,
   ): void;
   /** Call this after a mount has ended, so that it no longer keeps the process alive. It does not unmount. */
   fuse_native_unmount(mountpoint: string, thread: Buffer): void;
-} & Readonly<Record<`op_${Operation}`, number>> &
-  Readonly<Record<`fuse_native_signal_${Operation}`, (record: Buffer, result: number, ...values: unknown[]) => void>>;
+} & Readonly<Record<`op_${FuseNativeOperation}`, number>> &
+  Readonly<
+    Record<`fuse_native_signal_${FuseNativeOperation}`, (record: Buffer, result: number, ...values: unknown[]) => void>
+  >;
 
 /** The size of the native module's table of operations. */
 export const OPERATION_NUMBERS = 35;

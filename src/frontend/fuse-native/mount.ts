@@ -12,10 +12,10 @@ import { fuseUnmount } from '../../base/native/native-fuse.js';
 import type { Outdated } from '../../engine/namespace/api/object-change-feed.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import { appArmorHint } from '../fuse/apparmor.js';
-import { mountsAt, placeOf, type MountEntry } from '../fuse/mount-table.js';
+import { listMountsAtPath, currentMountPath, type MountEntry } from '../fuse/mount-table.js';
 import { removeMount, usableMountpoint, usableSource } from '../fuse/mountpoint.js';
 import { mayMount, MOUNT_SUBTYPE } from '../fuse/stale-mount.js';
-import type { Connection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
+import type { KernelConnection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import { NATIVE_END_INTERVAL_MS, NATIVE_END_SOON_MS, NATIVE_OPTION_BYTES_MAX } from '../limits.js';
 import { loadLibrary } from './library.js';
 import { OpenFiles } from './open-files.js';
@@ -147,7 +147,7 @@ class NativeMount implements Mount {
   }
 
   place(): Promise<string | undefined> {
-    return placeOf(this.#entry);
+    return currentMountPath(this.#entry);
   }
 
   /** The connection itself ends with the process. */
@@ -183,7 +183,7 @@ class NativeMount implements Mount {
     return undefined;
   }
 
-  connection(): Connection {
+  connection(): KernelConnection {
     return { protocol: undefined, kernelProtocol: undefined, flags: this.#options, flagsLeft: [] };
   }
 
@@ -250,7 +250,7 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
     });
   }
   const fd = (await connections()).find((each) => !before.includes(each)) ?? '';
-  const entry = (await mountsAt(mountpoint)).at(-1);
+  const entry = (await listMountsAtPath(mountpoint)).at(-1);
   const end = (): void => {
     library.fuse_native_unmount(mountpoint, thread);
   };

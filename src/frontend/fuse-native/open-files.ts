@@ -3,17 +3,17 @@
  * namespace handle.
  */
 import { must } from '../../base/assert.js';
-import type { Handle, Ino } from '../../engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino } from '../../engine/namespace/api/namespace.js';
 
 const NUMBER_MAX = 2 ** 31 - 1;
 
-export interface OpenFile {
+export interface FuseNativeFile {
   readonly ino: Ino;
-  readonly handle: Handle;
+  readonly handle: OpenHandle;
 }
 
 export class OpenFiles {
-  readonly #files = new Map<number, OpenFile>();
+  readonly #files = new Map<number, FuseNativeFile>();
   readonly #uses = new Map<Ino, number>();
   /** 0 means none to the package. */
   #last = 0;
@@ -22,7 +22,7 @@ export class OpenFiles {
     return this.#files.size;
   }
 
-  add(file: OpenFile): number {
+  add(file: FuseNativeFile): number {
     do this.#last = this.#last === NUMBER_MAX ? 1 : this.#last + 1;
     while (this.#files.has(this.#last));
     this.#files.set(this.#last, file);
@@ -30,7 +30,7 @@ export class OpenFiles {
     return this.#last;
   }
 
-  get(number: number): OpenFile {
+  get(number: number): FuseNativeFile {
     return must(this.#files.get(number), 'libfuse names open files');
   }
 
@@ -38,7 +38,7 @@ export class OpenFiles {
     return this.#uses.has(ino);
   }
 
-  take(number: number): OpenFile {
+  take(number: number): FuseNativeFile {
     const file = this.get(number);
     this.#files.delete(number);
     const uses = (this.#uses.get(file.ino) ?? 1) - 1;
@@ -48,7 +48,7 @@ export class OpenFiles {
   }
 
   /** Removes and returns all remaining files. */
-  takeAll(): OpenFile[] {
+  takeAll(): FuseNativeFile[] {
     return [...this.#files.keys()].map((number) => this.take(number));
   }
 }

@@ -5,17 +5,23 @@
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
 import { SYMLINK_BYTES_MAX } from '../../base/limits.js';
-import type { AttributeChange, Caller, DirectoryEntry, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
+import type {
+  AttributeChange,
+  FileCaller,
+  DirectoryEntry,
+  Ino,
+  Namespace,
+} from '../../engine/namespace/api/namespace.js';
 import type { Describe } from '../api/mount.js';
 import { FUSE_REQUESTS_MAX } from '../limits.js';
 import type { OpenFiles } from './open-files.js';
 import type { Paths } from './paths.js';
-import { entryNumbers, checkedUtf8, statfsNumbers, statNumbers, textOf, timeOf } from './values.js';
+import { entryNumbers, checkedUtf8, statfsNumbers, statNumbers, toPackageText, bigintMsToTime } from './values.js';
 
-export interface Context {
+export interface FuseNativeContext {
   readonly namespace: Namespace;
   /** Used for every call, because the package does not identify the caller. */
-  readonly caller: Caller;
+  readonly caller: FileCaller;
   readonly paths: Paths;
   readonly files: OpenFiles;
   readonly describe: Describe | undefined;
@@ -33,13 +39,13 @@ const UNCHANGED = 2 ** 32 - 1;
  * Returns the mode for a new file. The file belongs to this process's user, so it must not be set-id if another user
  * may have made it.
  */
-export function madeMode({ allowOther }: Context, mode: number): number {
+export function madeMode({ allowOther }: FuseNativeContext, mode: number): number {
   return allowOther ? mode & ~SET_ID : mode;
 }
 
 /** Operations on attributes of an inode at a path. */
 export class AttributeOperations {
-  constructor(readonly context: Context) {}
+  constructor(readonly context: FuseNativeContext) {}
 
   async getattr(path: string): Promise<Uint32Array> {
     const { namespace, paths } = this.context;
@@ -65,12 +71,12 @@ export class AttributeOperations {
   }
 
   utimens(path: string, atimeMs: bigint, mtimeMs: bigint): Promise<void> {
-    return this.#change(path, { atime: timeOf(atimeMs), mtime: timeOf(mtimeMs) });
+    return this.#change(path, { atime: bigintMsToTime(atimeMs), mtime: bigintMsToTime(mtimeMs) });
   }
 
   async readlink(path: string): Promise<string> {
     const { namespace, paths } = this.context;
-    return textOf(await namespace.readlink(await paths.ino(path)));
+    return toPackageText(await namespace.readlink(await paths.ino(path)));
   }
 
   /** Reports the quota that covers the path, if there is one. */
@@ -82,7 +88,7 @@ export class AttributeOperations {
 
 /** Operations on names. */
 export class NameOperations {
-  constructor(readonly context: Context) {}
+  constructor(readonly context: FuseNativeContext) {}
 
   async mknod(path: string, mode: number, rdev: number): Promise<void> {
     const { namespace, paths, caller } = this.context;
@@ -148,7 +154,7 @@ export class NameOperations {
     const names: string[] = [];
     const numbers: Uint32Array[] = [];
     for await (const entry of this.#entries(ino)) {
-      names.push(textOf(entry.name));
+      names.push(toPackageText(entry.name));
       numbers.push(entryNumbers(entry.ino, entry.type));
     }
     return [names, numbers];

@@ -9,9 +9,9 @@
  */
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../base/errors.js';
-import type { Caller, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
+import type { FileCaller, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import { NATIVE_PATHS_MAX } from '../limits.js';
-import { checkedUtf8, nameOf } from './values.js';
+import { checkedUtf8, toStoredName } from './values.js';
 
 const ROOT: Ino = 1;
 /** Created once, because creating an error is expensive. */
@@ -19,26 +19,26 @@ const NO_ENTRY = new OperatingError('ENOENT', 'no such entry');
 const HIDDEN = /^\.fuse_hidden[0-9a-f]{16}$/;
 
 /** A name in a folder. */
-export interface Place {
+export interface NameInFolder {
   readonly parent: Ino;
   /** In the namespace's encoding, one character per byte. */
   readonly name: string;
 }
 
-function keyOf({ parent, name }: Place): string {
+function keyOf({ parent, name }: NameInFolder): string {
   return `${parent}/${name}`;
 }
 
 export class Paths {
   readonly #namespace: Namespace;
-  readonly #caller: Caller;
+  readonly #caller: FileCaller;
   readonly #known = new LRUCache<string, Ino>({ max: NATIVE_PATHS_MAX });
   /** The hidden names of unlinked files that are still open. */
   readonly #hidden = new Map<string, Ino>();
   /** Counts changes of names. A lookup that overlaps a change is not cached. */
   #changes = 0;
 
-  constructor(namespace: Namespace, caller: Caller) {
+  constructor(namespace: Namespace, caller: FileCaller) {
     this.#namespace = namespace;
     this.#caller = caller;
   }
@@ -47,23 +47,23 @@ export class Paths {
   async ino(path: string): Promise<Ino> {
     let at = ROOT;
     for (const part of path.split('/')) {
-      if (part !== '') at = await this.#child({ parent: at, name: nameOf(part) });
+      if (part !== '') at = await this.#child({ parent: at, name: toStoredName(part) });
     }
     return at;
   }
 
   /** The last name of a path, and the folder that it is in. */
-  async place(path: string): Promise<Place> {
+  async place(path: string): Promise<NameInFolder> {
     const slash = path.lastIndexOf('/');
-    return { parent: await this.ino(path.slice(0, slash)), name: nameOf(path.slice(slash + 1)) };
+    return { parent: await this.ino(path.slice(0, slash)), name: toStoredName(path.slice(slash + 1)) };
   }
 
   /** Like `place`, for a name that is to be created. @throws OperatingError also EILSEQ */
-  async newPlace(path: string): Promise<Place> {
+  async newPlace(path: string): Promise<NameInFolder> {
     return this.place(checkedUtf8(path));
   }
 
-  async #child(place: Place): Promise<Ino> {
+  async #child(place: NameInFolder): Promise<Ino> {
     const key = keyOf(place);
     const known = this.#hidden.get(key) ?? this.#known.get(key);
     if (known !== undefined) return known;
@@ -77,25 +77,25 @@ export class Paths {
   }
 
   /** Records a new name for `ino`, and drops the lookup that the namespace counted for it. */
-  made(place: Place, ino: Ino): void {
+  made(place: NameInFolder, ino: Ino): void {
     this.#changes++;
     this.#known.set(keyOf(place), ino);
     this.#namespace.forget(ino, 1);
   }
 
   /** Records that these names were removed or now refer to other inodes. */
-  changed(...places: readonly Place[]): void {
+  changed(...places: readonly NameInFolder[]): void {
     this.#changes++;
     for (const place of places) this.#known.delete(keyOf(place));
   }
 
   /** Is a rename to this place libfuse's way to unlink an open file? */
-  hides(from: Place, to: Place): boolean {
+  hides(from: NameInFolder, to: NameInFolder): boolean {
     return from.parent === to.parent && HIDDEN.test(to.name);
   }
 
   /** Unlinks an open file. The hidden name refers to its inode until `closed` is called. */
-  async hide(from: Place, to: Place): Promise<void> {
+  async hide(from: NameInFolder, to: NameInFolder): Promise<void> {
     const ino = await this.#child(from);
     await this.#namespace.unlink(from.parent, from.name, this.#caller);
     this.changed(from);

@@ -6,23 +6,29 @@
  *   serving --stop()--> refusing --nothing in flight, handles released--> drained
  */
 import { failureLog, type FailureLog } from '../fuse/session/failure-log.js';
-import { Condition, Deferred } from '../../base/async/waiting.js';
+import { ConditionVariable, Deferred } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, errnoNumber } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { failureOf } from '../fuse/wire/errors.js';
+import { classifyFailure } from '../fuse/wire/errors.js';
 import { RequestMeters } from '../fuse/session/meters.js';
 import { Opcode } from '../fuse/wire/protocol.js';
 import type { OperationStats } from '../api/mount.js';
 import { FileOperations, XattrOperations } from './file-operations.js';
-import { OPERATION_NUMBERS, OPERATIONS, type Handler, type Library, type Operation } from './library.js';
-import { AttributeOperations, NameOperations, type Context } from './operations.js';
+import {
+  OPERATION_NUMBERS,
+  OPERATIONS,
+  type FuseNativeHandler,
+  type Library,
+  type FuseNativeOperation,
+} from './library.js';
+import { AttributeOperations, NameOperations, type FuseNativeContext } from './operations.js';
 import { modifiedMs } from './record.js';
-import { lengthOf, statfsNumbers, statNumbers, wide } from './values.js';
+import { joinLength, statfsNumbers, statNumbers, wide } from './values.js';
 
 /** The kernel's request behind each operation. */
-const OPCODES: Readonly<Record<Operation, number>> = {
+const OPCODES: Readonly<Record<FuseNativeOperation, number>> = {
   init: Opcode.INIT,
   statfs: Opcode.STATFS,
   fgetattr: Opcode.GETATTR,
@@ -74,18 +80,18 @@ export class Server {
   /** Resolves once the kernel has connected. */
   readonly connected = this.#connected.promise;
   readonly #library: Library;
-  readonly #context: Context;
+  readonly #context: FuseNativeContext;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #meters = new RequestMeters();
-  readonly #drained = new Condition();
+  readonly #drained = new ConditionVariable();
   #stopped = false;
   #requests = 0;
   #underWay = 0;
   #failures = 0;
   readonly #report: FailureLog;
 
-  constructor(library: Library, context: Context, clock: Clock, log: Log) {
+  constructor(library: Library, context: FuseNativeContext, clock: Clock, log: Log) {
     this.#library = library;
     this.#context = context;
     this.#clock = clock;
@@ -94,9 +100,9 @@ export class Server {
   }
 
   /** The arguments for `fuse_native_mount`: the handlers by operation number, and which of them exist. */
-  get handlers(): { handlers: readonly Handler[]; implemented: Uint32Array } {
+  get handlers(): { handlers: readonly FuseNativeHandler[]; implemented: Uint32Array } {
     const table = this.#table();
-    const handlers = new Array<Handler>(OPERATION_NUMBERS).fill(() => undefined);
+    const handlers = new Array<FuseNativeHandler>(OPERATION_NUMBERS).fill(() => undefined);
     const implemented = new Uint32Array(OPERATION_NUMBERS);
     for (const operation of OPERATIONS) {
       const number = this.#library[`op_${operation}`];
@@ -119,7 +125,7 @@ export class Server {
   }
 
   /** Arguments are as fuse-native.c passes them, answers as its signals take them. */
-  #table(): Record<Operation, Handler> {
+  #table(): Record<FuseNativeOperation, FuseNativeHandler> {
     const files = new FileOperations(this.#context);
     const xattrs = new XattrOperations(this.#context);
     return {
@@ -137,7 +143,7 @@ export class Server {
         }),
       ftruncate: (record, _, _path: string, file: number, low: number, high: number) =>
         this.#serve('ftruncate', record, {
-          work: async () => files.ftruncate(file, lengthOf(low, high)),
+          work: async () => files.ftruncate(file, joinLength(low, high)),
           answer: done,
         }),
       open: (record, _, path: string, flags: number) =>
@@ -196,7 +202,7 @@ export class Server {
   }
 
   #attributeTable(): Pick<
-    Record<Operation, Handler>,
+    Record<FuseNativeOperation, FuseNativeHandler>,
     'statfs' | 'getattr' | 'truncate' | 'utimens' | 'readlink' | 'chown' | 'chmod'
   > {
     const attributes = new AttributeOperations(this.#context);
@@ -215,7 +221,7 @@ export class Server {
         }),
       truncate: (record, _, path: string, low: number, high: number) =>
         this.#serve('truncate', record, {
-          work: async () => attributes.truncate(path, lengthOf(low, high)),
+          work: async () => attributes.truncate(path, joinLength(low, high)),
           answer: done,
         }),
       utimens: (record, _, path: string, low: number, high: number) => {
@@ -237,11 +243,11 @@ export class Server {
   }
 
   #nameTable(): Pick<
-    Record<Operation, Handler>,
+    Record<FuseNativeOperation, FuseNativeHandler>,
     'readdir' | 'fsyncdir' | 'mknod' | 'unlink' | 'rename' | 'link' | 'symlink' | 'mkdir' | 'rmdir'
   > {
     const names = new NameOperations(this.#context);
-    const serve = (operation: Operation, record: Buffer, work: () => Promise<void>): void => {
+    const serve = (operation: FuseNativeOperation, record: Buffer, work: () => Promise<void>): void => {
       this.#serve(operation, record, { work, answer: done });
     };
     return {
@@ -263,11 +269,11 @@ export class Server {
     };
   }
 
-  #signal(operation: Operation, record: Buffer, values: Values): void {
+  #signal(operation: FuseNativeOperation, record: Buffer, values: Values): void {
     this.#library[`fuse_native_signal_${operation}`](record, ...values);
   }
 
-  #serve<T>(operation: Operation, record: Buffer, call: Call<T>): void {
+  #serve<T>(operation: FuseNativeOperation, record: Buffer, call: Call<T>): void {
     this.#requests++;
     if (this.#stopped) {
       // Reply only after this call has returned to native code, like any other reply.
@@ -279,7 +285,11 @@ export class Server {
     void this.#run(operation, record, call);
   }
 
-  async #run<T>(operation: Operation, record: Buffer, { work, answer, failure: rest = [] }: Call<T>): Promise<void> {
+  async #run<T>(
+    operation: FuseNativeOperation,
+    record: Buffer,
+    { work, answer, failure: rest = [] }: Call<T>,
+  ): Promise<void> {
     this.#underWay++;
     const startMs = this.#clock.monotonicMs();
     let failed = false;
@@ -287,7 +297,7 @@ export class Server {
       const values = answer(await work());
       this.#signal(operation, record, values);
     } catch (thrown) {
-      const failure = failureOf(thrown);
+      const failure = classifyFailure(thrown);
       failed = !failure.expected;
       this.#signal(operation, record, [-failure.errno, ...rest]);
       if (failed) this.#report(operation, thrown, { errno: failure.errno });

@@ -22,14 +22,14 @@ export function wide(low: number, high: number): number {
  * Joins the halves of a file size.
  * @throws OperatingError EFBIG if it is not a safe integer, and so exceeds the largest file
  */
-export function lengthOf(low: number, high: number): number {
+export function joinLength(low: number, high: number): number {
   const length = wide(low, high);
   if (length > Number.MAX_SAFE_INTEGER) throw new OperatingError('EFBIG', `a file of ${length} bytes`);
   return length;
 }
 
 /** Converts a name to the namespace's encoding, one character per byte. @throws OperatingError ENAMETOOLONG, EILSEQ */
-export function nameOf(text: string): string {
+export function toStoredName(text: string): string {
   const name = Buffer.from(text, 'utf8').toString('latin1');
   // Invalid UTF-8 grows when it is replaced, so report that rather than the length.
   if (name.length > NAME_BYTES_MAX) checkedUtf8(text);
@@ -38,7 +38,7 @@ export function nameOf(text: string): string {
 }
 
 /** Decodes bytes for the package. Invalid UTF-8 becomes U+FFFD. */
-export function textOf(bytes: Buffer | string): string {
+export function toPackageText(bytes: Buffer | string): string {
   return (typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes).toString('utf8');
 }
 
@@ -65,7 +65,7 @@ function milliseconds({ seconds, nanoseconds }: Time): number {
 }
 
 /** Converts milliseconds since 1970 to a time. */
-export function timeOf(ms: bigint): Time {
+export function bigintMsToTime(ms: bigint): Time {
   const second = ((ms % 1000n) + 1000n) % 1000n;
   return { seconds: Number((ms - second) / 1000n), nanoseconds: Number(second) * 1e6 };
 }

@@ -14,7 +14,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { failureLog, type FailureLog } from './session/failure-log.js';
-import { Condition, Deferred } from '../../base/async/waiting.js';
+import { ConditionVariable, Deferred } from '../../base/async/waiting.js';
 import { reportedBug, reportIfBug } from '../../base/bugs.js';
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { errnoNumber } from '../../base/errors.js';
@@ -26,11 +26,11 @@ import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { OperationStats, Describe, MountStats } from '../api/mount.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../limits.js';
 import { attributeOperations, xattrOperations } from './operations/attribute-operations.js';
-import type { Context, Operation } from './operations/context.js';
+import type { FuseContext, FuseOperation } from './operations/context.js';
 import { decodeBatchForget, decodeForget, decodeInit, decodeInterrupt } from './wire/decode.js';
 import { directoryOperations, uncachedDirectories } from './operations/directory-operations.js';
 import { encodeInit, type Validity } from './wire/encode.js';
-import { failureOf } from './wire/errors.js';
+import { classifyFailure } from './wire/errors.js';
 import { fileOperations, openOperations } from './operations/file-operations.js';
 import { ioctlOperations } from './operations/ioctl-operations.js';
 import { Interrupts, isDying } from './session/interrupts.js';
@@ -38,16 +38,16 @@ import { nameOperations } from './operations/name-operations.js';
 import { RequestMeters } from './session/meters.js';
 import { MountState } from './session/mount-state.js';
 import { negotiate, type Negotiated, type FlagOptions } from './wire/negotiate.js';
-import { Outbox, type ReplyChannel } from './session/outbox.js';
+import { ReplyOutbox, type ReplyChannel } from './session/outbox.js';
 import { Priming } from './cache/priming.js';
 import { StaleFiles } from './cache/stale-files.js';
 import { WriteBackBarrier } from './cache/write-back-barrier.js';
 import { NO_KERNEL_FEATURES, type KernelFeatures } from './wire/kernel-features.js';
 import { rangeOperations } from './operations/range-operations.js';
 import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './wire/protocol.js';
-import { Request, requestNumber } from './wire/request.js';
+import { FuseRequest, requestNumber } from './wire/request.js';
 import { refusals, resentOperations, type LoseWrite } from './operations/resent.js';
-import { Retries } from './session/retries.js';
+import { LookupRetries } from './session/retries.js';
 
 /** The part of a channel that the front end uses. */
 export type RequestChannel = ReplyChannel &
@@ -73,11 +73,11 @@ export interface FrontEndOptions extends FlagOptions {
   /** Makes the kernel drop this inode's cached attributes. Never rejects. The default does nothing. */
   readonly dropAttributes?: (ino: Ino) => Promise<void>;
   /** Makes the kernel look this name up again before using it. The default does nothing. */
-  readonly dropName?: Context['dropName'];
+  readonly dropName?: FuseContext['dropName'];
   /** Sends a notification, and resolves to an errno or 0. The default does nothing. */
   readonly notify?: (message: Buffer) => Promise<number>;
   /** Knows what the object store has changed. By default, all changes pass through the mount. */
-  readonly outdated?: Context['outdated'] | undefined;
+  readonly outdated?: FuseContext['outdated'] | undefined;
   /** The newest minor protocol version to use. The default is the newest that we support. */
   readonly protocolMinorMax?: number | undefined;
   /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */
@@ -125,19 +125,19 @@ export class FuseFrontEnd {
   readonly staleFiles: StaleFiles;
   readonly #options: FrontEndOptions;
   readonly #channel: RequestChannel;
-  readonly #outbox: Outbox;
-  readonly #operations: (Operation | undefined)[] = [];
+  readonly #outbox: ReplyOutbox;
+  readonly #operations: (FuseOperation | undefined)[] = [];
   readonly #meters = new RequestMeters();
-  readonly #waiting = new Map<number, Request>();
+  readonly #waiting = new Map<number, FuseRequest>();
   readonly #interrupted: Interrupts;
-  readonly #retries: Retries;
+  readonly #retries: LookupRetries;
   readonly #priming: Priming;
   readonly #barrier: WriteBackBarrier;
   readonly #state: MountState;
-  readonly #resent: Map<number, Operation>;
+  readonly #resent: Map<number, FuseOperation>;
   #negotiated: Negotiated | undefined;
   readonly #ready = new Deferred<Negotiated>();
-  readonly #drained = new Condition();
+  readonly #drained = new ConditionVariable();
   #underWay = 0;
   /** Requests in flight that wait for the kernel, which may itself be waiting for us to read more requests. */
   #forKernel = 0;
@@ -155,12 +155,12 @@ export class FuseFrontEnd {
     this.#options = options;
     this.#channel = options.channel;
     this.#state = options.state ?? new MountState();
-    this.#outbox = new Outbox(options.channel);
+    this.#outbox = new ReplyOutbox(options.channel);
     this.#interrupted = new Interrupts(options.clock, options.isDying ?? isDying, (request) => {
       request.abandoned = true;
       this.#outbox.error(request, EINTR);
     });
-    this.#retries = new Retries(options.namespace, options.clock, options.log);
+    this.#retries = new LookupRetries(options.namespace, options.clock, options.log);
     this.#priming = new Priming(options.namespace, this.#outbox, this.#meters);
     const { notify = async () => ENOTCONN } = options;
     this.#barrier = new WriteBackBarrier(notify, options.clock);
@@ -172,7 +172,7 @@ export class FuseFrontEnd {
     });
     this.ready = this.#ready.promise;
     this.#report = failureLog(options.clock, options.log);
-    const context: Context = {
+    const context: FuseContext = {
       namespace: options.namespace,
       outbox: this.#outbox,
       meters: this.#meters,
@@ -229,7 +229,7 @@ export class FuseFrontEnd {
     return this.#negotiated?.kernel ?? NO_KERNEL_FEATURES;
   }
 
-  /** See `Context.awaitWriteBack`. */
+  /** See `FuseContext.awaitWriteBack`. */
   async awaitWriteBack(ino: Ino): Promise<void> {
     if (!this.kernel.awaitsWriteBack) await this.#barrier.wait(ino);
   }
@@ -274,9 +274,9 @@ export class FuseFrontEnd {
   }
 
   #receive(memory: Buffer, start: number, length: number): void {
-    let request: Request;
+    let request: FuseRequest;
     try {
-      request = new Request(memory, start, length);
+      request = new FuseRequest(memory, start, length);
     } catch (thrown) {
       reportIfBug(thrown);
       // Without a valid header, the request cannot be answered.
@@ -304,14 +304,14 @@ export class FuseFrontEnd {
   }
 
   /** A resent request may wait before it uses its message, so the message is copied. */
-  #serveAgain(operation: Operation, message: Buffer): void {
-    const request = new Request(Buffer.from(message), 0, message.length);
+  #serveAgain(operation: FuseOperation, message: Buffer): void {
+    const request = new FuseRequest(Buffer.from(message), 0, message.length);
     request.datesContent = this.kernel.ownsSizes;
     this.#serve(this.#resent.get(request.opcode) ?? operation, request);
   }
 
   /** Handles the protocol's own requests, none of which waits. */
-  #control(request: Request): void {
+  #control(request: FuseRequest): void {
     switch (request.opcode) {
       case Opcode.FORGET:
         this.#forget(request.ino, decodeForget(request));
@@ -344,7 +344,7 @@ export class FuseFrontEnd {
     this.#options.namespace.forget(ino, count);
   }
 
-  #init(request: Request): void {
+  #init(request: FuseRequest): void {
     const outcome = negotiate(decodeInit(request), this.#options.protocolMinorMax, this.#options);
     if (outcome.kind === 'agreed') {
       encodeInit(this.#outbox.memory, this.#outbox.reserve(request, INIT_OUT_BYTES), outcome.reply);
@@ -359,7 +359,7 @@ export class FuseFrontEnd {
     }
   }
 
-  #interrupt(request: Request): void {
+  #interrupt(request: FuseRequest): void {
     const { uniqueLow, uniqueHigh } = decodeInterrupt(request);
     this.#interrupts++;
     const waiting = this.#waiting.get(requestNumber(uniqueLow, uniqueHigh));
@@ -367,7 +367,7 @@ export class FuseFrontEnd {
     this.#interrupted.add(waiting);
   }
 
-  #serve(operation: Operation, request: Request): void {
+  #serve(operation: FuseOperation, request: FuseRequest): void {
     const { clock } = this.#options;
     const startMs = clock.monotonicMs();
     this.#barrier.requestReceived(request.opcode);
@@ -386,7 +386,7 @@ export class FuseFrontEnd {
   }
 
   /** Finishes a request that has to wait. */
-  async #serveOn(serving: Promise<void>, request: Request, startMs: number): Promise<void> {
+  async #serveOn(serving: Promise<void>, request: FuseRequest, startMs: number): Promise<void> {
     this.#count(request, 1);
     const abandonable = ABANDONABLE.has(request.opcode);
     const number = request.number();
@@ -409,7 +409,7 @@ export class FuseFrontEnd {
     }
   }
 
-  #count({ brief }: Request, change: 1 | -1): void {
+  #count({ brief }: FuseRequest, change: 1 | -1): void {
     this.#underWay += change;
     const underWay = this.#underWay;
     if (brief) this.#brief += change;
@@ -417,8 +417,8 @@ export class FuseFrontEnd {
   }
 
   /** Answers a request with an error. Returns true if the failure was unexpected. */
-  #fail(request: Request, thrown: unknown): boolean {
-    const failure = failureOf(thrown);
+  #fail(request: FuseRequest, thrown: unknown): boolean {
+    const failure = classifyFailure(thrown);
     // The process is ending because of another request. The next daemon answers this one.
     if (failure.fatal && (reportedBug() ?? thrown) !== thrown) return true;
     if (!failure.expected) this.#failures++;

@@ -77,26 +77,26 @@ export async function mountTable(): Promise<MountEntry[]> {
  * Returns a mount's current path, which changes if a parent directory is renamed, or undefined if it is unmounted or
  * covered.
  */
-export async function placeOf(mount: MountEntry | undefined): Promise<string | undefined> {
+export async function currentMountPath(mount: MountEntry | undefined): Promise<string | undefined> {
   const table = await mountTable();
   const place = table.find(({ id, device }) => id === mount?.id && device === mount.device)?.mountpoint;
   return table.findLast(({ mountpoint }) => mountpoint === place)?.id === mount?.id ? place : undefined;
 }
 
 /** Returns the mount that holds an absolute path without symbolic links. */
-export function mountOf(table: readonly MountEntry[], path: string): MountEntry | undefined {
+export function findMountOfPath(table: readonly MountEntry[], path: string): MountEntry | undefined {
   const above = table.filter(({ mountpoint }) => join(path, '/').startsWith(join(mountpoint, '/')));
   return above.sort((a, b) => a.mountpoint.length - b.mountpoint.length).at(-1);
 }
 
 /** Whether the path's file system loses its content at a reboot. */
 export function isInMemory(table: readonly MountEntry[], path: string): boolean {
-  const type = mountOf(table, path)?.type;
+  const type = findMountOfPath(table, path)?.type;
   return type === 'tmpfs' || type === 'ramfs';
 }
 
 /** All mounts at exactly this path, the visible one last. */
-export async function mountsAt(path: string): Promise<MountEntry[]> {
+export async function listMountsAtPath(path: string): Promise<MountEntry[]> {
   const wanted = await tablePath(path);
   return (await mountTable()).filter((entry) => entry.mountpoint === wanted);
 }

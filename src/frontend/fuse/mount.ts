@@ -18,7 +18,7 @@ import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '.
 import type { CachedContent } from '../../engine/namespace/files/takeover.js';
 import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
-import type { Connection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
+import type { KernelConnection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import {
   FUSE_BATCH_BYTES,
   FUSE_OUTBOX_BYTES,
@@ -36,7 +36,7 @@ import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune, encodeResend
 import { FuseFrontEnd } from './front-end.js';
 import { Invalidations } from './cache/invalidations.js';
 import type { MountState } from './session/mount-state.js';
-import { mountNumber, mountsAt, mountTable, placeOf, type MountEntry } from './mount-table.js';
+import { mountNumber, listMountsAtPath, mountTable, currentMountPath, type MountEntry } from './mount-table.js';
 import { mountedElsewhere, removeMount, restoreMount, usableMountpoint, usableSource } from './mountpoint.js';
 import type { Negotiated } from './wire/negotiate.js';
 import type { LoseWrite } from './operations/resent.js';
@@ -60,7 +60,7 @@ interface Control {
   readonly isRestoring: () => boolean;
 }
 
-export interface MountOptions extends MountRequest {
+export interface FuseMountOptions extends MountRequest {
   /** Word 0 is non-zero while native I/O is in flight. The channel does not spin during that time. */
   readonly busyWord?: Int32Array;
   /** The contents of `/.ostraka`. Without this option the directory does not exist. */
@@ -122,7 +122,9 @@ const EAGAIN = errnoNumber('EAGAIN');
 
 /** Adds `/.ostraka` to a namespace, if `control` is given. */
 export function withControl(
-  options: Pick<MountOptions, 'namespace' | 'setId' | 'devices'> & { readonly control?: Omit<Control, 'isRestoring'> },
+  options: Pick<FuseMountOptions, 'namespace' | 'setId' | 'devices'> & {
+    readonly control?: Omit<Control, 'isRestoring'>;
+  },
   clock: Clock,
 ): Namespace {
   const { namespace, control, setId = false, devices = false } = options;
@@ -163,7 +165,7 @@ export class FuseMount implements Mount {
    * long.
    */
   readonly #evictions = new Invalidations((ino) => this.#evictByName(ino).catch(ignoreFailure));
-  readonly #namespace: MountOptions['namespace'];
+  readonly #namespace: FuseMountOptions['namespace'];
   readonly #outdated: OutdatedCaches | undefined;
   #isClosed = false;
   /**
@@ -174,7 +176,7 @@ export class FuseMount implements Mount {
   readonly #notifications = new Notifications((message) => this.#channel.notify(message));
 
   /** @internal Use `mountFuse` or `takeOverFuse`. */
-  constructor(mountpoint: string, entry: MountEntry | undefined, fd: number, options: MountOptions) {
+  constructor(mountpoint: string, entry: MountEntry | undefined, fd: number, options: FuseMountOptions) {
     this.mountpoint = mountpoint;
     this.#fd = fd;
     this.#namespace = options.namespace;
@@ -303,7 +305,7 @@ export class FuseMount implements Mount {
   }
 
   place(): Promise<string | undefined> {
-    return placeOf(this.#entry);
+    return currentMountPath(this.#entry);
   }
 
   /**
@@ -345,7 +347,7 @@ export class FuseMount implements Mount {
    * Must be called in the event-loop tick in which this mount was constructed.
    * @param restore runs before any request is served
    */
-  async requestResend(restore: MountOptions['restore']): Promise<void> {
+  async requestResend(restore: FuseMountOptions['restore']): Promise<void> {
     const retrieval = new Retrieval((message) => this.#channel.notify(message), this.#clock);
     this.#retrieval = retrieval;
     this.#channel.pause();
@@ -445,7 +447,7 @@ export class FuseMount implements Mount {
     if (dirtyBytesMax > 0) await writeFile(`${folder}/max_bytes`, String(dirtyBytesMax)).catch(ignoreFailure);
   }
 
-  connection(): Connection {
+  connection(): KernelConnection {
     const { major, minor, kernelMinor, names, left } = this.negotiated ?? {
       major: 7,
       minor: 0,
@@ -490,7 +492,7 @@ export class FuseMount implements Mount {
  */
 export async function takeOverFuse(
   fd: number,
-  options: MountOptions & { readonly state: MountState },
+  options: FuseMountOptions & { readonly state: MountState },
 ): Promise<FuseMount> {
   const { mountpoint, state } = options;
   // The mount is not being served yet, so nothing may touch the mount point. A parent directory may have been renamed.
@@ -523,7 +525,7 @@ export async function takeOverFuse(
  * @throws OperatingError ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; ENODEV, EPERM or EACCES if mounting
  * itself fails; EPROTO if the protocol cannot be negotiated
  */
-export async function mountFuse(options: MountOptions): Promise<FuseMount> {
+export async function mountFuse(options: FuseMountOptions): Promise<FuseMount> {
   const source = usableSource(options.source, options.mountpoint);
   const byHelper = options.byHelper ?? !mayMount();
   const mountpoint = await usableMountpoint(options.mountpoint, options.coversDeadMount);
@@ -548,7 +550,7 @@ export async function mountFuse(options: MountOptions): Promise<FuseMount> {
     if (hint === undefined) throw thrown;
     throw new OperatingError(code, message, { path: mountpoint, hint, cause: thrown });
   });
-  const entry = (await mountsAt(mountpoint)).at(-1);
+  const entry = (await listMountsAtPath(mountpoint)).at(-1);
   const mount = new FuseMount(mountpoint, entry, fd, options);
   try {
     await mount.ready;

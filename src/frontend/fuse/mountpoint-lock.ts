@@ -13,7 +13,7 @@ import { chmod, stat, type FileHandle } from 'node:fs/promises';
 import { asOperatingError, orElse, OperatingError } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { changeMountpointLock } from '../../base/native/native-fuse.js';
-import { mountsAt } from './mount-table.js';
+import { listMountsAtPath } from './mount-table.js';
 import { mayMount } from './stale-mount.js';
 
 const PERMISSION_BITS = 0o7777;
@@ -34,7 +34,9 @@ function unlocked(mode: number): number {
 }
 
 async function changeMode(path: string, change: (mode: number) => number): Promise<void> {
-  if ((await mountsAt(path)).length > 0) throw new OperatingError('EBUSY', 'a mount covers the directory', { path });
+  if ((await listMountsAtPath(path)).length > 0) {
+    throw new OperatingError('EBUSY', 'a mount covers the directory', { path });
+  }
   try {
     const mode = (await stat(path)).mode & PERMISSION_BITS;
     if (change(mode) !== mode) await chmod(path, change(mode));
@@ -71,7 +73,7 @@ export function lockUntilUnmounted(path: string): Promise<boolean> {
 export async function endTemporaryLock(path: string): Promise<void> {
   const end = async (): Promise<void> => {
     if (!mayMount()) await changeMode(path, (mode) => ((mode & TEMPORARY_BIT) === 0 ? mode : unlocked(mode)));
-    else if ((await mountsAt(path)).length === 0) await changeMountpointLock(path, 'unlock-temporary');
+    else if ((await listMountsAtPath(path)).length === 0) await changeMountpointLock(path, 'unlock-temporary');
   };
   await end().catch(orElse(undefined));
 }

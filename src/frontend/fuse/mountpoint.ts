@@ -3,9 +3,9 @@ import { realpath, stat } from 'node:fs/promises';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { fuseUnmount, fuseMount } from '../../base/native/native-fuse.js';
-import { shellWord } from '../../base/printable.js';
-import { mountsAt, placeOf, type MountEntry } from './mount-table.js';
-import { bindMountsOf, containerMountsOf } from './other-mounts.js';
+import { shellWordForMessage } from '../../base/printable.js';
+import { listMountsAtPath, currentMountPath, type MountEntry } from './mount-table.js';
+import { describeBindMounts, describeContainerMounts } from './other-mounts.js';
 import { isStaleMount, MOUNT_SUBTYPE } from './stale-mount.js';
 
 /** A container that is starting or ending has a copy of every mount for a moment. */
@@ -17,7 +17,7 @@ const NAMESPACE_POLL_MS = 250;
  * @throws OperatingError ENOENT, ENOTDIR, EBUSY
  */
 export async function usableMountpoint(path: string, coversDeadMount = false): Promise<string> {
-  const there = (await mountsAt(path)).at(-1);
+  const there = (await listMountsAtPath(path)).at(-1);
   if (there !== undefined) {
     if (coversDeadMount && (await isStaleMount(path))) return there.mountpoint;
     throw new OperatingError('EBUSY', `${path}: a file system is already mounted here (${there.type})`, {
@@ -29,7 +29,10 @@ export async function usableMountpoint(path: string, coversDeadMount = false): P
     const resolved = await realpath(path);
     if ((await stat(resolved)).isDirectory()) return resolved;
   } catch (thrown) {
-    throw asOperatingError(thrown, { path, hint: `Create the mount point first: mkdir -p ${shellWord(path)}` });
+    throw asOperatingError(thrown, {
+      path,
+      hint: `Create the mount point first: mkdir -p ${shellWordForMessage(path)}`,
+    });
   }
   throw new OperatingError('ENOTDIR', `${path} is not a directory`, {
     path,
@@ -52,16 +55,16 @@ export function usableSource(source: string | undefined, mountpoint: string): st
 
 /** Unmounts a mount at its current path. Also succeeds if it is already gone. @throws OperatingError EBUSY, EPERM */
 export async function removeMount(mount: MountEntry | undefined, lazy: boolean, byHelper: boolean): Promise<void> {
-  const place = await placeOf(mount);
+  const place = await currentMountPath(mount);
   if (mount !== undefined && !lazy) await refuseOtherMounts({ ...mount, mountpoint: place ?? mount.mountpoint });
   if (place === undefined) return;
   try {
     await fuseUnmount(place, lazy, byHelper);
   } catch (thrown) {
     const error = asOperatingError(thrown, { path: place });
-    if (error.code === 'EINVAL' && (await placeOf(mount)) === undefined) return;
+    if (error.code === 'EINVAL' && (await currentMountPath(mount)) === undefined) return;
     if (error.code !== 'EBUSY') throw error;
-    const hint = `Stop the programs that use it (fuser -vm ${shellWord(place)} lists them), and an NFS server that exports it. "ostraka unmount --lazy" gives them ten seconds, and then their open files fail.`;
+    const hint = `Stop the programs that use it (fuser -vm ${shellWordForMessage(place)} lists them), and an NFS server that exports it. "ostraka unmount --lazy" gives them ten seconds, and then their open files fail.`;
     throw new OperatingError('EBUSY', `${place} is in use`, { path: place, hint, cause: thrown });
   }
 }
@@ -75,11 +78,11 @@ export function mountedElsewhere(path: string, places: readonly string[]): Opera
 
 /** @throws OperatingError EBUSY if an unmount would leave a bare mount point while the pool stays in use */
 async function refuseOtherMounts(mount: MountEntry): Promise<void> {
-  const binds = await bindMountsOf(mount);
+  const binds = await describeBindMounts(mount);
   if (binds.length > 0) throw mountedElsewhere(mount.mountpoint, binds);
   const endMs = systemClock.monotonicMs() + NAMESPACE_WAIT_MS;
   for (;;) {
-    const others = await containerMountsOf(mount);
+    const others = await describeContainerMounts(mount);
     if (others.length === 0) return;
     if (systemClock.monotonicMs() > endMs) throw mountedElsewhere(mount.mountpoint, others);
     await systemClock.sleep(NAMESPACE_POLL_MS);
@@ -102,5 +105,5 @@ export async function restoreMount(
   // The connection keeps its own values of these.
   const unused = { maxReadBytes: 0, allowOther: false };
   await fuseMount({ mountpoint, source, subtype: MOUNT_SUBTYPE, ...same, ...unused, byHelper: false, connection });
-  return (await mountsAt(mountpoint)).at(-1);
+  return (await listMountsAtPath(mountpoint)).at(-1);
 }

@@ -38,7 +38,7 @@ export function outlasting(mount: MountEntry, own: Table, table: Table): MountEn
 }
 
 /** Describes the other mounts in this process's namespace. */
-export async function bindMountsOf(mount: MountEntry): Promise<string[]> {
+export async function describeBindMounts(mount: MountEntry): Promise<string[]> {
   const own = await mountTable();
   return outlasting(mount, own, own)
     .slice(0, NAMED_MAX)
@@ -46,7 +46,7 @@ export async function bindMountsOf(mount: MountEntry): Promise<string[]> {
 }
 
 /** Describes the mounts in the namespaces of other processes. */
-export async function containerMountsOf(mount: MountEntry): Promise<string[]> {
+export async function describeContainerMounts(mount: MountEntry): Promise<string[]> {
   const own = await mountTable();
   // Every user can read the table of a process, but only its owner can identify the namespace.
   const namespaceOf = (pid: string): Promise<string> => readlink(`/proc/${pid}/ns/mnt`).catch(orElse(pid));

@@ -11,7 +11,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { systemClock } from '../../base/async/clock.js';
 import { errnoNumber } from '../../base/errors.js';
 import { cutAbandoned, fuseUnmount, probePath } from '../../base/native/native-fuse.js';
-import { mountsAt, type MountEntry } from './mount-table.js';
+import { listMountsAtPath, type MountEntry } from './mount-table.js';
 
 /** File system type of our mounts. */
 export const MOUNT_TYPE = 'fuse.ostraka';
@@ -51,7 +51,7 @@ async function stateOf(mount: MountEntry | undefined, clock: Clock): Promise<'de
  * forever.
  */
 export async function isStaleMount(path: string, clock: Clock = systemClock): Promise<boolean> {
-  return (await stateOf((await mountsAt(path)).at(-1), clock)) === 'dead';
+  return (await stateOf((await listMountsAtPath(path)).at(-1), clock)) === 'dead';
 }
 
 /**
@@ -59,7 +59,7 @@ export async function isStaleMount(path: string, clock: Clock = systemClock): Pr
  * hangs.
  */
 export async function isWaitingMount(path: string, source: string, clock: Clock = systemClock): Promise<boolean> {
-  const mount = (await mountsAt(path)).at(-1);
+  const mount = (await listMountsAtPath(path)).at(-1);
   return mount?.source === source && (await stateOf(mount, clock)) === 'waits';
 }
 
@@ -70,7 +70,7 @@ export async function isWaitingMount(path: string, source: string, clock: Clock 
  */
 export async function cleanStaleMount(path: string, { keepsLowest = false } = {}): Promise<number> {
   for (let cleaned = 0; ; cleaned++) {
-    const mounts = await mountsAt(path);
+    const mounts = await listMountsAtPath(path);
     const mount = mounts.at(-1);
     if (mount === undefined || cleaned === STACKED_MAX || (keepsLowest && mounts.length === 1)) return cleaned;
     if ((await stateOf(mount, systemClock)) !== 'dead') return cleaned;

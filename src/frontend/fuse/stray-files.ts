@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import { mkdtemp, open, readdir, rename, rmdir } from 'node:fs/promises';
 import { basename, dirname, join, relative, sep } from 'node:path';
 import { asOperatingError, ignoreFailure, orElse } from '../../base/errors.js';
-import { mountOf, mountTable, type MountEntry } from './mount-table.js';
+import { findMountOfPath, mountTable, type MountEntry } from './mount-table.js';
 
 /** A mount point with more directories than this is taken for one that is in use. */
 const EMPTY_DIRECTORIES_MAX = 10_000;
@@ -37,7 +37,7 @@ export async function holdsFiles(path: string): Promise<boolean> {
 /** Returns a bind mount whose source is in the bare directory, also if a mount covers that directory. */
 export async function findBindMountBelow(mountpoint: string): Promise<MountEntry | undefined> {
   const table = await mountTable();
-  const holder = mountOf(table, dirname(mountpoint));
+  const holder = findMountOfPath(table, dirname(mountpoint));
   if (holder === undefined) return undefined;
   const inside = join(holder.root, relative(holder.mountpoint, mountpoint), sep);
   return table.find(({ device, root }) => device === holder.device && root.startsWith(inside));

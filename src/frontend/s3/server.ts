@@ -1,6 +1,6 @@
 /** Starts the S3 server: the HTTP layer in front of the operations. */
 import { Authoriser } from './access/authoriser.js';
-import type { Handler } from './api/exchange.js';
+import type { S3Handler } from './api/exchange.js';
 import type { S3Server, S3ServerOptions } from './api/server.js';
 import { Hasher } from './hashing/hasher.js';
 import { listen } from './http/listener.js';
@@ -14,7 +14,7 @@ function tellsOfState({ status, s3Code }: S3Error): boolean {
   return status === 409 || status === 412 || s3Code === 'NoSuchKey' || s3Code === 'NoSuchUpload';
 }
 
-export function s3Handler(options: S3ServerOptions, hashing: Hasher): Handler {
+export function s3Handler(options: S3ServerOptions, hashing: Hasher): S3Handler {
   const { store, region, clock, random, encrypted = false, others, audit } = options;
   const context = {
     store,

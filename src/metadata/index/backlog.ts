@@ -1,6 +1,6 @@
 /** Counts the bytes that were appended to the log, and how many of them the durable replicas have applied. */
 import { KiB } from '../../base/limits.js';
-import { majorityOf } from '../../data/disk/identity/voters.js';
+import { majorityCount } from '../../data/disk/identity/voters.js';
 import type { QuorumLog } from '../quorum/api/quorum-log.js';
 
 /** One mark is kept for about this many bytes, which is the precision of `appliedBytes`. */
@@ -30,7 +30,7 @@ export class Backlog {
   get appliedBytes(): number {
     const positions = this.#log.voters().map(({ replicaPosition }) => replicaPosition);
     const applied =
-      positions.length === 0 ? Infinity : (positions.sort((a, b) => b - a)[majorityOf(positions.length) - 1] ?? 0);
+      positions.length === 0 ? Infinity : (positions.sort((a, b) => b - a)[majorityCount(positions.length) - 1] ?? 0);
     const first = this.#marks.findIndex(({ position }) => position > applied);
     this.#marks.splice(0, first < 0 ? this.#marks.length : first);
     return this.#marks[0]?.startBytes ?? this.#appendedBytes;

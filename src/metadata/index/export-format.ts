@@ -77,7 +77,7 @@ export class PartCipher {
   }
 }
 
-export function encodeHeader(about: ExportAbout, cipher?: MessageCipher): Buffer {
+export function encodeExportHeader(about: ExportAbout, cipher?: MessageCipher): Buffer {
   const { poolId, poolName, code, position, epoch, created } = about;
   const body = Buffer.from(JSON.stringify({ poolId, poolName, code, position, epoch, created }));
   const writer = new ByteWriter().bytes(MAGIC);
@@ -115,7 +115,7 @@ export function headerRestBytes(preamble: Buffer): number {
  * @param cipher the export must be sealed with its key. Without it, the export must be plain.
  * @throws DecodeError
  */
-export function decodeHeader(preamble: Buffer, rest: Buffer, cipher: MessageCipher | undefined): ExportAbout {
+export function decodeExportHeader(preamble: Buffer, rest: Buffer, cipher: MessageCipher | undefined): ExportAbout {
   const body = rest.subarray(0, rest.length - CHECKSUM_BYTES);
   if (!sameBytes(checksum(preamble, body), rest.subarray(body.length))) {
     throw new DecodeError('the header does not match its checksum');
@@ -179,7 +179,7 @@ export function encodeChunk(rows: readonly Row[], compressed = true, cipher?: Pa
   return { bytes: Buffer.concat([preamble.view(), sum, stored]), checksum: sum };
 }
 
-export function encodeTrailer(chunks: number, rows: number, chained: Uint8Array, cipher?: PartCipher): Buffer {
+export function encodeExportTrailer(chunks: number, rows: number, chained: Uint8Array, cipher?: PartCipher): Buffer {
   const preamble = new ByteWriter(PREAMBLE_BYTES).u8(TRAILER).u8(0).u16(0).u32(chunks).u64(rows);
   return Buffer.concat([
     preamble.view(),

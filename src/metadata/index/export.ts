@@ -11,11 +11,11 @@ import { OperatingError } from '../../base/errors.js';
 import {
   chain,
   decodeChunk,
-  decodeHeader,
+  decodeExportHeader,
   decodePreamble,
   encodeChunk,
-  encodeHeader,
-  encodeTrailer,
+  encodeExportHeader,
+  encodeExportTrailer,
   headerRestBytes,
   PartCipher,
   PREAMBLE_BYTES,
@@ -55,7 +55,7 @@ export async function* exportPages(
   pause: (rows: number) => Promise<void>,
   cipher?: MessageCipher,
 ): AsyncGenerator<Buffer, void, undefined> {
-  const header = encodeHeader(about, cipher);
+  const header = encodeExportHeader(about, cipher);
   const parts = cipher === undefined ? undefined : new PartCipher(cipher, header);
   yield header;
   let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
@@ -69,7 +69,7 @@ export async function* exportPages(
     yield chunk.bytes;
     await pause(count);
   }
-  yield encodeTrailer(chunks, count, chained, parts);
+  yield encodeExportTrailer(chunks, count, chained, parts);
 }
 
 /** Yields all rows in groups that are quick to compress, however large the rows are. */
@@ -147,7 +147,7 @@ export class ExportReader {
     try {
       const preamble = Buffer.from(await pieces.take(PREAMBLE_BYTES));
       const rest = await pieces.take(headerRestBytes(preamble));
-      const about = decodeHeader(preamble, rest, cipher);
+      const about = decodeExportHeader(preamble, rest, cipher);
       return new ExportReader(about, pieces, what, cipher === undefined ? undefined : new PartCipher(cipher, rest));
     } catch (error) {
       await pieces.close();

@@ -20,7 +20,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { QuorumLog } from '../quorum/api/quorum-log.js';
 import { Backlog } from './backlog.js';
 import { WRITES_BYTES_MAX } from './kv/entry.js';
-import type { Committed, IndexStore, IndexView, Range, Row, Transaction } from './api/index-store.js';
+import type { Committed, IndexStore, IndexView, IndexRange, Row, Transaction } from './api/index-store.js';
 import type { ReadableReplica } from './kv/readable-replica.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { INDEX_WAITERS_MAX } from '../../base/limits.js';
@@ -48,7 +48,7 @@ class LogTransaction implements Transaction {
     return own === undefined ? this.#working.get(key) : (own ?? undefined);
   }
 
-  scan(range: Range): Row[] {
+  scan(range: IndexRange): Row[] {
     assert(!this.ended, 'transaction used after its end');
     return this.writes.scan(range, (below) => this.#working.scan(below));
   }
@@ -106,7 +106,7 @@ class LogIndex implements IndexStore {
     return this.#working.get(key);
   }
 
-  scan(range: Range): Row[] {
+  scan(range: IndexRange): Row[] {
     return this.#working.scan(range);
   }
 

@@ -13,10 +13,10 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import type { Code } from '../../base/values/code.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
-import type { Member, Membership } from '../../data/disk/identity/membership.js';
-import { acknowledgementsFor, majorityOf } from '../../data/disk/identity/voters.js';
+import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
+import { acknowledgementsNeeded, majorityCount } from '../../data/disk/identity/voters.js';
 import type { QuorumLog, VoterChange } from './api/quorum-log.js';
-import { highestEpoch } from './format/voter-format.js';
+import { highestNamedEpoch } from './format/voter-format.js';
 import { surveyVoter } from './files/voter-reader.js';
 
 export interface ChangingPool {
@@ -25,14 +25,14 @@ export interface ChangingPool {
 }
 
 /** Returns the voters of a membership and the number of them that must sync an entry. */
-export function votersOf({ members, m }: Membership): VoterChange {
+export function describeVoters({ members, m }: Membership): VoterChange {
   const voters = members.filter(({ voter }) => voter).map(({ number }) => number);
-  return { voters, acknowledgements: acknowledgementsFor(voters.length, m) };
+  return { voters, acknowledgements: acknowledgementsNeeded(voters.length, m) };
 }
 
 /** Returns how many voters must be online for the pool to be writable. */
 export function votersNeeded(membership: Membership): number {
-  return majorityOf(votersOf(membership).voters.length);
+  return majorityCount(describeVoters(membership).voters.length);
 }
 
 /**
@@ -44,7 +44,7 @@ export function votersNeeded(membership: Membership): number {
  */
 export async function changeMembers(
   { log, disks }: ChangingPool,
-  members: readonly Member[],
+  members: readonly PoolMember[],
   code?: Code,
 ): Promise<void> {
   if (!log.writable) {
@@ -55,16 +55,17 @@ export async function changeMembers(
   if (log.external !== undefined) await log.external.prepareMembers(members);
   const before = disks.membership;
   const next: Membership = { ...before, ...code, epoch: log.epoch, members };
-  const joining = votersOf(next).voters.filter((number) => !votersOf(before).voters.includes(number));
-  const sameCount = votersOf(next).acknowledgements === votersOf(before).acknowledgements;
-  const same = sameCount && joining.length === 0 && votersOf(next).voters.length === votersOf(before).voters.length;
+  const joining = describeVoters(next).voters.filter((number) => !describeVoters(before).voters.includes(number));
+  const sameCount = describeVoters(next).acknowledgements === describeVoters(before).acknowledgements;
+  const same =
+    sameCount && joining.length === 0 && describeVoters(next).voters.length === describeVoters(before).voters.length;
   // An earlier change may have failed halfway, so first make sure that a majority of the current voters has every
   // entry.
-  if (!same) await log.changeVoters(votersOf(before));
+  if (!same) await log.changeVoters(describeVoters(before));
   for (const number of joining) await log.addLearner(number, diskOf(disks, number));
   await disks.changeMembership(next, (disk) => log.external?.confirm() ?? checkLeads(disk, log.epoch));
   if (same) return;
-  await log.changeVoters(votersOf(next));
+  await log.changeVoters(describeVoters(next));
 }
 
 function diskOf(disks: Pick<DiskSet, 'disk'>, number: DiskNumber): Disk {
@@ -80,7 +81,7 @@ function diskOf(disks: Pick<DiskSet, 'disk'>, number: DiskNumber): Disk {
 async function checkLeads(disk: Disk, epoch: number): Promise<void> {
   const names = await surveyVoter(disk);
   if (names === undefined) throw new OperatingError('EIO', 'its quorum files are gone', { disk: disk.directory });
-  const promised = highestEpoch({ ...names, marks: [], logs: [] });
+  const promised = highestNamedEpoch({ ...names, marks: [], logs: [] });
   if (promised > epoch) {
     throw new OperatingError('EROFS', `another process has opened this pool for writing (epoch ${promised})`);
   }

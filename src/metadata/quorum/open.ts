@@ -9,7 +9,7 @@ import type { ReplicaStore } from './api/state-machine.js';
 import {
   encodeMark,
   encodePromise,
-  highestEpoch,
+  highestNamedEpoch,
   markName,
   promiseName,
   QUORUM_DIRECTORY,
@@ -78,9 +78,9 @@ export async function setVoterAside(disk: Disk, epoch: number): Promise<string |
 }
 
 /** The highest epoch in the file names of a disk's voter directory, or 0 if there is no such directory. */
-export async function highestEpochOn(disk: Disk): Promise<number> {
+export async function readHighestEpoch(disk: Disk): Promise<number> {
   const names = await surveyVoter(disk);
-  return names === undefined ? 0 : highestEpoch(names);
+  return names === undefined ? 0 : highestNamedEpoch(names);
 }
 
 async function exists(disk: Disk): Promise<boolean> {

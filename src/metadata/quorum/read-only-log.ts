@@ -6,8 +6,8 @@
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../data/disk/device/disk.js';
-import { majorityOf } from '../../data/disk/identity/voters.js';
-import { outcomeOf, type AuditedPart, type AuditOptions } from './api/audit.js';
+import { majorityCount } from '../../data/disk/identity/voters.js';
+import { runVerification, type AuditedPart, type AuditOptions } from './api/audit.js';
 import { originPoint } from './api/point.js';
 import type { QuorumLog, QuorumOptions, VoterStatus } from './api/quorum-log.js';
 import { acceptsWrites } from './files/write-trial.js';
@@ -84,7 +84,7 @@ export class ReadOnlyLog implements QuorumLog {
   }
 
   async worthReopening(): Promise<boolean> {
-    const majority = majorityOf(this.#voters.length);
+    const majority = majorityCount(this.#voters.length);
     const disks = this.#voters.flatMap(({ number, state }) =>
       state === 'broken' ? [] : (this.#disks.get(number) ?? []),
     );
@@ -103,7 +103,10 @@ export class ReadOnlyLog implements QuorumLog {
     const parts = this.#voters.flatMap(({ number }) =>
       (['replica', 'log'] as const).map((part) => ({ part, disk: number, ...unverified })),
     );
-    return [...parts, { part: 'working-replica', disk: null, ...(await outcomeOf(() => this.#working.verify(pause))) }];
+    return [
+      ...parts,
+      { part: 'working-replica', disk: null, ...(await runVerification(() => this.#working.verify(pause))) },
+    ];
   }
 
   addLearner(): Promise<void> {

@@ -15,17 +15,17 @@ import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { plural } from '../../base/plural.js';
 import type { Disk } from '../../data/disk/device/disk.js';
-import { majorityOf } from '../../data/disk/identity/voters.js';
-import { outcomeOf } from './api/audit.js';
-import { History } from './history/history.js';
+import { majorityCount } from '../../data/disk/identity/voters.js';
+import { runVerification } from './api/audit.js';
+import { LogHistory } from './history/history.js';
 import { LeadingLog } from './leader/leading-log.js';
 import { compareAdvance, originPoint } from './api/point.js';
 import type { OpenedLog, QuorumOptions, VoterState, VoterStatus } from './api/quorum-log.js';
 import { ReadOnlyLog } from './read-only-log.js';
 import { recoverHistory, type ReadVoter } from './history/recovered-history.js';
-import { ReplicaHolder, replicasOn } from './history/replica-holder.js';
+import { ReplicaHolder, listContinuableReplicas } from './history/replica-holder.js';
 import type { LogPoint } from './api/state-machine.js';
-import { highestEpoch, type VoterIdentity, type VoterNames } from './format/voter-format.js';
+import { highestNamedEpoch, type VoterIdentity, type VoterNames } from './format/voter-format.js';
 import type { PreparedVoter } from './voters/voter-link.js';
 import { readVoter, surveyVoter, type VoterImage } from './files/voter-reader.js';
 import { writePromise } from './files/voter-writer.js';
@@ -48,7 +48,7 @@ class Attempt {
   constructor(options: QuorumOptions, reasons = new Map<number, string>()) {
     this.options = options;
     this.reasons = reasons;
-    this.majority = majorityOf(options.voters.length);
+    this.majority = majorityCount(options.voters.length);
   }
 
   get present(): Present[] {
@@ -91,7 +91,7 @@ class Attempt {
     });
     const others = await Promise.all((this.options.others ?? []).map((disk) => surveyVoter(disk).catch(ignoreFailure)));
     const seen = [...surveyed.map((voter) => voter.value), ...others.filter((names) => names !== undefined)];
-    this.highest = Math.max(0, ...seen.map(highestEpoch));
+    this.highest = Math.max(0, ...seen.map(highestNamedEpoch));
     this.#waitsFor = this.options.lineage?.conflict;
     if (this.#waitsFor !== undefined) return undefined;
     if (surveyed.filter((voter) => hasBasics(voter.value)).length < this.majority) return undefined;
@@ -166,7 +166,7 @@ class Attempt {
   /** Brings the voters and the working replica to the history and appends the first entry. */
   async take(
     log: LeadingLog,
-    history: History,
+    history: LogHistory,
     read: readonly (ReadVoter & Present)[],
     holders: ReadonlyMap<number, ReplicaHolder>,
   ): Promise<boolean> {
@@ -215,13 +215,13 @@ class Attempt {
         throw new OperatingError('EIO', 'no voter of the pool can be read', { hint: this.reason([]) });
       }
       let recovered = await recoverHistory(this.options, read, points);
-      let sources = replicasOn(recovered.history, [...holders.values()]);
+      let sources = listContinuableReplicas(recovered.history, [...holders.values()]);
       // A replica may be the only survivor, or be ahead of the surviving logs.
       const alone = furthest?.point !== undefined && compareAdvance(furthest.point, recovered.history.head) > 0;
       if (furthest?.point !== undefined && (alone || (sources.length === 0 && !recovered.history.reaches(0)))) {
         sources = [furthest];
         recovered = {
-          history: new History(furthest.point),
+          history: new LogHistory(furthest.point),
           covered: furthest.point.position,
           cutEntries: 0,
           journalEntries: 0,
@@ -277,7 +277,7 @@ async function dropDamaged(holders: Map<number, ReplicaHolder>): Promise<void> {
   for (const [number, holder] of holders) {
     if (
       holder.point === undefined ||
-      (await outcomeOf(() => holder.replica.verify(() => Promise.resolve()))).state !== 'damaged'
+      (await runVerification(() => holder.replica.verify(() => Promise.resolve()))).state !== 'damaged'
     ) {
       continue;
     }
@@ -296,7 +296,7 @@ function hasBasics(names: VoterNames): boolean {
 }
 
 /** Whether the voter can be brought up without copying a replica. Opening waits for such voters. */
-function isQuick(image: VoterImage, holder: ReplicaHolder, history: History): boolean {
+function isQuick(image: VoterImage, holder: ReplicaHolder, history: LogHistory): boolean {
   const { point } = holder;
   if (image.broken !== undefined || history.commonWith(image.table) === undefined || point === undefined) return false;
   return history.holds(point) && history.reaches(point.position) && point.position >= image.table.base.position;
@@ -308,7 +308,7 @@ function isQuick(image: VoterImage, holder: ReplicaHolder, history: History): bo
  */
 async function bringUpWorking(
   options: QuorumOptions,
-  history: History,
+  history: LogHistory,
   sources: readonly ReplicaHolder[],
 ): Promise<void> {
   const { working } = options;

@@ -52,4 +52,4 @@ export function nodeNotRunning(pool: string, { name }: ClusterSettings): Operati
 
 /** What the name of a cluster stands for in a command: all of its partitions, or partition 0 alone. */
 export const SCOPES = ['all', 'one'] as const;
-export type Scope = (typeof SCOPES)[number];
+export type ClusterNameScope = (typeof SCOPES)[number];

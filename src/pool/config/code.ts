@@ -20,7 +20,7 @@ export function defaultCode(disks: number): Code {
  * @param zones the zone of each disk; undefined means a zone of its own
  * @throws OperatingError EINVAL
  */
-export function checkCode(code: Code, zones: readonly (string | undefined)[]): void {
+export function checkCodeFitsDisks(code: Code, zones: readonly (string | undefined)[]): void {
   const needed = code.k + code.m;
   if (zones.length < needed) {
     throw new OperatingError(

@@ -12,16 +12,16 @@ import { systemRandom } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { newUuid } from '../../base/data/ids.js';
 import { createTemporary, makePrivateDirectory, otherOwner } from '../../base/owned-files.js';
-import { foldersOf, type Folders } from '../../base/user-folders.js';
+import { resolveUserFolders, type Folders } from '../../base/user-folders.js';
 
 /** statfs(2)'s f_type of tmpfs. */
 export const TMPFS_MAGIC = 0x01021994;
 
-export { foldersOf, type Folders };
+export { resolveUserFolders, type Folders };
 
 /** Returns the directories of the user who runs this process. */
 export function ownFolders(): Folders {
-  return foldersOf(process.env, ownUid());
+  return resolveUserFolders(process.env, ownUid());
 }
 
 /** Effective user id of this process. */

@@ -31,7 +31,7 @@ export function fstabLines(text: string): FstabLine[] {
 }
 
 /** Returns the lines of fstab(5) that mount this pool, or any pool if none is given. */
-export async function fstabLinesOf(pool: string | undefined, fstab = '/etc/fstab'): Promise<FstabLine[]> {
+export async function readFstabLines(pool: string | undefined, fstab = '/etc/fstab'): Promise<FstabLine[]> {
   const text = await readFile(fstab, 'utf8').catch(orElse(''));
   return fstabLines(text).filter(({ source, type }) => source === (pool ?? source) && /^(fuse\.)?ostraka$/.test(type));
 }

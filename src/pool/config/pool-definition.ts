@@ -237,7 +237,7 @@ export function following(definition: PoolDefinition, membership: Membership): P
 }
 
 /** Returns the definition with another directory for one member. */
-export function withDirectoryOf(definition: PoolDefinition, id: string, directory: string): PoolDefinition {
+export function withMemberDirectory(definition: PoolDefinition, id: string, directory: string): PoolDefinition {
   return {
     ...definition,
     members: definition.members.map((member) => (member.id === id ? { ...member, directory } : member)),

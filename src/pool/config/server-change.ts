@@ -33,7 +33,7 @@ function patched<T extends object>(before: T, patch: object): T {
 }
 
 /** @param change it must name only settings that this kind of server has */
-export function withChange<T extends Listening & Pick<S3Settings, 'limits'>>(before: T, change: ServerChange): T {
+export function withServerChange<T extends Listening & Pick<S3Settings, 'limits'>>(before: T, change: ServerChange): T {
   const limits = patched(before.limits ?? {}, change.limits ?? {});
   const hasLimits = Object.keys(limits).length > 0;
   return patched(before, { ...change, limits: hasLimits ? limits : null });

@@ -6,7 +6,7 @@ import * as v from 'valibot';
 import { about, text, type Infer } from '../../base/data/schemas.js';
 import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from './console-settings.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings, parseListen } from './s3-settings.js';
-import { serverChangeSchema, withChange } from './server-change.js';
+import { serverChangeSchema, withServerChange } from './server-change.js';
 
 export const serverSettingsSchema = v.strictObject({
   /** The directory that replaces the user's state directory for this pool. */
@@ -41,7 +41,7 @@ export function withServerOptions(
   const s3: S3Settings = { region: DEFAULT_REGION, signatureV2: false, ...before.s3, ...listen };
   const web: ConsoleSettings = { ...parseListen(DEFAULT_CONSOLE_LISTEN), ...before.console, ...console };
   return {
-    s3: withChange(withChange(s3, { tls }), changes?.s3 ?? {}),
-    console: withChange(withChange(web, { tls }), changes?.console ?? {}),
+    s3: withServerChange(withServerChange(s3, { tls }), changes?.s3 ?? {}),
+    console: withServerChange(withServerChange(web, { tls }), changes?.console ?? {}),
   };
 }

@@ -67,9 +67,9 @@ export const settingsSchema = v.strictObject({
 export type StoredSettings = v.InferOutput<typeof settingsSchema>;
 
 /** All settings, with defaults filled in. */
-export type Settings = { readonly [Key in keyof StoredSettings]-?: NonNullable<StoredSettings[Key]> };
+export type EffectiveSettings = { readonly [Key in keyof StoredSettings]-?: NonNullable<StoredSettings[Key]> };
 
-export const defaultSettings: Settings = {
+export const defaultSettings: EffectiveSettings = {
   durability: 'interval',
   commitIntervalMs: 1000,
   readCacheBytes: READ_CACHE_BYTES_MAX,
@@ -91,17 +91,17 @@ export const defaultSettings: Settings = {
  */
 export const newPoolSettings: StoredSettings = { uploadExpiryDays: 7, scrubIntervalMs: MONTHLY_SCRUB_MS };
 
-export function effectiveSettings(stored: StoredSettings): Settings {
+export function effectiveSettings(stored: StoredSettings): EffectiveSettings {
   return { ...defaultSettings, ...stored };
 }
 
 export const CACHE_FIELDS = ['readCacheBytes', 'uploadMemoryBytes'] as const;
 
 /** The default and the largest sizes of the caches on one machine. memory.ts chooses them. */
-export type CachePlan = Readonly<Record<'defaults' | 'most', Pick<Settings, (typeof CACHE_FIELDS)[number]>>>;
+export type CachePlan = Readonly<Record<'defaults' | 'most', Pick<EffectiveSettings, (typeof CACHE_FIELDS)[number]>>>;
 
 /** Settings travel with the disks, so one that is too large for this machine is lowered, and not refused. */
-export function settingsInForce(stored: StoredSettings, caches: CachePlan | undefined): Settings {
+export function settingsInForce(stored: StoredSettings, caches: CachePlan | undefined): EffectiveSettings {
   const settings = { ...defaultSettings, ...caches?.defaults, ...stored };
   for (const field of CACHE_FIELDS) settings[field] = Math.min(settings[field], caches?.most[field] ?? Infinity);
   return settings;
@@ -113,9 +113,9 @@ export function settingsInForce(stored: StoredSettings, caches: CachePlan | unde
  */
 export class LiveSettings implements NamespaceSettings {
   readonly writeBackBytesMax: number;
-  readonly #inForce: () => Settings;
+  readonly #inForce: () => EffectiveSettings;
 
-  constructor(inForce: () => Settings) {
+  constructor(inForce: () => EffectiveSettings) {
     this.#inForce = inForce;
     this.writeBackBytesMax = inForce().uploadMemoryBytes;
   }
@@ -138,13 +138,13 @@ export interface SettingKey {
   readonly key: string;
   /** The name in earlier releases. The index stores the setting under it, and JSON output has both names. */
   readonly alias?: string;
-  readonly field: keyof Settings;
+  readonly field: keyof EffectiveSettings;
   readonly summary: string;
   readonly values: string;
   /** Takes effect on a mounted pool at once. */
   readonly live: boolean;
   parse(text: string): StoredSettings;
-  format(settings: Settings): string;
+  format(settings: EffectiveSettings): string;
 }
 
 function durationMs(text: string): number | undefined {
@@ -320,7 +320,7 @@ export const settingKeys: readonly SettingKey[] = [
 ];
 
 /** Returns the settings as text, under each name that can be typed. */
-export function settingsByName(keys: readonly SettingKey[], settings: Settings): Record<string, string> {
+export function settingsByName(keys: readonly SettingKey[], settings: EffectiveSettings): Record<string, string> {
   return Object.fromEntries(
     keys.flatMap((key) => [key.key, key.alias ?? key.key].map((name) => [name, key.format(settings)])),
   );
@@ -330,7 +330,7 @@ export function settingsByName(keys: readonly SettingKey[], settings: Settings):
  * Returns the setting with this name.
  * @throws OperatingError EINVAL with a list of the valid names
  */
-export function settingKey(name: string): SettingKey {
+export function findSetting(name: string): SettingKey {
   const found = settingKeys.find((key) => key.key === name || key.alias === name);
   if (found === undefined) {
     throw new OperatingError('EINVAL', `there is no setting "${name}"`, {

@@ -5,7 +5,7 @@ import { isAbsolute, join, resolve } from 'node:path';
 import { orElse } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import { ownUid } from './folders.js';
-import { fstabLinesOf } from './fstab.js';
+import { readFstabLines } from './fstab.js';
 import { clusterOfPartition } from './partition-name.js';
 
 /** Returns the names of a pool's units. */
@@ -66,7 +66,7 @@ export interface BootState {
 export async function readBootState(pool: string): Promise<BootState | undefined> {
   if (!(await isManaged())) return undefined;
   const { service } = unitNames(pool);
-  const fstab = await fstabLinesOf(pool);
+  const fstab = await readFstabLines(pool);
   const isInFstab = fstab.some(({ options }) => !options.includes('noauto'));
   const hasService = await isWanted(ownUid() === 0 ? 'multi-user' : 'default', service);
   return { startsPool: hasService || isInFstab, startsScrubTimer: await hasScrubTimer(pool) };

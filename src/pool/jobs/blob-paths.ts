@@ -1,15 +1,15 @@
 /** Names the files that have data in given blobs, in the live tree and in snapshots. */
 import type { Clock } from '../../base/async/clock.js';
-import { DecodeError, attempt } from '../../base/data/bytes.js';
+import { DecodeError, tryDecode } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
-import { filesOfBlobs, type BlobUser } from '../../engine/durability/check/files.js';
+import { findBlobOwners, type BlobOwner } from '../../engine/durability/check/files.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { decodeSnapshot, snapshotKey } from '../../metadata/index/schema/snapshot-rows.js';
 import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
 import { toBytes } from '../../engine/objects/keys.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
 import { StatePaths } from '../../engine/history/snapshots/state-paths.js';
-import { nameOf } from '../../engine/namespace/transactions/entry-names.js';
+import { findEntryName } from '../../engine/namespace/transactions/entry-names.js';
 import { pathsByInode } from './inode-paths.js';
 
 export interface NamedFile {
@@ -25,7 +25,7 @@ export async function namedFilesOfBlobs(
   blobs: ReadonlySet<BlobId>,
   most: number,
 ): Promise<Map<BlobId, NamedFile[]>> {
-  const users = await filesOfBlobs({ view: index, pause: () => clock.yield() }, blobs);
+  const users = await findBlobOwners({ view: index, pause: () => clock.yield() }, blobs);
   const inos = [...users.values()].flatMap((all) =>
     all.slice(0, most).flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : [])),
   );
@@ -48,17 +48,17 @@ export async function namedFilesOfBlobs(
 export async function pathInSnapshot(
   index: IndexStore,
   clock: Clock,
-  { ino, snapshot: id = 0 }: BlobUser,
+  { ino, snapshot: id = 0 }: BlobOwner,
 ): Promise<string | undefined> {
   const key = snapshotKey(id);
   const value = await index.get(key);
-  const snapshot = value && attempt(() => decodeSnapshot({ key, value }));
+  const snapshot = value && tryDecode(() => decodeSnapshot({ key, value }));
   if (snapshot === undefined || snapshot.deleted) return undefined;
   const top = `${CONTROL_NAME}/snapshots/${toBytes(snapshot.name)}`;
   const state = new SavedState(index, snapshot, clock);
   try {
     const row = await state.inode(ino);
-    const name = row && (await nameOf(state, row));
+    const name = row && (await findEntryName(state, row));
     const path =
       row && name !== undefined ? await new StatePaths(state, clock).pathOf({ parent: row.parent, name }) : undefined;
     if (path !== undefined) return [top, ...path].join('/');

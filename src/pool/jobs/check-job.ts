@@ -8,24 +8,24 @@ import { OperatingError } from '../../base/errors.js';
 import {
   check,
   repair,
-  type CheckOptions,
+  type PoolCheckOptions,
   type CheckPhase,
   type CheckReport,
 } from '../../engine/durability/check/check.js';
-import type { Finding, FindingCode } from '../../engine/durability/check/finding.js';
+import type { CheckFinding, FindingCode } from '../../engine/durability/check/finding.js';
 import type { JobContext, JobKind, JobOptions } from '../../engine/durability/jobs/job.js';
 import type { MetadataAudit } from '../../engine/durability/metadata/metadata-audit.js';
 import type { MetadataReport } from '../../engine/durability/metadata/report.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { namedFilesOfBlobs } from './blob-paths.js';
-import { checkMetadata, type CheckedMetadata } from './check-metadata.js';
+import { checkPoolMetadata, type CheckedMetadata } from './check-metadata.js';
 import { pathsByInode } from './inode-paths.js';
 
 /** How much of each record is read: nothing, its header, or all of it. */
 export type CheckDepth = 'none' | 'headers' | 'frames';
 
 /** A finding as the command shows it. */
-export interface FindingReport extends Omit<Finding, 'code'> {
+export interface FindingReport extends Omit<CheckFinding, 'code'> {
   readonly code: FindingCode | 'metadata';
   /**
    * The affected files, relative to the mount point, with one character for each byte. A blob can belong to several
@@ -35,7 +35,7 @@ export interface FindingReport extends Omit<Finding, 'code'> {
 }
 
 /** The result of a check job. */
-export interface CheckResult {
+export interface PoolCheckResult {
   readonly position: number;
   readonly rows: number;
   readonly records: CheckReport['records'] | null;
@@ -149,13 +149,13 @@ export class CheckJob {
     return { depth, repair: wantsRepair, says: says === true };
   }
 
-  async #run(context: JobContext): Promise<CheckResult> {
+  async #run(context: JobContext): Promise<PoolCheckResult> {
     const { depth, repair: wantsRepair, says } = this.#checkOptions(context.options);
     const { index, storage, namespace, diskSet, clock } = this.#options;
     const { metadataStore, loans } = namespace;
     const { progress } = context;
     const { members } = diskSet.membership;
-    const options: CheckOptions = {
+    const options: PoolCheckOptions = {
       index,
       clock,
       loans,
@@ -183,13 +183,14 @@ export class CheckJob {
       this.#lists.steps = [...this.#lists.steps, ...steps];
       if (says) await this.#untilStepsFetched();
     };
-    const metadata = await checkMetadata(this.#options.metadata, context, wantsRepair ? announce : undefined);
+    const metadata = await checkPoolMetadata(this.#options.metadata, context, wantsRepair ? announce : undefined);
     if (!wantsRepair) {
       const report = await check(options);
       this.#lists.found = [...metadata.found, ...(await this.#withPaths(report.findings))];
       return result(report, metadata, 0, report.total);
     }
-    const announceSteps = async (steps: readonly Finding[]): Promise<void> => announce(await this.#withPaths(steps));
+    const announceSteps = async (steps: readonly CheckFinding[]): Promise<void> =>
+      announce(await this.#withPaths(steps));
     // Restoring this backup undoes the repair.
     progress.message = 'backing up the index';
     await this.#options.backUp();
@@ -208,7 +209,7 @@ export class CheckJob {
   }
 
   /** Adds the paths of the affected files to findings. A file without a name adds none. */
-  async #withPaths(findings: readonly Finding[]): Promise<FindingReport[]> {
+  async #withPaths(findings: readonly CheckFinding[]): Promise<FindingReport[]> {
     const { index, clock } = this.#options;
     const blobs = new Set(findings.flatMap(({ blob, ino }) => (blob !== undefined && ino === undefined ? [blob] : [])));
     const files = await namedFilesOfBlobs(index, clock, blobs, PATHS_MAX);
@@ -238,7 +239,7 @@ function result(
   metadata: CheckedMetadata,
   repaired: number,
   left: number,
-): CheckResult {
+): PoolCheckResult {
   const found = metadata.found.length;
   return {
     position,

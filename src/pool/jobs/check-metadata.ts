@@ -1,17 +1,17 @@
 /**
  * The part of a check that concerns the pool's metadata files: runs the audit, and turns what it reports into findings.
  */
-import type { Finding } from '../../engine/durability/check/finding.js';
+import type { CheckFinding } from '../../engine/durability/check/finding.js';
 import type { JobContext } from '../../engine/durability/jobs/job.js';
 import type { MetadataAudit } from '../../engine/durability/metadata/metadata-audit.js';
 import {
   describeItem,
-  reportOf,
+  buildMetadataReport,
   type MetadataItem,
   type MetadataReport,
 } from '../../engine/durability/metadata/report.js';
 
-export interface MetadataFinding extends Omit<Finding, 'code'> {
+export interface MetadataFinding extends Omit<CheckFinding, 'code'> {
   readonly code: 'metadata';
   readonly paths: readonly [];
 }
@@ -24,7 +24,7 @@ export interface CheckedMetadata {
 }
 
 /** @param announce is given the repairs before they are made; without it nothing is repaired */
-export async function checkMetadata(
+export async function checkPoolMetadata(
   audit: Pick<MetadataAudit, 'run'>,
   context: JobContext,
   announce?: (steps: readonly MetadataFinding[]) => Promise<void>,
@@ -34,12 +34,12 @@ export async function checkMetadata(
   const before = await audit.run({ repair: false, pause });
   const found = findingsOf(before, 'damaged');
   if (announce === undefined || found.length === 0) {
-    return { report: reportOf(before), found, repaired: [], left: found };
+    return { report: buildMetadataReport(before), found, repaired: [], left: found };
   }
   await announce(found);
   const after = await audit.run({ repair: true, pause });
   return {
-    report: reportOf(after),
+    report: buildMetadataReport(after),
     found,
     repaired: findingsOf(after, 'repaired'),
     left: findingsOf(after, 'damaged'),

@@ -22,7 +22,7 @@ import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { takesWrites } from '../../data/disk/disk-set.js';
 import type { Membership } from '../../data/disk/identity/membership.js';
-import { recordBytesOf } from '../../data/storage/format/record.js';
+import { bytesPerRecord } from '../../data/storage/format/record.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { DeadShards, RebuildAllowance } from '../../engine/durability/repair/dead-shards.js';
 import type { HealResult } from '../../engine/durability/repair/heal.js';
@@ -36,7 +36,7 @@ import {
   takesAnotherShard,
   withOtherPools,
   type DiskUse,
-  type Obstacle,
+  type RebuildObstacle,
   type RebuildScene,
 } from '../members/rebuild-obstacles.js';
 import type { CountedContents, DiskContents } from './disk-contents.js';
@@ -70,7 +70,7 @@ export interface Rebuild {
 /** What was decided about a dead disk. */
 interface Plan {
   /** The classes whose codes do not fit on the other disks. */
-  readonly obstacles: readonly Obstacle[];
+  readonly obstacles: readonly RebuildObstacle[];
   /** The disk has shards, and heal may rebuild some. */
   readonly hasWork: boolean;
 }
@@ -200,7 +200,7 @@ export class DeadDisks implements DeadShards {
     const { namespace, storage } = this.#options;
     const { name } = namespace.classes.defined.get(location.storageClass);
     const roomBytes = storage.roomBytes(headroomShare);
-    const recordBytes = recordBytesOf(location.bytes, location.k);
+    const recordBytes = bytesPerRecord(location.bytes, location.k);
     const scene = this.#scene;
     const disks = location.shards.map(({ disk }) => disk);
     // The disks that have the blob's other shards need no room.
@@ -216,7 +216,9 @@ export class DeadDisks implements DeadShards {
    * counted yet or a shared disk does not answer. A rebuild must fit with the headroom left.
    * @param shared the file system of each disk that another pool uses too
    */
-  async outlook(shared: ReadonlyMap<DiskNumber, string> = new Map()): Promise<Map<DiskNumber, Obstacle[]> | undefined> {
+  async outlook(
+    shared: ReadonlyMap<DiskNumber, string> = new Map(),
+  ): Promise<Map<DiskNumber, RebuildObstacle[]> | undefined> {
     const counted = await this.#options.contents.current();
     if (counted === undefined) return undefined;
     const ownUse = await this.#measure(counted);

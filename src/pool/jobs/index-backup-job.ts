@@ -18,7 +18,7 @@ import { aboutBackup, backupCopies, type BackupCopy } from '../../engine/durabil
 import {
   backupDate,
   backupName,
-  BackupWriter,
+  IndexBackupWriter,
   expireBackups,
   listBackups,
   readBackup,
@@ -30,14 +30,14 @@ import { exportRows } from '../../metadata/index/export.js';
 import type { IndexView } from '../../metadata/index/api/index-store.js';
 import type { KeptBlobs } from '../../engine/namespace/content/kept-blobs.js';
 import { renameDurably } from '../config/folders.js';
-import type { Settings } from '../config/settings.js';
+import type { EffectiveSettings } from '../config/settings.js';
 import { type ComparisonOptions, equalsIndex } from './index-comparison.js';
 
 export interface BackupJobsOptions extends Pick<ServiceDependencies, 'index' | 'diskSet' | 'clock' | 'log'> {
   readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
   /** Encrypts the backups and exports of an encrypted pool. */
   readonly cipher?: MessageCipher | undefined;
-  readonly settings: () => Pick<Settings, 'snapshotIntervalMs' | 'snapshotKeep'>;
+  readonly settings: () => Pick<EffectiveSettings, 'snapshotIntervalMs' | 'snapshotKeep'>;
 }
 
 /** The result of a backup job. */
@@ -57,7 +57,7 @@ export interface ExportResult {
   readonly bytes: number;
 }
 
-export type Comparison = Pick<ComparisonOptions, 'isStopped'>;
+export type IndexComparison = Pick<ComparisonOptions, 'isStopped'>;
 
 interface Listed {
   readonly disk?: Disk;
@@ -99,7 +99,7 @@ export class BackupJobs {
   /** When the index was last found to equal its newest backup, in seconds since 1970, and its log position then. */
   unchanged: { readonly seconds: number; readonly position: number } | undefined;
   readonly #options: BackupJobsOptions;
-  readonly #writer = new BackupWriter();
+  readonly #writer = new IndexBackupWriter();
   /** The last backup of `renew`, and when the first one that it has replaced was written. */
   #renewed: { readonly name: string; readonly sinceMs: number } | undefined;
   /** Why the last backup failed, or lacks a copy. */
@@ -145,7 +145,7 @@ export class BackupJobs {
    * Lists the backups, unless the last listing has found a recent one.
    * @param comparison with it, no backup is due if it would equal the newest
    */
-  async isDue(comparison?: Comparison): Promise<boolean> {
+  async isDue(comparison?: IndexComparison): Promise<boolean> {
     const { index, clock } = this.#options;
     const now = clock.now().seconds;
     const position = index.headPosition;
@@ -170,7 +170,7 @@ export class BackupJobs {
    * Returns true if the newest index backup equals the index and has enough copies. It reads every copy, because a new
    * backup would have replaced a damaged one (I15).
    */
-  async #equalsNewest({ isStopped }: Comparison): Promise<boolean> {
+  async #equalsNewest({ isStopped }: IndexComparison): Promise<boolean> {
     const copies = await this.#newestCopies();
     const [newest] = copies;
     const nowSeconds = this.#options.clock.now().seconds;
@@ -289,8 +289,8 @@ export class BackupJobs {
   }
 
   /**
-   * Writes a backup, and repeats it at once on the other disks if a failing or full disk has cost it a copy. A full disk
-   * may gain space only through this backup (I18). Each repetition leaves out at least one more disk.
+   * Writes a backup, and repeats it at once on the other disks if a failing or full disk has cost it a copy. A full
+   * disk may gain space only through this backup (I18). Each repetition leaves out at least one more disk.
    */
   async #writeOnWorkingDisks(newCounted: () => Counted, urgent: boolean): Promise<BackupResult> {
     const failed = new Set<Disk>();

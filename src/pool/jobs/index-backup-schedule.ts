@@ -10,7 +10,7 @@ import type { Task } from '../../base/tasks/task.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
 import { BACKUP_FIRST_MS, BACKUP_POLL_MS, BACKUP_STOP_MS } from '../limits.js';
-import type { BackupJobs, Comparison } from './index-backup-job.js';
+import type { BackupJobs, IndexComparison } from './index-backup-job.js';
 import type { JobRunner } from './jobs.js';
 
 const POLL_MS = 20;
@@ -71,7 +71,7 @@ export class IndexBackupSchedule {
    * @param sparesEmpty the backup of an empty pool would put off that of its first files for a whole interval
    * @param comparison a daemon that is stopping gives none, or each command on a closed pool would repeat it
    */
-  async #startIfDue(sparesEmpty: boolean, comparison?: Comparison): Promise<void> {
+  async #startIfDue(sparesEmpty: boolean, comparison?: IndexComparison): Promise<void> {
     const { index, backups, jobs } = this.#options;
     const isSpared = sparesEmpty && (await index.scan(tableRange(TABLES.inode, 2))).length < 2;
     // Only a new backup ends the report of a job that has failed.

@@ -4,8 +4,8 @@
  * each page.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { attempt } from '../../base/data/bytes.js';
-import type { IndexStore, Range } from '../../metadata/index/api/index-store.js';
+import { tryDecode } from '../../base/data/bytes.js';
+import type { IndexStore, IndexRange } from '../../metadata/index/api/index-store.js';
 import { KeyReader } from '../../metadata/index/kv/keys.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import { decodeDirent } from '../../metadata/index/schema/dirent-row.js';
@@ -30,7 +30,7 @@ interface Name {
 async function findNames(
   index: Readable,
   clock: Pick<Clock, 'yield'>,
-  range: Range,
+  range: IndexRange,
   wanted: ReadonlySet<number>,
 ): Promise<Map<number, Name>> {
   const found = new Map<number, Name>();
@@ -104,7 +104,7 @@ export async function directoryPaths(
  * Returns one path for each file that has a name, relative to the mount point, with one character for each byte.
  * @param inos at most a few thousand
  */
-export async function pathsOf(
+export async function findInodePaths(
   index: Readable,
   clock: Pick<Clock, 'yield'>,
   inos: readonly number[],
@@ -112,7 +112,7 @@ export async function pathsOf(
   return [...(await pathsByInode(index, clock, inos)).values()];
 }
 
-/** Like `pathsOf`, but keyed by inode. The root's path is '', and that of an older version ends with its id. */
+/** Like `findInodePaths`, but keyed by inode. The root's path is '', and that of an older version ends with its id. */
 export async function pathsByInode(
   index: Readable,
   clock: Pick<Clock, 'yield'>,
@@ -134,7 +134,7 @@ export async function pathsByInode(
   for (const ino of inos) {
     const key = versionLinkKey(ino);
     const value = paths.has(ino) ? undefined : await index.get(key);
-    const version = value && attempt(() => decodeVersionLink({ key, value }));
+    const version = value && tryDecode(() => decodeVersionLink({ key, value }));
     if (version === undefined) continue;
     if (!folders.has(version.bucket)) folders.set(version.bucket, await directoryPath(index, clock, version.bucket));
     const folder = folders.get(version.bucket);

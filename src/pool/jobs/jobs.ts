@@ -24,7 +24,7 @@ import {
   type JobOptions,
 } from '../../engine/durability/jobs/job.js';
 import { PRIORITIES } from '../../engine/durability/jobs/priority.js';
-import { Progress, type Job, type JobRun } from '../../engine/durability/jobs/progress.js';
+import { JobCounters, type JobStatus, type JobRun } from '../../engine/durability/jobs/progress.js';
 import { readOnlyError } from '../../metadata/index/api/index-store.js';
 import { JOB_OPTIONS_LENGTH_MAX, JOB_SAVE_INTERVAL_MS } from '../limits.js';
 import { JobStore } from './job-store.js';
@@ -34,7 +34,7 @@ export type JobAction = 'start' | 'pause' | 'resume' | 'cancel' | 'status';
 
 /** The answer to a `job` request. */
 export interface JobAnswer {
-  readonly job: Job;
+  readonly job: JobStatus;
   /** Newest first. */
   readonly history: readonly JobRun[];
 }
@@ -42,7 +42,7 @@ export interface JobAnswer {
 /** A run in progress. */
 interface Run {
   readonly kind: JobKind;
-  readonly progress: Progress;
+  readonly progress: JobCounters;
   readonly startedAt: number;
   options: JobOptions;
   cursor: unknown;
@@ -179,7 +179,7 @@ export class JobRunner {
     return this.#runs.has(name);
   }
 
-  status(name: string): Job {
+  status(name: string): JobStatus {
     this.#kind(name);
     const run = this.#runs.get(name);
     const last = this.#store.runs(name)[0];
@@ -217,7 +217,7 @@ export class JobRunner {
   }
 
   /** All kinds, in the order in which they were registered. */
-  all(): Job[] {
+  all(): JobStatus[] {
     return [...this.#kinds.keys()].map((kind) => this.status(kind));
   }
 
@@ -278,7 +278,7 @@ export class JobRunner {
   }
 
   #newRun(kind: JobKind, options: JobOptions, startedAt: number): Run {
-    const progress = new Progress(this.#options.clock);
+    const progress = new JobCounters(this.#options.clock);
     const ended = Promise.resolve();
     const common = {
       kind,

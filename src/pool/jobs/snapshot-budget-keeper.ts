@@ -14,7 +14,7 @@ import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { Need } from '../../engine/namespace/content/space.js';
 import { BUDGET_EXCESS_SHARE_MIN, BUDGET_NEAR_AFTER_MS, BUDGET_RELEASE_WAIT_MS, BUDGET_REVIEW_MS } from '../limits.js';
-import { type Budget, excessOf, isBudgetOn, isNearBudget, type SpaceUse } from './snapshot-budget.js';
+import { type SnapshotBudget, budgetExcess, isBudgetEnabled, isNearBudget, type SpaceUse } from './snapshot-budget.js';
 import { SnapshotLifetimes } from './snapshot-lifetimes.js';
 import type { SnapshotNotes } from './snapshot-notes.js';
 import { activePeriods, type Schedule } from './snapshot-schedule.js';
@@ -30,7 +30,7 @@ export interface BudgetedPool {
 export interface BudgetedSchedule {
   readonly notes: SnapshotNotes;
   schedule(): Promise<Schedule>;
-  budget(): Promise<Budget>;
+  budget(): Promise<SnapshotBudget>;
   /** Returns the size of the files in a snapshot that is taken now. */
   presentSize(): Promise<number>;
   /** Returns the ids of the snapshots that backups, streams and restores need. */
@@ -85,7 +85,7 @@ export class BudgetKeeper {
     this.#fruitless = undefined;
   }
 
-  async standing(budget: Budget): Promise<BudgetStanding> {
+  async standing(budget: SnapshotBudget): Promise<BudgetStanding> {
     const use = await this.#use();
     const snapshots = this.pool.namespace.snapshots.all();
     const hasGivenWay = this.clock.monotonicMs() - this.#gaveWayMs < BUDGET_NEAR_AFTER_MS;
@@ -131,11 +131,11 @@ export class BudgetKeeper {
   }
 
   /** Returns the budget, unless no snapshot may give way now. */
-  async #activeBudget(): Promise<Budget | undefined> {
+  async #activeBudget(): Promise<SnapshotBudget | undefined> {
     const { scheduler } = this;
     if (scheduler.stopped() || this.pool.namespace.gate.refusal('deletes') !== undefined) return undefined;
     const budget = await scheduler.budget();
-    const isOn = isBudgetOn(budget) && activePeriods(await scheduler.schedule()).length > 0;
+    const isOn = isBudgetEnabled(budget) && activePeriods(await scheduler.schedule()).length > 0;
     return isOn ? budget : undefined;
   }
 
@@ -199,7 +199,7 @@ export class BudgetKeeper {
   }
 
   /** Returns undefined while the snapshots change, and if the pool is closing. */
-  async #plan(budget: Budget, storageClass: number | undefined): Promise<Thinning<Snapshot> | undefined> {
+  async #plan(budget: SnapshotBudget, storageClass: number | undefined): Promise<Thinning<Snapshot> | undefined> {
     const { snapshots, space, metadataStore } = this.pool.namespace;
     const { notes } = this.scheduler;
     await notes.load();
@@ -241,8 +241,8 @@ export class BudgetKeeper {
 }
 
 /** Without history, a lack of free space is not the schedule's concern. */
-function goalsOf(budget: Budget, use: SpaceUse): Goal[] {
-  const { overLimitBytes, underFloorBytes } = excessOf(budget, use);
+function goalsOf(budget: SnapshotBudget, use: SpaceUse): Goal[] {
+  const { overLimitBytes, underFloorBytes } = budgetExcess(budget, use);
   const goals: Goal[] = [
     { cause: 'min-free', bytes: underFloorBytes, storageClass: 0 },
     { cause: 'max-history', bytes: overLimitBytes, storageClass: undefined },

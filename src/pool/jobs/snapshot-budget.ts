@@ -6,7 +6,7 @@ import { formatExactBytes, parseSize } from '../../base/values/size.js';
 import { BUDGET_NEAR_FREE_SHARE, BUDGET_NEAR_HISTORY_SHARE } from '../limits.js';
 
 /** An amount is a share of the usable space ("15%"), a size ("512MiB"), or "none". The field names are stable. */
-export interface Budget {
+export interface SnapshotBudget {
   /** The most space that snapshots may take. */
   readonly max_history: string;
   /** The free space below which snapshots give way. */
@@ -15,15 +15,16 @@ export interface Budget {
   readonly rewrite_guard: boolean;
 }
 
-export type BudgetChange = { readonly [Field in keyof Budget]?: Budget[Field] | undefined };
+export type BudgetChange = { readonly [Field in keyof SnapshotBudget]?: SnapshotBudget[Field] | undefined };
 
 const NONE = 'none';
 
 /** The floor is where the alert about low space ends, so history alone does not raise that alert. */
-export const DEFAULT_BUDGET: Budget = { max_history: '50%', min_free: '15%', rewrite_guard: true };
-export const NO_BUDGET: Budget = { max_history: NONE, min_free: NONE, rewrite_guard: true };
+export const DEFAULT_BUDGET: SnapshotBudget = { max_history: '50%', min_free: '15%', rewrite_guard: true };
+export const NO_BUDGET: SnapshotBudget = { max_history: NONE, min_free: NONE, rewrite_guard: true };
 
-export const isBudgetOn = (budget: Budget): boolean => budget.max_history !== NONE || budget.min_free !== NONE;
+export const isBudgetEnabled = (budget: SnapshotBudget): boolean =>
+  budget.max_history !== NONE || budget.min_free !== NONE;
 
 /**
  * Returns the stored form of an amount. A number needs its unit, because "20" would be taken for bytes where percent
@@ -45,7 +46,7 @@ export function parseAmount(text: string, name: string): string {
 }
 
 /** @throws OperatingError EINVAL */
-export function changedBudget(present: Budget, change: BudgetChange): Budget {
+export function changedBudget(present: SnapshotBudget, change: BudgetChange): SnapshotBudget {
   return {
     max_history: parseAmount(change.max_history ?? present.max_history, 'the limit on history'),
     min_free: parseAmount(change.min_free ?? present.min_free, 'the floor of free space'),
@@ -54,13 +55,13 @@ export function changedBudget(present: Budget, change: BudgetChange): Budget {
 }
 
 /** Returns the stored form: "max-history=50% min-free=15% rewrite-guard=on". */
-export function formatBudget(budget: Budget): string {
+export function formatBudget(budget: SnapshotBudget): string {
   const guard = budget.rewrite_guard ? 'on' : 'off';
   return `max-history=${budget.max_history} min-free=${budget.min_free} rewrite-guard=${guard}`;
 }
 
 /** A word that this release does not know may protect snapshots, so it is refused. @throws DecodeError */
-export function parseBudget(text: string): Budget {
+export function parseBudget(text: string): SnapshotBudget {
   const [, history, free, guard] = /^max-history=(\S+) min-free=(\S+) rewrite-guard=(on|off)$/.exec(text) ?? [];
   const stored = { max_history: history ?? '', min_free: free ?? '', rewrite_guard: guard === 'on' };
   try {
@@ -91,16 +92,16 @@ export interface Excess {
   readonly underFloorBytes: number;
 }
 
-export function excessOf(budget: Budget, { usableBytes, freeBytes, historyBytes }: SpaceUse): Excess {
+export function budgetExcess(budget: SnapshotBudget, { usableBytes, freeBytes, historyBytes }: SpaceUse): Excess {
   const limitBytes = bytesOfAmount(budget.max_history, usableBytes) ?? Infinity;
   const floorBytes = bytesOfAmount(budget.min_free, usableBytes) ?? -Infinity;
   return { overLimitBytes: historyBytes - limitBytes, underFloorBytes: floorBytes - freeBytes };
 }
 
 /** Returns true if the budget is exceeded, or a little more history would exceed it. */
-export function isNearBudget(budget: Budget, use: SpaceUse): boolean {
+export function isNearBudget(budget: SnapshotBudget, use: SpaceUse): boolean {
   const limitBytes = bytesOfAmount(budget.max_history, use.usableBytes) ?? Infinity;
-  const aboveFloorBytes = -excessOf(budget, use).underFloorBytes;
+  const aboveFloorBytes = -budgetExcess(budget, use).underFloorBytes;
   const isNearLimit = use.historyBytes > BUDGET_NEAR_HISTORY_SHARE * limitBytes;
   return isNearLimit || aboveFloorBytes < BUDGET_NEAR_FREE_SHARE * use.usableBytes;
 }

@@ -9,9 +9,9 @@ import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { extentOfRow, type ContentId } from '../../engine/namespace/content/content.js';
-import { savedContent, unsavedIn } from '../../engine/namespace/content/saved-ranges.js';
-import { storedBytesOf } from '../../engine/namespace/transactions/blob-usage.js';
-import { usageOf } from '../../engine/namespace/transactions/usage-change.js';
+import { savedContent, findUnsavedRanges } from '../../engine/namespace/content/saved-ranges.js';
+import { estimateStoredBytes } from '../../engine/namespace/transactions/blob-usage.js';
+import { readBlobUsage } from '../../engine/namespace/transactions/usage-change.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import type { Extent } from '../../metadata/index/schema/extent-row.js';
 import { changeKey, parseChangeKey, parseContentKey } from '../../metadata/index/schema/snapshot-rows.js';
@@ -123,7 +123,7 @@ export class SnapshotLifetimes {
     const middle = { start, end: start + 1 };
     for (let firstId = lastId; ;) {
       const { spans } = await metadataStore.exclusively(() =>
-        unsavedIn(metadataStore.index, metadataStore.snapshots, content, middle, firstId),
+        findUnsavedRanges(metadataStore.index, metadataStore.snapshots, content, middle, firstId),
       );
       await this.#pace();
       const [older] = spans;
@@ -137,10 +137,10 @@ export class SnapshotLifetimes {
     if (extent.kind === 'inline') return { share: 1, storageClass: undefined };
     const { metadataStore, meter } = this.namespace;
     await meter.measureIfOutdated(extent.blob);
-    const usage = await usageOf(metadataStore.index, extent.blob);
+    const usage = await readBlobUsage(metadataStore.index, extent.blob);
     if (usage === undefined) return { share: 0, storageClass: undefined };
     const ownBytes = Math.min(extent.bytes, usage.historyBytes);
-    return { share: storedBytesOf(usage, ownBytes) / extent.bytes, storageClass: usage.storageClass };
+    return { share: estimateStoredBytes(usage, ownBytes) / extent.bytes, storageClass: usage.storageClass };
   }
 
   async #pace(): Promise<void> {

@@ -5,14 +5,14 @@
  */
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
-import { attempt } from '../../base/data/bytes.js';
+import { tryDecode } from '../../base/data/bytes.js';
 import { count, text } from '../../base/data/schemas.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
-import { decodeSetting, encodeSetting, settingKey } from '../../metadata/index/schema/pool-rows.js';
+import { decodeSetting, encodeSetting, settingRowKey } from '../../metadata/index/schema/pool-rows.js';
 import { NOTED_SIZES_MAX, NOTED_SKIPS_MAX } from '../limits.js';
 
-const notesKey = (): Buffer => settingKey('.schedule-notes');
+const notesKey = (): Buffer => settingRowKey('.schedule-notes');
 
 const byIdSchema = v.array(v.tuple([count, count]));
 const rowSchema = v.pipe(text, v.parseJson(), v.object({ sizes: byIdSchema, skips: byIdSchema }));
@@ -31,7 +31,7 @@ export class SnapshotNotes {
     const value = this.#isLoaded ? undefined : await this.index.get(notesKey());
     if (this.#isLoaded) return;
     this.#isLoaded = true;
-    const parsed = v.safeParse(rowSchema, value && attempt(() => decodeSetting(value)));
+    const parsed = v.safeParse(rowSchema, value && tryDecode(() => decodeSetting(value)));
     if (!parsed.success) return;
     this.#sizes = new Map(parsed.output.sizes);
     this.#skips = new Map(parsed.output.skips);

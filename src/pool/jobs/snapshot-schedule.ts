@@ -89,7 +89,7 @@ export function timeName(seconds: number, isTaken: (name: string) => boolean): s
 type Scheduled = Pick<Snapshot, 'created' | 'scheduled' | 'heldUntilSeconds'>;
 
 /** @param snapshots in order of creation */
-export function isDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSeconds: number): boolean {
+export function isSnapshotDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSeconds: number): boolean {
   const last = snapshots.findLast(({ scheduled }) => scheduled)?.created.seconds;
   // After a small step back, the clock soon returns to the period that has its snapshot.
   if (last !== undefined && nowSeconds < last && nowSeconds > last - HOUR_SECONDS) return false;
@@ -102,14 +102,18 @@ export function isDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSe
 export const scheduledIdentity = (seconds: number): string => `schedule-${periodNumbers.hourly(seconds)}`;
 
 /** Returns the scheduled snapshot of that hour. */
-export function scheduledAt<T extends Scheduled>(snapshots: readonly T[], seconds: number): T | undefined {
+export function findScheduledSnapshot<T extends Scheduled>(snapshots: readonly T[], seconds: number): T | undefined {
   const distance = ({ created }: T): number => Math.abs(created.seconds - seconds);
   const isNear = (each: T): boolean => periodNumbers.hourly(each.created.seconds) === periodNumbers.hourly(seconds);
   return snapshots.filter((each) => each.scheduled && isNear(each)).sort((a, b) => distance(a) - distance(b))[0];
 }
 
 /** Returns the scheduled snapshots that no period keeps and that are not held. @param snapshots in order of creation */
-export function expired<T extends Scheduled>(schedule: Schedule, snapshots: readonly T[], nowSeconds: number): T[] {
+export function findExpiredSnapshots<T extends Scheduled>(
+  schedule: Schedule,
+  snapshots: readonly T[],
+  nowSeconds: number,
+): T[] {
   if (activePeriods(schedule).length === 0) return [];
   const own = snapshots.filter(({ scheduled }) => scheduled);
   const kept = new Set<T>();

@@ -5,24 +5,24 @@
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { attempt } from '../../base/data/bytes.js';
+import { tryDecode } from '../../base/data/bytes.js';
 import { asOperatingError, ignoreFailure, isErrno, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
-import type { Task, Gate } from '../../base/tasks/task.js';
+import type { Task, TaskGate } from '../../base/tasks/task.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
-import { decodeSetting, encodeSetting, settingKey } from '../../metadata/index/schema/pool-rows.js';
+import { decodeSetting, encodeSetting, settingRowKey } from '../../metadata/index/schema/pool-rows.js';
 import type { Snapshot, SnapshotStore } from '../../engine/namespace/api/snapshots.js';
 import { BudgetKeeper, type BudgetedPool } from './snapshot-budget-keeper.js';
 import { changedBudget, DEFAULT_BUDGET, formatBudget, NO_BUDGET, parseBudget } from './snapshot-budget.js';
-import type { Budget, BudgetChange } from './snapshot-budget.js';
+import type { SnapshotBudget, BudgetChange } from './snapshot-budget.js';
 import { SnapshotNotes } from './snapshot-notes.js';
 import {
   activePeriods,
   changedSchedule,
-  expired,
+  findExpiredSnapshots,
   formatSchedule,
-  isDue,
+  isSnapshotDue,
   NO_SCHEDULE,
   parseSchedule,
   PERIODS,
@@ -39,12 +39,12 @@ import { SnapshotSize } from './snapshot-size.js';
 const POLL_MS = 15_000;
 
 /** The row is among the operator's settings, so a recovery of the index keeps the present schedule. */
-export const scheduleKey = (): Buffer => settingKey('snapshot-schedule');
+export const scheduleKey = (): Buffer => settingRowKey('snapshot-schedule');
 /** The budget has a row of its own, because earlier releases refuse a schedule with a word that they do not know. */
-export const budgetKey = (): Buffer => settingKey('snapshot-budget');
+export const budgetKey = (): Buffer => settingRowKey('snapshot-budget');
 
 /** The schedule of a cluster's new partitions. One that an earlier release has stored has no budget. */
-export type InheritedSchedule = Schedule & { readonly budget?: Budget | undefined };
+export type InheritedSchedule = Schedule & { readonly budget?: SnapshotBudget | undefined };
 
 export interface SnapshotSchedulerOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact' | 'durable'>;
@@ -61,7 +61,7 @@ export interface SnapshotSchedulerOptions {
    */
   readonly createPart?: ((name: string, identity: string) => Promise<Snapshot>) | undefined;
   readonly tasks: Supervisor;
-  readonly gate: Gate;
+  readonly gate: TaskGate;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -106,12 +106,12 @@ export class SnapshotScheduler {
   }
 
   /** While there is no schedule, it returns the budget that a new one would get. @throws DecodeError */
-  async budget(): Promise<Budget> {
+  async budget(): Promise<SnapshotBudget> {
     const { index, inherited } = this.#options;
     const value = await index.get(budgetKey());
     if (value !== undefined) return parseBudget(decodeSetting(value));
     const stored = await index.get(scheduleKey());
-    if (stored !== undefined) return attempt(() => decodeSetting(stored)) === '' ? DEFAULT_BUDGET : NO_BUDGET;
+    if (stored !== undefined) return tryDecode(() => decodeSetting(stored)) === '' ? DEFAULT_BUDGET : NO_BUDGET;
     const adopted = inherited?.();
     return adopted === undefined ? DEFAULT_BUDGET : budgetOfInherited(adopted);
   }
@@ -131,15 +131,15 @@ export class SnapshotScheduler {
   }
 
   /** Returns undefined if a damaged budget stays as it is. */
-  async #budgetAfter(change: BudgetChange): Promise<Budget | undefined> {
-    const readable = await attempt(() => this.budget());
+  async #budgetAfter(change: BudgetChange): Promise<SnapshotBudget | undefined> {
+    const readable = await tryDecode(() => this.budget());
     if (Object.values(change).every((value) => value === undefined)) return readable;
     const replacesAll = change.max_history !== undefined && change.min_free !== undefined;
     const present = readable ?? (replacesAll ? NO_BUDGET : await this.budget());
     return changedBudget(present, change);
   }
 
-  async #store(schedule: Schedule, budget: Budget | undefined): Promise<void> {
+  async #store(schedule: Schedule, budget: SnapshotBudget | undefined): Promise<void> {
     const { index } = this.#options;
     await index.transact(async (tx) => {
       tx.put(scheduleKey(), encodeSetting(formatSchedule(schedule)));
@@ -192,7 +192,7 @@ export class SnapshotScheduler {
   async #take(schedule: Schedule): Promise<void> {
     const { store, createPart, clock, log } = this.#options;
     const { seconds } = clock.now();
-    if (this.task.stopped || !isDue(schedule, this.notes.dated(store.all()), seconds)) return;
+    if (this.task.stopped || !isSnapshotDue(schedule, this.notes.dated(store.all()), seconds)) return;
     const newest = this.#newest;
     if (createPart === undefined && newest !== undefined && (await store.isUnchangedSince(newest))) {
       return this.notes.noteSkip(newest.id, seconds);
@@ -217,7 +217,7 @@ export class SnapshotScheduler {
     const { store, gate, clock, log } = this.#options;
     // The schedule counts snapshots and not their age, so a wrong clock need not hold it.
     if (gate.refusal('deletes') !== undefined) return;
-    for (const snapshot of expired(schedule, this.notes.dated(store.all()), clock.now().seconds)) {
+    for (const snapshot of findExpiredSnapshots(schedule, this.notes.dated(store.all()), clock.now().seconds)) {
       if (await this.remove(snapshot)) log('info', 'the schedule deleted a snapshot', { name: snapshot.name });
     }
   }
@@ -247,6 +247,6 @@ export class SnapshotScheduler {
 }
 
 /** A schedule that is on and has no budget is from an earlier release, and keeps its meaning. */
-export function budgetOfInherited(inherited: InheritedSchedule): Budget {
+export function budgetOfInherited(inherited: InheritedSchedule): SnapshotBudget {
   return inherited.budget ?? (activePeriods(inherited).length > 0 ? NO_BUDGET : DEFAULT_BUDGET);
 }

@@ -3,7 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
-import { startsWith } from '../../engine/history/snapshots/restore-run.js';
+import { hasPathPrefix } from '../../engine/history/snapshots/restore-run.js';
 import { EXCLUDED_SIZE_AGE_MS } from '../limits.js';
 
 export class SnapshotSize {
@@ -30,7 +30,7 @@ export class SnapshotSize {
     const { snapshots, history } = this.namespace;
     const listed = await snapshots.exclusions.list();
     const paths = listed.filter(({ obstacle }) => obstacle === undefined).map(({ path }) => path);
-    const outermost = paths.filter((path) => !paths.some((other) => other !== path && startsWith(path, other)));
+    const outermost = paths.filter((path) => !paths.some((other) => other !== path && hasPathPrefix(path, other)));
     const checkRunning = (): void => {
       if (this.stopped()) refuse('ECANCELED', 'the pool is closing');
     };

@@ -14,7 +14,7 @@ import {
   REWRITE_SHARE,
   REWRITE_WINDOWS_SECONDS,
 } from '../limits.js';
-import { activePeriods, expired, NO_SCHEDULE, type Schedule } from './snapshot-schedule.js';
+import { activePeriods, findExpiredSnapshots, NO_SCHEDULE, type Schedule } from './snapshot-schedule.js';
 
 type Dated = Pick<Snapshot, 'id' | 'created' | 'scheduled' | 'heldUntilSeconds'>;
 
@@ -34,7 +34,7 @@ export interface Lifetime {
 export function dispensable(schedule: Schedule, snapshots: readonly Dated[], nowSeconds: number): Set<number> {
   const newestOfEach = { ...NO_SCHEDULE };
   for (const period of activePeriods(schedule)) newestOfEach[period] = 1;
-  const ids = new Set(expired(newestOfEach, snapshots, nowSeconds).map(({ id }) => id));
+  const ids = new Set(findExpiredSnapshots(newestOfEach, snapshots, nowSeconds).map(({ id }) => id));
   ids.delete(snapshots.findLast(({ scheduled }) => scheduled)?.id ?? 0);
   return ids;
 }

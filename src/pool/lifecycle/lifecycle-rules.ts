@@ -4,12 +4,18 @@
  */
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import {
-  configurationOf,
+  readLifecycleConfiguration,
   parseConfiguration,
   validConfiguration,
   type Configuration,
 } from '../../frontend/s3/lifecycle/configuration.js';
-import { passStep, START, type Action, type Cursor, type Pass } from '../../frontend/s3/lifecycle/pass.js';
+import {
+  passStep,
+  START,
+  type DueLifecycleAction,
+  type LifecycleCursor,
+  type LifecyclePass,
+} from '../../frontend/s3/lifecycle/pass.js';
 import { uploadIdText } from '../../frontend/s3/operations/uploads.js';
 import { shownVersion } from '../../frontend/s3/versions/naming.js';
 import { isLifecycleHeld } from '../../engine/namespace/api/lifecycle.js';
@@ -25,7 +31,7 @@ export interface RuleChange {
 /** @throws OperatingError EIO */
 export function storedConfiguration(bucket: Bucket): Configuration | undefined {
   try {
-    return configurationOf(bucket);
+    return readLifecycleConfiguration(bucket);
   } catch (error) {
     throw new OperatingError('EIO', `the stored lifecycle rules cannot be read. ${asOperatingError(error).message}`, {
       hint: 'Replace them with "ostraka lifecycle set --file", or remove them with "ostraka lifecycle remove --all".',
@@ -54,7 +60,7 @@ export function changedConfiguration(
   return rules.size === 0 ? undefined : validConfiguration({ ...old, Rules: [...rules.values()] });
 }
 
-function reportOf(bucket: Bucket, { action, key, id, size, due, error }: Action): LifecycleAction {
+function reportOf(bucket: Bucket, { action, key, id, size, due, error }: DueLifecycleAction): LifecycleAction {
   const shown = action === 'abort' ? uploadIdText(id) : (shownVersion(bucket, id) ?? null);
   const outcome = { rule: due.rule, storage_class: due.storageClass ?? null, error: error?.message ?? null };
   return { bucket: bucket.name, action, key, id: shown, size, ...outcome };
@@ -69,8 +75,8 @@ export async function applyRules(
     startMs,
     uploadExpiryDays,
     dryRun,
-  }: Pick<Pass, 'nowMs' | 'startMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
-  cursor: Cursor = START,
+  }: Pick<LifecyclePass, 'nowMs' | 'startMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
+  cursor: LifecycleCursor = START,
 ): Promise<LifecycleStep> {
   const given =
     dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);

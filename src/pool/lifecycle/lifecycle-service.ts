@@ -14,7 +14,7 @@ import {
   LIFECYCLE_SETTING,
   changedLifecycle,
   isLifecycleHeld,
-  lifecycleOf,
+  storedLifecycleJson,
 } from '../../engine/namespace/api/lifecycle.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
@@ -235,7 +235,7 @@ export class LifecycleService {
     await this.#lock.enqueue(async () => {
       const bucket = bucketNamed(store, name);
       if (isLifecycleHeld(bucket.settings)) {
-        await store.buckets.configure(bucket, LIFECYCLE_SETTING, lifecycleOf(bucket.settings));
+        await store.buckets.configure(bucket, LIFECYCLE_SETTING, storedLifecycleJson(bucket.settings));
       }
     });
     return this.rules(name);

@@ -20,7 +20,7 @@ const DISK_FREE_BYTES_MIN = 32 * MiB;
 const WITNESS_FREE_BYTES_MIN = 16 * MiB;
 
 /** A directory that passed its own checks. */
-export interface Candidate {
+export interface CandidateDirectory {
   /** Absolute, as the operator named it, or the address of a store. */
   readonly directory: string;
   readonly role: 'data' | 'witness';
@@ -41,7 +41,7 @@ export interface Candidate {
 export { checkZone } from './store-disks.js';
 
 /** Whether the store can be reached and is empty shows when it is initialised. */
-function storeCandidate(address: string, role: 'data' | 'witness'): Candidate {
+function storeCandidate(address: string, role: 'data' | 'witness'): CandidateDirectory {
   if (role === 'witness') {
     throw new OperatingError('EINVAL', 'a store cannot be a witness, because it holds no vote', {
       disk: address,
@@ -63,7 +63,11 @@ function storeCandidate(address: string, role: 'data' | 'witness'): Candidate {
  * Checks that the path is a writable directory with enough free space, and is not inside a pool. A dry run makes no
  * trial write.
  */
-export async function checkCandidate(path: string, role: 'data' | 'witness', dryRun = false): Promise<Candidate> {
+export async function checkCandidate(
+  path: string,
+  role: 'data' | 'witness',
+  dryRun = false,
+): Promise<CandidateDirectory> {
   const directory = resolvePlace(path);
   if (isStoreAddress(directory)) return storeCandidate(directory, role);
   const word = role === 'data' ? 'disk' : 'witness';
@@ -146,7 +150,7 @@ async function tryParts(path: string): Promise<boolean> {
 
 /** Returns warnings about the candidates' file systems. */
 export function fileSystemWarnings(
-  candidates: readonly Pick<Candidate, 'directory' | 'freesParts' | 'inMemory'>[],
+  candidates: readonly Pick<CandidateDirectory, 'directory' | 'freesParts' | 'inMemory'>[],
 ): string[] {
   const named = (chosen: (candidate: (typeof candidates)[number]) => boolean): string =>
     candidates
@@ -168,8 +172,8 @@ export function fileSystemWarnings(
 }
 
 /** Refuses a directory that is given twice. It compares device and inode, to see through links and bind mounts. */
-export function refuseTwice(candidates: readonly Candidate[]): void {
-  const seen = new Map<string, Candidate>();
+export function refuseTwice(candidates: readonly CandidateDirectory[]): void {
+  const seen = new Map<string, CandidateDirectory>();
   for (const each of candidates) {
     if (isStoreAddress(each.directory)) {
       refuseOverlap(

@@ -3,9 +3,9 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
-import { checkCode } from '../config/code.js';
+import { checkCodeFitsDisks } from '../config/code.js';
 import { spareOfNewBlobs } from './survival.js';
 
 /** What a class needs of the disks. */
@@ -35,8 +35,8 @@ export function usesDisk(grouping: Pick<Grouping, 'groupOf'>, { group }: ClassNe
 export function disksOfClass(
   grouping: Pick<Grouping, 'groupOf'>,
   need: ClassNeed,
-  members: readonly Member[],
-): Member[] {
+  members: readonly PoolMember[],
+): PoolMember[] {
   return members.filter(
     ({ role, state, number }) => role === 'data' && state === 'active' && usesDisk(grouping, need, number),
   );
@@ -46,7 +46,7 @@ export function disksOfClass(
 export interface ClassRemainder {
   readonly need: ClassNeed;
   /** The disks that still take its new blobs. */
-  readonly left: readonly Member[];
+  readonly left: readonly PoolMember[];
   /** See `spareOfNewBlobs`. */
   readonly spare: number;
 }
@@ -54,9 +54,9 @@ export interface ClassRemainder {
 /** Returns what remains of each class that uses a disk, if only the disks that `isLeft` accepts take shards. */
 export function remaindersWithout(
   grouping: Grouping,
-  members: readonly Member[],
+  members: readonly PoolMember[],
   disk: DiskNumber,
-  isLeft: (other: Member) => boolean,
+  isLeft: (other: PoolMember) => boolean,
 ): ClassRemainder[] {
   const using = grouping.all().filter((need) => usesDisk(grouping, need, disk));
   return using.map((need) => {
@@ -89,7 +89,7 @@ export function describeNeed(grouping: Grouping, need: ClassNeed): string {
 }
 
 /** @throws OperatingError EINVAL unless the disks can hold every shard of the class, with at most m in any zone */
-export function checkDefinition(grouping: Grouping, need: ClassNeed, members: readonly Member[]): void {
+export function checkDefinition(grouping: Grouping, need: ClassNeed, members: readonly PoolMember[]): void {
   const disks = disksOfClass(grouping, need, members);
   const { k, m, group } = need;
   if (disks.length < k + m) {
@@ -101,7 +101,7 @@ export function checkDefinition(grouping: Grouping, need: ClassNeed, members: re
       },
     );
   }
-  checkCode(
+  checkCodeFitsDisks(
     need,
     disks.map(({ zone }) => zone),
   );
@@ -113,8 +113,8 @@ export function checkDefinition(grouping: Grouping, need: ClassNeed, members: re
  */
 export function refuseShortage(
   grouping: Grouping,
-  members: readonly Member[],
-  after: { readonly members?: readonly Member[]; readonly groupOf?: Grouping['groupOf'] },
+  members: readonly PoolMember[],
+  after: { readonly members?: readonly PoolMember[]; readonly groupOf?: Grouping['groupOf'] },
   /** The disk that is to go. It counts as taken even if it takes no new blobs already. */
   leaving?: DiskNumber,
 ): void {

@@ -6,7 +6,7 @@ import { access, readdir, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ignoreFailure, orElse } from '../../base/errors.js';
 import { hostOfPrefix } from '../../base/net/host-access.js';
-import { type MountEntry, mountOf, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
+import { type MountEntry, findMountOfPath, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 
 /** Encryption on LVM on RAID on partitions is four levels deep. The bound only guards against a cycle. */
@@ -122,10 +122,10 @@ export async function diskOnSameDrive(
   disks: readonly string[],
   sysfs = '/sys',
 ): Promise<{ readonly disk: string; readonly drive: string } | undefined> {
-  const own = mountOf(mounts, path);
+  const own = findMountOfPath(mounts, path);
   const drives = await devicesOfMount(own, sysfs);
   for (const disk of disks) {
-    const mount = mountOf(mounts, disk);
+    const mount = findMountOfPath(mounts, disk);
     const others = mount?.device === own?.device ? [] : await devicesOfMount(mount, sysfs);
     const drive = others.find((each) => drives.includes(each));
     if (drive !== undefined) return { disk, drive };

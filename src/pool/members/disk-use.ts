@@ -3,12 +3,12 @@
  * function reads all locations, a page at a time, while the pool stays in use.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { attempt } from '../../base/data/bytes.js';
+import { tryDecode } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
 import { COLLECT_BLOBS_MAX } from '../../engine/durability/limits.js';
-import { locationIn } from '../../engine/durability/survey/rows.js';
+import { tryDecodeLocation } from '../../engine/durability/survey/rows.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { pages } from '../../metadata/index/kv/pages.js';
 import { decodeEndangered } from '../../metadata/index/schema/blob-rows.js';
@@ -18,7 +18,7 @@ import { spareOfBlob } from './survival.js';
 /** Yields undefined for a damaged row. */
 async function* locations(index: IndexStore, clock: Clock): AsyncGenerator<Location | undefined> {
   for await (const rows of pages(index, tableRange(TABLES.blob, COLLECT_BLOBS_MAX), clock)) {
-    for (const { value } of rows) yield locationIn(value);
+    for (const { value } of rows) yield tryDecodeLocation(value);
   }
 }
 
@@ -48,7 +48,7 @@ export async function blobsThatNeed(
     if (location?.shards.some((place) => place.disk === disk) !== true) continue;
     const row = await index.get(endangeredKey(location.blob));
     // If the endangered row is damaged, any of the other shards may be missing.
-    const missing = row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? [...location.shards.keys()]);
+    const missing = row === undefined ? [] : (tryDecode(() => decodeEndangered(row)) ?? [...location.shards.keys()]);
     // Another disk may go offline during the count.
     const others = disks
       .members()

@@ -6,7 +6,7 @@ import { text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Code } from '../../base/values/code.js';
-import type { Member, Membership } from '../../data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { encodeSetting, indexGroupKey, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
 import { FailureDomains, indexSpread } from './survival.js';
@@ -51,7 +51,7 @@ export function checkPlacement(before: Membership, { group, chooses, isIn, share
     refuse('EBUSY', `the index cannot move while disk ${absent.number} is offline`, 'Bring it back or replace it.');
   }
   const after = settledVoters(before, isIn, chooses);
-  const isOutside = ({ voter, role, number }: Member): boolean => voter && role === 'data' && !chooses(number);
+  const isOutside = ({ voter, role, number }: PoolMember): boolean => voter && role === 'data' && !chooses(number);
   const needed = Math.max(1, 2 * before.m);
   if (chosen.length === 0 || (after.members.some(isOutside) && chosen.length < needed)) {
     refuse(

@@ -9,7 +9,7 @@ import { LOCK_FILE, openNativeDirectory } from '../../data/disk/device/native-di
 import { readSuperblock } from '../../data/disk/identity/superblock-file.js';
 import type { Superblock } from '../../data/disk/identity/superblock.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
-import { openPlace, capacityAt } from '../../data/disk/places.js';
+import { openPlace, readCapacity } from '../../data/disk/places.js';
 import { sharingDevices } from './devices.js';
 
 export interface Inspected {
@@ -81,7 +81,7 @@ export async function membersSharingDevices(diskSet: DiskSet, state: string): Pr
     .members()
     .map(async ({ member, disk }) => ({ ...member, fileSystem: (await disk?.capacity())?.fileSystem }));
   const disks = await Promise.all(members);
-  const { fileSystem } = await capacityAt(state);
+  const { fileSystem } = await readCapacity(state);
   return sharingDevices([
     ...disks,
     { number: diskSet.membership.lastNumber + 1, directory: state, zone: undefined, fileSystem },

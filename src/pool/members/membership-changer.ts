@@ -25,7 +25,7 @@ import { plural } from '../../base/plural.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Code } from '../../base/values/code.js';
 import { takesWrites, type SetMember } from '../../data/disk/disk-set.js';
-import type { Member, Membership, MemberState } from '../../data/disk/identity/membership.js';
+import type { PoolMember, Membership, MemberState } from '../../data/disk/identity/membership.js';
 import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
 import type { PoolClasses } from '../../engine/rewriting/classes/pool-classes.js';
 import { changeMembers } from '../../metadata/quorum/change-membership.js';
@@ -58,7 +58,7 @@ export interface MembershipChangerOptions extends Pick<
   /** Called with the current membership at the start and after each change. */
   readonly changed: (membership: Membership) => Promise<void>;
   /** Called when a member was found in another directory, where the next start must look for it. */
-  readonly moved: (member: Member, directory: string) => Promise<unknown>;
+  readonly moved: (member: PoolMember, directory: string) => Promise<unknown>;
   /** Called just before a member leaves the pool. It stays if this fails. */
   readonly leaving?: (number: DiskNumber) => Promise<void>;
   /** Called when a member has left the pool. */
@@ -120,7 +120,7 @@ export class MembershipChanger {
    * Adds an empty directory as a disk.
    * @throws OperatingError EROFS; EEXIST, ENOTEMPTY and others if the directory is unsuitable
    */
-  add(disk: NewDisk): Promise<Member> {
+  add(disk: NewDisk): Promise<PoolMember> {
     return this.exclusively(async () => {
       const member = this.#newMember(disk);
       // The group comes first, so that a crash cannot leave the disk without it.
@@ -135,7 +135,7 @@ export class MembershipChanger {
    * Marks a disk as draining or active. The drain job moves the shards.
    * @throws OperatingError EINVAL if too few disks would be left for the code; ENODEV if a failed disk is still away
    */
-  setDraining(number: DiskNumber, on: boolean): Promise<Member> {
+  setDraining(number: DiskNumber, on: boolean): Promise<PoolMember> {
     return this.exclusively(async () => {
       const { state, role } = this.member(number);
       if (state === 'failed' && !on) {
@@ -155,7 +155,7 @@ export class MembershipChanger {
    * Returns the offline member whose disk is in this directory, and uses it there from now on. Its old place may hold
    * its successor.
    */
-  async findAt(directory: string): Promise<Member | undefined> {
+  async findAt(directory: string): Promise<PoolMember | undefined> {
     const member = await this.#options.diskSet.findAt(directory);
     if (member !== undefined) await this.#options.moved(member, directory);
     return member;
@@ -181,7 +181,7 @@ export class MembershipChanger {
    * @throws OperatingError EEXIST if `disk` is already a member, possibly from a call that a crash interrupted; and as
    * `add` does
    */
-  replace(old: DiskNumber, disk: NewDisk, force: boolean): Promise<Member> {
+  replace(old: DiskNumber, disk: NewDisk, force: boolean): Promise<PoolMember> {
     return this.exclusively(async () => {
       const { members } = this.membership;
       const { role, state, zone } = this.member(old);
@@ -324,7 +324,7 @@ export class MembershipChanger {
   }
 
   /** @throws OperatingError ENOENT */
-  member(number: DiskNumber): Member {
+  member(number: DiskNumber): PoolMember {
     const found = this.membership.members.find((member) => member.number === number);
     if (found !== undefined) return found;
     throw new OperatingError('ENOENT', `the pool has no disk ${number}`, { hint: '"ostraka disk list" shows them.' });
@@ -348,7 +348,7 @@ export class MembershipChanger {
     return found !== undefined && takesWrites(found);
   }
 
-  #newMember({ directory, zone }: NewDisk): Member {
+  #newMember({ directory, zone }: NewDisk): PoolMember {
     const { lastNumber, members } = this.membership;
     if (members.length >= POOL_DISKS_MAX) {
       throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`);
@@ -373,7 +373,7 @@ export class MembershipChanger {
     const { diskSet } = this.#options;
     const { defined } = this.#options.classes;
     if (diskSet.disk(number) === undefined) return;
-    const isLeft = (other: Member): boolean => other.state === 'active' && diskSet.disk(other.number) !== undefined;
+    const isLeft = (other: PoolMember): boolean => other.state === 'active' && diskSet.disk(other.number) !== undefined;
     const short = remaindersWithout(defined, this.membership.members, number, isLeft).find(({ spare }) => spare < 0);
     if (short === undefined) return;
     const data = defined.areUsed ? `new data of the class ${short.need.name}` : 'new data';
@@ -420,7 +420,7 @@ export class MembershipChanger {
     );
   }
 
-  async #change(members: readonly Member[], code?: Code): Promise<void> {
+  async #change(members: readonly PoolMember[], code?: Code): Promise<void> {
     const { quorum, diskSet, changed } = this.#options;
     await changeMembers({ log: quorum, disks: diskSet }, members, code);
     await changed(diskSet.membership);
@@ -479,7 +479,7 @@ export class MembershipChanger {
     const directory = await this.#options.makeWitness?.(lastNumber + 1);
     if (directory === undefined) return false;
     const id = newUuid(this.#options.random);
-    const witness: Member = {
+    const witness: PoolMember = {
       number: lastNumber + 1,
       id,
       role: 'witness',
@@ -545,7 +545,7 @@ export class MembershipChanger {
  * Finds a member by its path, its number or a prefix of its id.
  * @throws OperatingError ENOENT if none matches; EINVAL if several do
  */
-export function findMember<T extends Pick<Member, 'number' | 'id' | 'directory'>>(
+export function findMember<T extends Pick<PoolMember, 'number' | 'id' | 'directory'>>(
   { members }: { readonly members: readonly T[] },
   text: string,
   directoryOf: (number: DiskNumber) => string | undefined,

@@ -14,7 +14,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { createTemporary } from '../../base/owned-files.js';
 import { renameDurably, syncFolder, type Folders, type PoolIdentity } from '../config/folders.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
-import type { DiskOpener, Identify } from '../../data/disk/identity/disk-opener.js';
+import type { DiskOpener, IdentifyDisk } from '../../data/disk/identity/disk-opener.js';
 
 export const TAKEN_OFFLINE = 'it was taken offline for planned work. Bring it back with "ostraka disk online"';
 
@@ -101,7 +101,7 @@ export class PlannedOutages {
    * they are elsewhere.
    */
   guard(opener: DiskOpener): DiskOpener {
-    const checked = (identify: Identify): Identify => {
+    const checked = (identify: IdentifyDisk): IdentifyDisk => {
       return async (directory) => {
         const id = await identify(directory);
         if (this.has(id)) throw takenOffline(directory.directory);

@@ -4,7 +4,7 @@
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { shardBytesThatFit } from '../../data/storage/disks/capacity.js';
 import { REBUILD_HEADROOM_SHARE } from '../limits.js';
 import {
@@ -16,13 +16,13 @@ import {
   type ClassRemainder,
   type Grouping,
 } from './class-disks.js';
-import { newBlobsOn } from './survival.js';
+import { spreadNewBlobs } from './survival.js';
 
 /** Names the room that a rebuild leaves, in a message. */
 export const HEADROOM_TEXT = `${REBUILD_HEADROOM_SHARE * 100} % of each disk`;
 
 /** Why the shards of one class cannot be rebuilt. */
-export interface Obstacle {
+export interface RebuildObstacle {
   /** The name of the class. */
   readonly name: string;
   readonly lacks: 'disks' | 'room';
@@ -32,7 +32,7 @@ export interface Obstacle {
 
 export interface RebuildScene {
   readonly grouping: Grouping;
-  readonly members: readonly Member[];
+  readonly members: readonly PoolMember[];
   /** Whether a disk takes shards now. */
   readonly isWritable: (disk: DiskNumber) => boolean;
 }
@@ -54,10 +54,10 @@ export interface DiskUse {
  * Returns what keeps the classes on a disk from being rebuilt on the others.
  * @param use without it, only the codes are considered
  */
-export function rebuildObstacles(scene: RebuildScene, disk: DiskNumber, use?: DiskUse): Obstacle[] {
+export function rebuildObstacles(scene: RebuildScene, disk: DiskNumber, use?: DiskUse): RebuildObstacle[] {
   const { grouping, members, isWritable } = scene;
-  const isLeft = ({ state, number }: Member): boolean => state === 'active' && isWritable(number);
-  return remaindersWithout(grouping, members, disk, isLeft).flatMap((remainder): Obstacle[] => {
+  const isLeft = ({ state, number }: PoolMember): boolean => state === 'active' && isWritable(number);
+  return remaindersWithout(grouping, members, disk, isLeft).flatMap((remainder): RebuildObstacle[] => {
     const { name, m } = remainder.need;
     if (remainder.spare < m) return [{ name, lacks: 'disks', text: shortageText(grouping, remainder) }];
     const bytes = use === undefined ? 0 : lackingBytes(scene, remainder, use);
@@ -79,7 +79,7 @@ export function takesAnotherShard(
   name: string,
   holders: readonly DiskNumber[],
 ): boolean {
-  const isLeft = ({ state, number }: Member): boolean =>
+  const isLeft = ({ state, number }: PoolMember): boolean =>
     state === 'active' && (holders.includes(number) || isWritable(number));
   const remainders = remaindersWithout(grouping, members, dead, isLeft).filter(({ need }) => need.name === name);
   return remainders.every(({ need, left, spare }) => {
@@ -112,9 +112,9 @@ export function withOtherPools(use: DiskUse, usedBytes: ReadonlyMap<DiskNumber, 
 function lackingBytes({ grouping, members }: RebuildScene, { need, left }: ClassRemainder, use: DiskUse): number {
   const targets = disksOfClass(grouping, need, members);
   const gone = targets.filter((member) => !left.includes(member));
-  const bytesOn = (disks: readonly Member[], { name }: ClassNeed): number =>
+  const bytesOn = (disks: readonly PoolMember[], { name }: ClassNeed): number =>
     sum(disks.map(({ number }) => use.shardBytes.get(name)?.get(number) ?? 0));
-  const roomOn = ({ number }: Member): number => use.roomBytes.get(number) ?? 0;
+  const roomOn = ({ number }: PoolMember): number => use.roomBytes.get(number) ?? 0;
   const movingBytes = bytesOn(gone, need);
   if (movingBytes === 0) return 0;
 
@@ -125,7 +125,7 @@ function lackingBytes({ grouping, members }: RebuildScene, { need, left }: Class
     zone: member.zone,
     bytes: bytesOn([member], need) + roomOn(member),
   }));
-  const capacityBytes = shards * shardBytesThatFit(sized, shards, newBlobsOn(targets, need).zoneShards);
+  const capacityBytes = shards * shardBytesThatFit(sized, shards, spreadNewBlobs(targets, need).zoneShards);
   const lackAloneBytes = bytesOn(targets, need) - capacityBytes;
 
   // The classes on these disks share the room, and those with less to rebuild come first.

@@ -19,7 +19,7 @@ export function checkZone(label: string): void {
 }
 
 /** Whether two resolved places are the same. The options of a store, other than its endpoint, do not matter. */
-export function isSamePlace(a: string, b: string): boolean {
+export function isSameDiskPlace(a: string, b: string): boolean {
   return a === b || (a.startsWith('s3://') && b.startsWith('s3://') && isSameStore(a, b));
 }
 
@@ -89,7 +89,7 @@ export function parseStoreDisks(disks: readonly string[], zones: readonly string
   }
   const assigned = splitZones(zones, addresses);
   for (const { place, label } of assigned) {
-    if (!addresses.some((address) => isSamePlace(address, place))) {
+    if (!addresses.some((address) => isSameDiskPlace(address, place))) {
       throw new OperatingError('EINVAL', `zone "${label}" is given for a store that is not a disk`, {
         disk: place,
         hint: 'Give zones for stores that are given with --disk.',
@@ -98,7 +98,7 @@ export function parseStoreDisks(disks: readonly string[], zones: readonly string
   }
   return addresses.map((address) => ({
     address,
-    zone: assigned.findLast(({ place }) => isSamePlace(address, place))?.label,
+    zone: assigned.findLast(({ place }) => isSameDiskPlace(address, place))?.label,
   }));
 }
 

@@ -8,8 +8,8 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Code } from '../../base/values/code.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
-import type { Member, Membership } from '../../data/disk/identity/membership.js';
-import { votersOf } from '../../metadata/quorum/change-membership.js';
+import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
+import { describeVoters } from '../../metadata/quorum/change-membership.js';
 import { zoneLimit } from '../../data/storage/disks/placement.js';
 
 /** Blobs, or changes of the index, whose shards or copies may lie on any of some disks, with at most one on each. */
@@ -21,7 +21,7 @@ export interface Spread {
   readonly zoneShards: number;
 }
 
-type Zoned = Pick<Member, 'number' | 'zone'>;
+type Zoned = Pick<PoolMember, 'number' | 'zone'>;
 
 /** Divides the members of a pool into groups that fail together. */
 export class FailureDomains {
@@ -76,7 +76,7 @@ function shardsIn(
   return [...inZones.values()].reduce((sum, shards) => sum + shards, 0);
 }
 
-export function copiesOn(members: readonly Pick<Member, 'number'>[], copies = members.length): Spread {
+export function spreadCopies(members: readonly Pick<PoolMember, 'number'>[], copies = members.length): Spread {
   return { disks: new Set(members.map(({ number }) => number)), spare: copies - 1, zoneShards: Infinity };
 }
 
@@ -84,17 +84,17 @@ export function copiesOn(members: readonly Pick<Member, 'number'>[], copies = me
 export function indexSpread(membership: Membership): Spread {
   const voters = membership.members.filter(({ voter }) => voter);
   if (!voters.some(({ directory }) => isStoreAddress(directory))) {
-    return copiesOn(voters, votersOf(membership).acknowledgements);
+    return spreadCopies(voters, describeVoters(membership).acknowledgements);
   }
   // The voter of a cluster's partition is etcd. Its log continues a checkpoint that is on m + 1 stores.
   const stores = membership.members.filter(({ role, state }) => role === 'data' && state === 'active');
   const copies = Math.min(stores.length, membership.m + 1);
-  return { ...copiesOn(stores, copies), zoneShards: zoneLimitOf(stores, copies, 0) };
+  return { ...spreadCopies(stores, copies), zoneShards: zoneLimitOf(stores, copies, 0) };
 }
 
 /** Returns where the new blobs of a code lie, if `targets` take them. */
-export function newBlobsOn(targets: readonly Zoned[], { k, m }: Code): Spread {
-  return { ...copiesOn(targets), spare: m, zoneShards: zoneLimitOf(targets, k, m) };
+export function spreadNewBlobs(targets: readonly Zoned[], { k, m }: Code): Spread {
+  return { ...spreadCopies(targets), spare: m, zoneShards: zoneLimitOf(targets, k, m) };
 }
 
 /**
@@ -102,7 +102,7 @@ export function newBlobsOn(targets: readonly Zoned[], { k, m }: Code): Spread {
  * on them, and negative if they cannot store a blob.
  */
 export function spareOfNewBlobs(targets: readonly Zoned[], code: Code, left: readonly Zoned[]): number {
-  const places = shardsIn(left, { ...newBlobsOn(targets, code), disks: copiesOn(left).disks }, () => true);
+  const places = shardsIn(left, { ...spreadNewBlobs(targets, code), disks: spreadCopies(left).disks }, () => true);
   return Math.min(code.m, places - code.k);
 }
 

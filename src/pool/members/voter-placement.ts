@@ -5,11 +5,11 @@
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
-import type { Member, Membership } from '../../data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 
 /** A store cannot hold the log and the index. */
-export function mayVote({ role, directory }: Pick<Member, 'role' | 'directory'>): boolean {
+export function mayVote({ role, directory }: Pick<PoolMember, 'role' | 'directory'>): boolean {
   return role === 'witness' || !isStoreAddress(directory);
 }
 
@@ -33,8 +33,9 @@ export function nextVoterStep(
   const voters = members.filter(({ voter }) => voter);
   const good = voters.filter(({ state }) => state === 'active');
   const bad = voters.filter(({ state }) => state !== 'active');
-  const cost = (some: readonly Member[]): number => costOf(some, m, chooses);
-  const costWithout = (some: readonly Member[], member: Member): number => cost(some.filter((each) => each !== member));
+  const cost = (some: readonly PoolMember[]): number => costOf(some, m, chooses);
+  const costWithout = (some: readonly PoolMember[], member: PoolMember): number =>
+    cost(some.filter((each) => each !== member));
   if (voters.length > wanted) {
     const [worst] = voters.toReversed().sort((a, b) => costWithout(voters, a) - costWithout(voters, b));
     const leaving = bad[0] ?? voters.find(({ number }) => !isIn(number)) ?? worst;
@@ -82,8 +83,8 @@ export function nextStepAround(
   chooses?: Chooses,
 ): VoterStep | undefined {
   const { m } = membership;
-  const isDead = ({ state, number }: Member): boolean => state === 'active' && dead.has(number);
-  const members = membership.members.map((member): Member =>
+  const isDead = ({ state, number }: PoolMember): boolean => state === 'active' && dead.has(number);
+  const members = membership.members.map((member): PoolMember =>
     isDead(member) ? { ...member, state: 'draining' } : member,
   );
   const step = nextVoterStep({ ...membership, members }, isIn, chooses);
@@ -101,7 +102,7 @@ export function nextStepAround(
  * Rates a set of voters. One too many in a zone is worse than any number outside the chosen disks, and there a witness
  * is the best.
  */
-function costOf(voters: readonly Member[], m: number, chooses: Chooses | undefined): number {
+function costOf(voters: readonly PoolMember[], m: number, chooses: Chooses | undefined): number {
   const crowded = voters.filter(
     ({ zone }, at) =>
       zone !== undefined && voters.slice(0, at).filter((each) => each.zone === zone).length >= Math.max(1, m),
@@ -150,13 +151,13 @@ export function settledVoters(
  * witness.
  */
 function rankedSpares(
-  members: readonly Member[],
-  voters: readonly Member[],
+  members: readonly PoolMember[],
+  voters: readonly PoolMember[],
   isIn: (number: DiskNumber) => boolean,
-): Member[] {
-  const crowd = ({ zone }: Member): number =>
+): PoolMember[] {
+  const crowd = ({ zone }: PoolMember): number =>
     zone === undefined ? 0 : voters.filter((voter) => voter.zone === zone).length;
-  const rank = ({ role }: Member): number => (role === 'data' ? 0 : 1);
+  const rank = ({ role }: PoolMember): number => (role === 'data' ? 0 : 1);
   return members
     .filter(mayVote)
     .filter(({ voter, state, number }) => !voter && state === 'active' && isIn(number))

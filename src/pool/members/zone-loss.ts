@@ -1,7 +1,7 @@
 /** Says how many zones a new pool or cluster may lose. */
 import type { Code } from '../../base/values/code.js';
 import { type PlacedDisk, sharingDevices } from './devices.js';
-import { FailureDomains, newBlobsOn } from './survival.js';
+import { FailureDomains, spreadNewBlobs } from './survival.js';
 
 export async function describeZoneLoss(code: Code, disks: readonly PlacedDisk[]): Promise<string> {
   const members = disks.map((disk, number) => ({ ...disk, number }));
@@ -9,7 +9,7 @@ export async function describeZoneLoss(code: Code, disks: readonly PlacedDisk[])
   // As in the status, a pool that lies wholly on one device counts its directories. Another warning names that device.
   const isOnOneDevice = shared.some((group) => group.length === members.length);
   const domains = new FailureDomains(members, isOnOneDevice ? [] : shared).withZones();
-  const lost = domains.survived([newBlobsOn(members, code)]);
+  const lost = domains.survived([spreadNewBlobs(members, code)]);
 
   const zones = new Set(members.map(({ zone, number }) => zone ?? number));
   const unnamed = disks.some(({ zone }) => zone === undefined)

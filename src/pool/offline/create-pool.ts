@@ -24,8 +24,8 @@ import { withUnfinished, isMarked } from '../../data/disk/identity/unfinished.js
 import { SUPERBLOCK_FILE } from '../../data/disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../metadata/quorum/format/voter-format.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
-import { checkCandidate, fileSystemWarnings, refuseTwice, type Candidate } from '../members/candidates.js';
-import { checkCode, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
+import { checkCandidate, fileSystemWarnings, refuseTwice, type CandidateDirectory } from '../members/candidates.js';
+import { checkCodeFitsDisks, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
 import { creationEnvironment, type CreationEnvironment } from '../environment.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../members/devices.js';
@@ -37,9 +37,9 @@ import {
   nameTaken,
   type PoolDefinition,
 } from '../config/pool-definition.js';
-import { openPlace, placeOpener, capacityAt } from '../../data/disk/places.js';
+import { openPlace, placeOpener, readCapacity } from '../../data/disk/places.js';
 import { indexRisks } from '../members/index-risks.js';
-import { isSamePlace, splitZones, tryStores } from '../members/store-disks.js';
+import { isSameDiskPlace, splitZones, tryStores } from '../members/store-disks.js';
 import { describeZoneLoss } from '../members/zone-loss.js';
 import { previewCodes, sizeWarnings, type SpacePreview } from './space-preview.js';
 
@@ -68,7 +68,7 @@ export interface NewEncryption {
   readonly keyFile?: string | undefined;
 }
 
-export interface Created {
+export interface CreatedPool {
   readonly definition: PoolDefinition;
   readonly membership: Membership;
   /** The keys of an encrypted pool. */
@@ -80,8 +80,8 @@ export interface Created {
 }
 
 interface Examined {
-  readonly candidates: readonly Candidate[];
-  readonly disks: readonly Candidate[];
+  readonly candidates: readonly CandidateDirectory[];
+  readonly disks: readonly CandidateDirectory[];
   readonly zones: ReadonlyMap<string, string>;
   readonly zoneOf: readonly (string | undefined)[];
   readonly code: Code;
@@ -96,7 +96,7 @@ async function examine(options: CreateOptions, dryRun: boolean): Promise<Examine
   if (options.disks.length + options.witnesses.length > POOL_DISKS_MAX) {
     throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`, { hint: 'Create two pools.' });
   }
-  const candidates: Candidate[] = [];
+  const candidates: CandidateDirectory[] = [];
   for (const path of options.disks) candidates.push(await checkCandidate(path, 'data', dryRun));
   for (const path of options.witnesses) candidates.push(await checkCandidate(path, 'witness'));
   refuseTwice(candidates);
@@ -115,7 +115,7 @@ async function measure(
   const measured: ForecastDisk[] = [];
   for (const [index, { directory }] of disks.entries()) {
     measured.push({
-      ...(await capacityAt(directory)),
+      ...(await readCapacity(directory)),
       directory,
       zone: zoneOf[index],
       group: groups[index] ?? '',
@@ -145,7 +145,7 @@ export async function previewPool(options: CreateOptions, groups: readonly strin
   const forecast = new Forecast(measured);
   const chosen = [{ ...code, group: '' }];
   try {
-    checkCode(code, zoneOf);
+    checkCodeFitsDisks(code, zoneOf);
     planVoters(code, zoneOf, options.witnesses.length, stores);
   } catch (thrown) {
     // If the default does not fit, the list shows what does.
@@ -159,10 +159,10 @@ export async function previewPool(options: CreateOptions, groups: readonly strin
 }
 
 /** @throws OperatingError with the directory at fault; no pool was created then */
-export async function createPool(options: CreateOptions): Promise<Created> {
+export async function createPool(options: CreateOptions): Promise<CreatedPool> {
   const { folders, name, encryption } = options;
   const { candidates, disks, zones, zoneOf, code, stores } = await examine(options, false);
-  checkCode(code, zoneOf);
+  checkCodeFitsDisks(code, zoneOf);
   const plan = planVoters(code, zoneOf, options.witnesses.length, stores, options.server === undefined);
   const keys = encryption && new PoolKeys(systemRandom.bytes(KEY_BYTES));
   const environment = creationEnvironment(() => undefined, keys);
@@ -241,7 +241,10 @@ async function removeMade(directory: string): Promise<void> {
  * Removes the remains of an interrupted `init` from these directories and from the others that it was given. Returns
  * all of them.
  */
-async function removeUnfinished({ opener }: CreationEnvironment, candidates: readonly Candidate[]): Promise<string[]> {
+async function removeUnfinished(
+  { opener }: CreationEnvironment,
+  candidates: readonly CandidateDirectory[],
+): Promise<string[]> {
   const removed = new Set<string>();
   for (const { directory } of candidates) {
     await withUnfinished(opener, directory, async (directories) => {
@@ -254,14 +257,17 @@ async function removeUnfinished({ opener }: CreationEnvironment, candidates: rea
   return [...removed];
 }
 
-async function parseZones(given: readonly string[], disks: readonly Candidate[]): Promise<Map<string, string>> {
+async function parseZones(
+  given: readonly string[],
+  disks: readonly CandidateDirectory[],
+): Promise<Map<string, string>> {
   const zones = new Map<string, string>();
   const places = disks.map(({ directory }) => directory);
   for (const { place: directory, label } of splitZones(given, places)) {
     const found = await stat(directory).catch(ignoreFailure);
     const disk = disks.find(
       (each) =>
-        isSamePlace(each.directory, directory) ||
+        isSameDiskPlace(each.directory, directory) ||
         (found !== undefined && each.device === found.dev && each.inode === found.ino),
     );
     if (disk === undefined) {
@@ -295,7 +301,7 @@ function formMembership(
   name: string,
   { k, m }: Code,
   plan: VoterPlan,
-  candidates: readonly Candidate[],
+  candidates: readonly CandidateDirectory[],
   zones: ReadonlyMap<string, string>,
   ownWitness: string | undefined,
 ): Membership {
@@ -380,7 +386,7 @@ async function write(
 function remarks(
   code: Code,
   plan: VoterPlan,
-  disks: readonly Candidate[],
+  disks: readonly CandidateDirectory[],
   witnesses: number,
   own: string,
 ): { warnings: string[]; notes: string[] } {

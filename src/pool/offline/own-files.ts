@@ -7,21 +7,21 @@
  */
 import { posix } from 'node:path';
 import { asOperatingError, isErrno, type ErrnoName } from '../../base/errors.js';
-import type { OpenPlace } from '../../data/disk/places.js';
+import type { OpenDiskDirectory } from '../../data/disk/places.js';
 
 /** The names of our files in a directory, and of our directories in it. */
-export interface Layout {
+export interface OwnFileLayout {
   readonly files?: RegExp;
-  readonly directories?: readonly (readonly [name: RegExp, layout: Layout])[];
+  readonly directories?: readonly (readonly [name: RegExp, layout: OwnFileLayout])[];
 }
 
-const VOTER_LAYOUT: Layout = {
+const VOTER_LAYOUT: OwnFileLayout = {
   files: /^(promise-\d{7}|(mark|log)-\d{7}-\d{5,}|promise\.new|trial)$/,
   directories: [[/^replica$/, { files: /^replica\.sqlite(\.new)?(-journal|-wal|-shm)?$/ }]],
 };
 
 /** The state directory of a server: its own files, the audit log, the event history and the working replica. */
-const STATE_LAYOUT: Layout = {
+const STATE_LAYOUT: OwnFileLayout = {
   files: /^in-use(\.new)?$|\.(log(\.1)?|offline)$/,
   directories: [
     [/\.(audit|events)$/, { files: /./ }],
@@ -30,7 +30,7 @@ const STATE_LAYOUT: Layout = {
 };
 
 /** Everything on a disk or witness except its identity and its lock, which go last. */
-export const DISK_LAYOUT: Layout = {
+export const DISK_LAYOUT: OwnFileLayout = {
   files: /^ostraka\.(superblock\.new|share2?(\.new)?|lineage|reserve|trial|unfinished)$/,
   directories: [
     [/^quorum(-before-\d+(-\d+)?)?$/, VOTER_LAYOUT],
@@ -41,7 +41,7 @@ export const DISK_LAYOUT: Layout = {
   ],
 };
 
-export interface Listing {
+export interface OwnFileListing {
   /** The paths that have one of our file names. */
   readonly files: string[];
   /** Our directories, each after those in it. */
@@ -53,9 +53,9 @@ export interface Listing {
 const OTHER_TYPE: ReadonlySet<ErrnoName> = new Set(['ELOOP', 'EISDIR', 'ENOTDIR', 'EINVAL']);
 
 /** Lists a directory and our directories below it. It changes nothing. */
-export async function listOwn(root: OpenPlace, layout: Layout): Promise<Listing> {
-  const listing: Listing = { files: [], directories: [], others: [] };
-  const visit = async (folder: string, { files, directories = [] }: Layout): Promise<void> => {
+export async function listOwn(root: OpenDiskDirectory, layout: OwnFileLayout): Promise<OwnFileListing> {
+  const listing: OwnFileListing = { files: [], directories: [], others: [] };
+  const visit = async (folder: string, { files, directories = [] }: OwnFileLayout): Promise<void> => {
     for (const name of (await root.list(folder)).sort()) {
       const path = posix.join(folder, name);
       const below = directories.find(([pattern]) => pattern.test(name))?.[1];
@@ -77,7 +77,7 @@ export async function listOwn(root: OpenPlace, layout: Layout): Promise<Listing>
 }
 
 /** Removes a regular file. Resolves with false, and removes nothing, if the name belongs to something else. */
-export async function removeRegular(root: OpenPlace, path: string): Promise<boolean> {
+export async function removeRegular(root: OpenDiskDirectory, path: string): Promise<boolean> {
   try {
     // Opening checks the type first, and refuses all but regular files.
     const opened = await root.open(path);
@@ -95,8 +95,8 @@ export async function removeRegular(root: OpenPlace, path: string): Promise<bool
  * @param done is called for each file, with whether it was removed
  */
 export async function removeOwn(
-  root: OpenPlace,
-  listing: Listing,
+  root: OpenDiskDirectory,
+  listing: OwnFileListing,
   done?: (path: string, removed: boolean) => void,
 ): Promise<void> {
   for (const path of listing.files) {
@@ -114,7 +114,7 @@ export async function removeOwn(
 }
 
 /** The state directory may be on a file system that cannot sync a directory, such as 9p. */
-async function syncIfPossible(root: OpenPlace, path: string): Promise<void> {
+async function syncIfPossible(root: OpenDiskDirectory, path: string): Promise<void> {
   await root.syncDirectory(path).catch((error: unknown) => {
     if (!isErrno(error, 'EINVAL')) throw error;
   });

@@ -7,7 +7,7 @@ import { access, constants, lstat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { otherOwner, prepareFile } from '../../base/owned-files.js';
-import { shellWord } from '../../base/printable.js';
+import { shellWordForMessage } from '../../base/printable.js';
 import { ownUid, poolPaths, type Folders } from '../config/folders.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 import { LOCK_FILE, openNativeDirectory } from '../../data/disk/device/native-disk.js';
@@ -28,7 +28,7 @@ export async function claimForOwner(directory: string, disks: readonly string[],
   if ((await otherOwner(directory))?.uid !== owner.uid) {
     throw new OperatingError('EACCES', `the pool belongs to user ${owner.uid}, but the new disk does not`, {
       path: directory,
-      hint: `Give it to that user first: chown ${owner.uid} ${shellWord(directory)}`,
+      hint: `Give it to that user first: chown ${owner.uid} ${shellWordForMessage(directory)}`,
     });
   }
   if (!dryRun) await prepareFile(join(directory, LOCK_FILE));
@@ -74,7 +74,7 @@ export async function refuseFilesOfRoot(folders: Folders, { name, poolId, member
     if (path === undefined) continue;
     const found = await lstat(path).catch(ignoreFailure);
     if (found?.uid !== 0) continue;
-    const places = [...disks, folders.config, folders.state].map(shellWord).join(' ');
+    const places = [...disks, folders.config, folders.state].map(shellWordForMessage).join(' ');
     throw new OperatingError('EACCES', `files of pool "${name}" belong to root, and this user may not open them`, {
       path,
       hint: `If the pool is yours and root has used it, give the files back as root: chown -hR --from=0 ${ownUid()} ${places}`,

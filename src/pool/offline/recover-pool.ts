@@ -18,14 +18,14 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
-import { cipherFor } from '../../base/crypto/message-cipher.js';
+import { createCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { checkRoom } from '../../base/free-space.js';
+import { checkFreeSpace } from '../../base/free-space.js';
 import type { Log } from '../../base/log.js';
 import { existsOrThrow } from '../../base/owned-files.js';
 import type { Disk } from '../../data/disk/device/disk.js';
-import { isActive } from '../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../engine/durability/jobs/progress.js';
 import { relocate, type RelocateReport } from '../../engine/durability/recover/relocate.js';
 import {
   discardUnknown,
@@ -43,7 +43,7 @@ import {
 import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../engine/durability/recover/index-backups.js';
 import { ExportReader, exportRows } from '../../metadata/index/export.js';
 import type { ExportAbout } from '../../metadata/index/export-format.js';
-import { featuresOf } from '../../metadata/index/schema/pool-rows.js';
+import { readIndexFeatures } from '../../metadata/index/schema/pool-rows.js';
 import { nativeEnvironment, type PoolEnvironment } from '../environment.js';
 import { ensureFolder, renameDurably, type Folders } from '../config/folders.js';
 import { DiscardedChanges } from './discarded-changes.js';
@@ -54,7 +54,7 @@ import { namedFilesOfBlobs } from '../jobs/blob-paths.js';
 import { openPool, type PoolOptions } from '../open-pool.js';
 import { OptionalFeatures } from '../optional-features.js';
 import { refuseFilesOfRoot } from './pool-owner.js';
-import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
+import { readHighestVoterEpoch, RecoveryDisks } from './recovery-disks.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 
 /**
@@ -115,7 +115,7 @@ export interface RecoveryReport extends RelocateReport {
   readonly setAside: readonly string[];
 }
 
-export class Recovery {
+export class PoolRecovery {
   readonly #options: RecoveryOptions;
   readonly #environment: PoolEnvironment;
   readonly #disks: RecoveryDisks;
@@ -223,7 +223,7 @@ export class Recovery {
       });
     }
     try {
-      this.#epochSeen = await highestEpoch(pool.diskSet);
+      this.#epochSeen = await readHighestVoterEpoch(pool.diskSet);
       const voters = pool.log.voters().map(({ number, state, reason }) => {
         const member = pool.diskSet.members().find((each) => each.member.number === number);
         return `${member?.member.directory ?? `disk ${number}`}: ${state}${reason === undefined ? '' : `, ${reason}`}`;
@@ -247,7 +247,7 @@ export class Recovery {
             view,
             aboutView(view, pool.diskSet, this.#environment.clock),
             () => Promise.resolve(),
-            cipherFor('export', this.#environment),
+            createCipher('export', this.#environment),
           ),
         );
       } finally {
@@ -292,7 +292,7 @@ export class Recovery {
         .map(({ disk }) => disk)
         .filter((disk) => disk !== undefined);
       return await use(
-        await backupCopies(disks, this.#environment.clock.now().seconds, cipherFor('export', this.#environment)),
+        await backupCopies(disks, this.#environment.clock.now().seconds, createCipher('export', this.#environment)),
       );
     } finally {
       await diskSet.close();
@@ -369,7 +369,7 @@ export class Recovery {
   async #isUsable(disk: Disk, name: string): Promise<boolean> {
     const { log, definition } = this.#options;
     try {
-      const reader = await ExportReader.open(readBackup(disk, name), name, cipherFor('export', this.#environment));
+      const reader = await ExportReader.open(readBackup(disk, name), name, createCipher('export', this.#environment));
       await reader.verify(this.#environment.clock);
       if (reader.about.poolId !== definition.poolId) {
         throw new OperatingError('EINVAL', `it belongs to another pool ("${reader.about.poolName}")`);
@@ -384,7 +384,7 @@ export class Recovery {
   /** @throws OperatingError ENOSPC; an older backup might fit, but the operator asked for the newest */
   async #stage(disk: Disk, name: string): Promise<void> {
     try {
-      checkRoom(this.#options.folders.state, await backupBytes(disk, name));
+      checkFreeSpace(this.#options.folders.state, await backupBytes(disk, name));
       await writeFileDurably(this.#path, readBackup(disk, name));
     } catch (error) {
       if (!isErrno(error, 'ENOSPC')) throw error;
@@ -409,7 +409,11 @@ export class Recovery {
 
   async #reader(): Promise<ExportReader> {
     try {
-      return await ExportReader.open(createReadStream(this.#path), this.#path, cipherFor('export', this.#environment));
+      return await ExportReader.open(
+        createReadStream(this.#path),
+        this.#path,
+        createCipher('export', this.#environment),
+      );
     } catch (error) {
       throw asOperatingError(error, { path: this.#path });
     }
@@ -460,7 +464,7 @@ export class Recovery {
         reader,
       );
       // No release serves the index before `finishRestore`.
-      await new OptionalFeatures(diskSet, this.#options.log).require(await featuresOf(index));
+      await new OptionalFeatures(diskSet, this.#options.log).require(await readIndexFeatures(index));
       const found = await relocate({
         index,
         storage,
@@ -468,7 +472,7 @@ export class Recovery {
         clock,
         progress: (done, total) => progress('Locating data', { done, total }),
       });
-      const lostFiles = await filesOfBlobs(index, clock, found.lostBlobs);
+      const lostFiles = await findBlobPaths(index, clock, found.lostBlobs);
       await finishRestore(index, quorum.epoch, await hasHadLoans(diskSet));
       return { ...found, rows, lostFiles };
     } finally {
@@ -479,7 +483,7 @@ export class Recovery {
 
 async function backUp({ jobs }: Pool, clock: Clock): Promise<void> {
   await jobs.start('snapshot');
-  while (isActive(jobs.status('snapshot'))) await clock.sleep(20);
+  while (isJobActive(jobs.status('snapshot'))) await clock.sleep(20);
   const { state, message } = jobs.status('snapshot');
   if (state !== 'done') {
     throw new OperatingError('EIO', `the current index could not be backed up: ${message ?? state}`);
@@ -487,7 +491,7 @@ async function backUp({ jobs }: Pool, clock: Clock): Promise<void> {
 }
 
 /** Returns the paths of the files that use these blobs, sorted. */
-export async function filesOfBlobs(index: Pool['index'], clock: Clock, blobs: readonly number[]): Promise<string[]> {
+export async function findBlobPaths(index: Pool['index'], clock: Clock, blobs: readonly number[]): Promise<string[]> {
   const files = [...(await namedFilesOfBlobs(index, clock, new Set(blobs), Infinity)).values()].flat();
   return [...new Set(files.map(({ ino, path }) => path ?? `inode ${ino}, which has no name`))].sort();
 }

@@ -10,10 +10,10 @@ import { EPOCH_MAX, newUuid, segmentEpoch } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import { takesWrites, type DiskSet } from '../../data/disk/disk-set.js';
-import { compareMemberships, type Member, type Membership } from '../../data/disk/identity/membership.js';
+import { compareMemberships, type PoolMember, type Membership } from '../../data/disk/identity/membership.js';
 import { readSuperblock } from '../../data/disk/identity/superblock-file.js';
 import { Lineage } from '../../metadata/quorum/lineage/lineage.js';
-import { highestEpochOn, initialiseVoters, setVoterAside } from '../../metadata/quorum/open.js';
+import { readHighestEpoch, initialiseVoters, setVoterAside } from '../../metadata/quorum/open.js';
 import { listSegments } from '../../data/storage/operations/segment-list.js';
 import type { PoolEnvironment } from '../environment.js';
 import { following, type PoolDefinition } from '../config/pool-definition.js';
@@ -103,7 +103,7 @@ export class RecoveryDisks {
     let diskSet = await this.open(before);
     const setAside: string[] = [];
     try {
-      const epochNow = await highestEpoch(diskSet);
+      const epochNow = await readHighestVoterEpoch(diskSet);
       // Reading a large index takes minutes, and the source lacks anything written in the meantime.
       if (epochNow > epochSeen) {
         throw new OperatingError('EBUSY', 'the pool was opened, or disks returned, after its index was read', {
@@ -155,7 +155,7 @@ export class RecoveryDisks {
     if (directory === undefined) {
       throw new OperatingError('EROFS', 'no local disk or witness is left to hold the index');
     }
-    const witness: Member = {
+    const witness: PoolMember = {
       number,
       id: newUuid(random),
       role: 'witness',
@@ -185,9 +185,9 @@ export class RecoveryDisks {
 }
 
 /** Returns the highest epoch that any voter on these disks has seen. */
-export async function highestEpoch(diskSet: DiskSet): Promise<number> {
+export async function readHighestVoterEpoch(diskSet: DiskSet): Promise<number> {
   const disks = diskSet.members().flatMap(({ disk }) => (disk === undefined ? [] : [disk]));
-  return Math.max(0, ...(await Promise.all(disks.map(highestEpochOn))));
+  return Math.max(0, ...(await Promise.all(disks.map(readHighestEpoch))));
 }
 
 /** Takes the votes from the missing members, and gives the available ones as many votes as the code calls for. */

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { about, count, flag, text, texts, type Infer } from '../../base/data/schemas.js';
 import { formatCode } from '../../base/values/code.js';
-import type { Forecast, ForecastDisk, Layout } from '../../data/storage/disks/forecast.js';
+import type { Forecast, ForecastDisk, CodeOnGroup } from '../../data/storage/disks/forecast.js';
 
 export const spacePreviewSchema = v.object({
   codes: v.array(
@@ -23,7 +23,7 @@ export type SpacePreview = Infer<typeof spacePreviewSchema>;
 /** Compares the chosen layouts with the sensible ones on all disks and on each of the groups. */
 export function previewCodes(
   after: Forecast,
-  chosen: readonly Layout[],
+  chosen: readonly CodeOnGroup[],
   groups: readonly string[],
   before?: Forecast,
 ): SpacePreview['codes'] {

@@ -25,7 +25,7 @@ export function errorMessage(error: OperatingError): ErrorMessage {
   };
 }
 
-export function errorFrom(message: ErrorMessage): OperatingError {
+export function reviveErrorMessage(message: ErrorMessage): OperatingError {
   const { code, message: text, ...detail } = message;
   return new OperatingError(code as ErrnoName, text, detail);
 }

@@ -20,11 +20,11 @@ import { packageRoot } from '../../base/package-root.js';
 import { launchers } from '../../base/packaged-layout.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { settleState } from '../config/state-on-disks.js';
-import { errorSchema, errorFrom } from './error-message.js';
+import { errorSchema, reviveErrorMessage } from './error-message.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR, KEY_NAME } from './key-descriptor.js';
 import { ownHeapOptions } from './own-memory.js';
-import { serviceManagerOf } from './service-manager.js';
-import { environmentWords, takeoverOf, storedDescriptor } from './takeover.js';
+import { findServiceManager } from './service-manager.js';
+import { environmentWords, findTakeover, storedDescriptor } from './takeover.js';
 
 /**
  * V8's heap settings:
@@ -219,12 +219,12 @@ export async function becomeDaemon(
   // The service manager keeps the key for the next start, because the key file may be gone by then. A second copy would
   // take the connection's place in its store.
   if (key !== undefined && storedDescriptor(process.env, process.pid, KEY_NAME) === undefined) {
-    await serviceManagerOf(process.env, process.pid)?.keep(systemClock, KEY_NAME, key);
+    await findServiceManager(process.env, process.pid)?.keep(systemClock, KEY_NAME, key);
   }
   const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(key) };
   const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT, ...passed });
   // Pass on the connection that the service manager kept from the last daemon.
-  const kept = takeoverOf(process.env, process.pid)?.connection ?? -1;
+  const kept = findTakeover(process.env, process.pid)?.connection ?? -1;
   const status = io.exec(
     process.execPath,
     [...daemonCommand(), ...daemonArguments(options)],
@@ -283,7 +283,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
       const message = v.safeParse(launchMessageSchema, raw);
       if (!message.success) return;
       if ('progress' in message.output) options.progress(message.output.progress);
-      else if ('error' in message.output) reject(errorFrom(message.output.error));
+      else if ('error' in message.output) reject(reviveErrorMessage(message.output.error));
       else resolve(message.output.ready);
     });
     void ended.then((how) => {

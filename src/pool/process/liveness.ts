@@ -14,7 +14,7 @@ import { SERVICE_STATUS_INTERVAL_MS, SIGNS_OF_LIFE_PER_LIMIT } from './limits.js
 import type { ServiceManager } from './service-manager.js';
 
 /** The daemon, as the watchdog sees it. */
-export interface Watched {
+export interface WatchedDaemon {
   /** Resolves when a request has passed through the mount. It stays pending while the request hangs. */
   probe(): Promise<void>;
   /** Returns the pool's health in one line. */
@@ -26,7 +26,7 @@ export interface Watched {
  * both.
  */
 export function startWatchdog(
-  watched: Watched,
+  watched: WatchedDaemon,
   manager: Pick<ServiceManager, 'watchdogMs' | 'alive' | 'status'>,
   clock: Clock,
 ): Cancel {

@@ -2,7 +2,7 @@
  * Measures every tick of the event loop (native/io/loop-meter.h). All requests are served on that loop, so a long tick
  * delays them.
  */
-import { BUCKETS, durationsOf, type Durations } from '../../base/async/histogram.js';
+import { BUCKETS, summariseDurations, type Durations } from '../../base/async/histogram.js';
 import { nativeIo } from '../../base/native/native-io.js';
 
 /** A longer tick counts as a stall. */
@@ -26,5 +26,5 @@ export function loopDelay(): LoopDelay {
   const figures = new Float64Array(3 + BUCKETS);
   nativeIo().loopFigures(new Uint8Array(figures.buffer));
   const [stalls = 0, ownStalls = 0, maxUs = 0, ...buckets] = figures;
-  return { ...durationsOf(buckets, maxUs), stalls, ownStalls };
+  return { ...summariseDurations(buckets, maxUs), stalls, ownStalls };
 }

@@ -115,7 +115,7 @@ function isTrustedSocket(socket: string): boolean {
 }
 
 /** Returns the service manager that the environment names, or undefined if none asked for notifications. */
-export function serviceManagerOf(
+export function findServiceManager(
   env: NodeJS.ProcessEnv,
   pid: number,
   send: Send = (socket, text, descriptor = -1) =>

@@ -11,7 +11,7 @@ import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { systemRandom } from '../../base/async/clock.js';
-import { cipherFor, type MessageCipher } from '../../base/crypto/message-cipher.js';
+import { createCipher, type MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
@@ -62,7 +62,7 @@ export interface RecoveredState {
 }
 
 /** Returns the mount that this process must take over, or undefined if there is none. */
-export function takeoverOf(env: NodeJS.ProcessEnv, pid: number): Takeover | undefined {
+export function findTakeover(env: NodeJS.ProcessEnv, pid: number): Takeover | undefined {
   if (env[CONNECTION] !== undefined) {
     return { connection: Number(env[CONNECTION]), planned: true, stop: (env[STOP] ?? '') !== '' };
   }
@@ -169,7 +169,7 @@ export async function openMountState(
  * Shared memory can be swapped to a disk, and outlives the daemon, so the names and attributes in it are sealed (I13).
  */
 function stateCipher(keys: PoolKeys | undefined): MessageCipher | undefined {
-  return cipherFor('mount-state', { keys, random: systemRandom });
+  return createCipher('mount-state', { keys, random: systemRandom });
 }
 
 /** Deletes the shared state of a mount that has ended. */

@@ -5,7 +5,7 @@
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
-import { SEALED_MARK, type Sealer } from '../../base/crypto/stored-secrets.js';
+import { SEALED_MARK, type SecretSealer } from '../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { text } from '../../base/data/schemas.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -35,7 +35,10 @@ const backupSchema = v.pipe(text, v.parseJson(), v.looseObject({ target: destina
  * Returns a backup's destination with its key and credentials in the field `sealed`, or undefined if it has none to
  * seal.
  */
-export function sealedDestination(target: v.InferOutput<typeof destinationSchema>, seal: Sealer): object | undefined {
+export function sealedDestination(
+  target: v.InferOutput<typeof destinationSchema>,
+  seal: SecretSealer,
+): object | undefined {
   const { key, credentials, ...rest } = target;
   if (key?.master === undefined && credentials === undefined) return undefined;
   const sealed = seal(JSON.stringify({ key, credentials }));
@@ -43,7 +46,7 @@ export function sealedDestination(target: v.InferOutput<typeof destinationSchema
 }
 
 /** Returns the new value of a row, or undefined if it has no secret in the clear. */
-function sealedValue(row: Row, seal: Sealer): Buffer | undefined {
+function sealedValue(row: Row, seal: SecretSealer): Buffer | undefined {
   try {
     if (row.key[0] === TABLES.accessKey) {
       const key = decodeAccessKey(row);
@@ -80,7 +83,12 @@ export async function findPlainRows(index: IndexStore, clock: Clock): Promise<Bu
 }
 
 /** Seals the secrets in the given rows. It also records that the voters' files still hold the old rows. */
-export async function sealRows(index: IndexStore, clock: Clock, keys: readonly Buffer[], seal: Sealer): Promise<void> {
+export async function sealRows(
+  index: IndexStore,
+  clock: Clock,
+  keys: readonly Buffer[],
+  seal: SecretSealer,
+): Promise<void> {
   for (let at = 0; at < keys.length; at += STEP_ROWS) {
     await index.transact(async (tx) => {
       tx.put(plainRemnantsKey(), encodeSetting('yes'));

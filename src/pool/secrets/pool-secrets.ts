@@ -13,7 +13,7 @@ import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { SharedKey } from '../../base/crypto/key-shares.js';
 import { seal, unseal } from '../../base/crypto/sealed.js';
-import { SEALED_MARK, type Sealer, type StoredSecrets } from '../../base/crypto/stored-secrets.js';
+import { SEALED_MARK, type SecretSealer, type StoredSecrets } from '../../base/crypto/stored-secrets.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
@@ -106,8 +106,8 @@ export class PoolSecrets implements StoredSecrets {
     return (await this.#sealer())(secret);
   }
 
-  async sealer(): Promise<Sealer> {
-    const plain: Sealer = (secret) => {
+  async sealer(): Promise<SecretSealer> {
+    const plain: SecretSealer = (secret) => {
       this.#mayHavePlainRows = true;
       return secret;
     };
@@ -126,12 +126,12 @@ export class PoolSecrets implements StoredSecrets {
   }
 
   /** Resolves with undefined while a node of the cluster could not open the result. */
-  async #sealerIfKnown(): Promise<Sealer | undefined> {
+  async #sealerIfKnown(): Promise<SecretSealer | undefined> {
     const isKnown = this.#current !== undefined || (await this.#options.environment.nodes?.know(FEATURE)) !== false;
     return isKnown ? this.#sealer() : undefined;
   }
 
-  async #sealer(): Promise<Sealer> {
+  async #sealer(): Promise<SecretSealer> {
     const { random } = this.#options.environment;
     const key =
       this.#current ?? (await this.#choosing.enqueue(async () => (this.#current ??= await this.#chooseKey())));

@@ -11,7 +11,7 @@ import { replacePrivateFile, type Folders } from '../config/folders.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { readWhole } from '../../data/disk/device/media.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
-import type { Member } from '../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { SHARE_FILE_BYTES_MAX } from '../limits.js';
 
 const SHARE_FILE = 'ostraka.share';
@@ -90,7 +90,7 @@ function fileOn(disk: Disk, name: string): ShareFile {
   };
 }
 
-export function diskPlace({ role, number }: Member, disk: Disk): SharePlace {
+export function diskPlace({ role, number }: PoolMember, disk: Disk): SharePlace {
   return {
     ...fileOn(disk, SHARE_FILE),
     position: role === 'witness' ? MACHINE_POSITION : 1 + ((number - 1) % (MACHINE_POSITION - 1)),

@@ -9,7 +9,7 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Disk } from '../../data/disk/device/disk.js';
-import { damageOf, type Inspection } from '../../data/disk/device/media.js';
+import { describeDamage, type FileInspection } from '../../data/disk/device/media.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../data/disk/disk-set.js';
 import {
   diskPlace,
@@ -36,7 +36,7 @@ const distinct = (places: readonly SharePlace[]): number => new Set(places.map((
  */
 function sharesLeftIn(place: SharePlace): Promise<Shares> {
   return readShares(place).catch((error: unknown): Shares => {
-    damageOf(error);
+    describeDamage(error);
     return new Map();
   });
 }
@@ -146,7 +146,7 @@ export class ShareKeeper {
   }
 
   /** Verifies a member's shares on the media. @throws OperatingError if the disk cannot be reached */
-  async inspect(disk: Disk): Promise<Inspection> {
+  async inspect(disk: Disk): Promise<FileInspection> {
     const [place] = placesOf(this.diskSet.members().filter((each) => each.disk === disk));
     if (place === undefined || this.keys.size === 0) return { damage: undefined, rewrite: () => Promise.resolve() };
     const isIntact = await this.#writing.enqueue(async () => {

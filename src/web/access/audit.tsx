@@ -4,7 +4,7 @@ import { missingText } from '../../admin/monitoring/api/cluster-text.js';
 import type { Missing } from '../../admin/monitoring/api/whole-cluster.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
-import { nowMs } from '../ui/clock.js';
+import { browserNowMs } from '../ui/clock.js';
 import { Dialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
 import { Badge, Notice } from '../ui/indicators.js';
@@ -123,7 +123,7 @@ function Filters({ user, onSearch }: { readonly user: string | null; readonly on
     onSearch({
       ...given,
       ...(kind !== '' && { [kind]: true }),
-      sinceMs: hours === '' ? undefined : nowMs() - Number(hours) * 3_600_000,
+      sinceMs: hours === '' ? undefined : browserNowMs() - Number(hours) * 3_600_000,
     });
   };
   return (

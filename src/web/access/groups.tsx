@@ -11,7 +11,7 @@ import { Card, Page } from '../ui/page.js';
 import { navigate } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
-import { Chooser, DeleteButton, Links, linkTo, Missing, Relation } from './parts.js';
+import { Chooser, DeleteButton, Links, accountLink, MissingReferences, Relation } from './parts.js';
 import type { GroupReport } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 
@@ -27,7 +27,7 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [users, setUsers] = useState<string[]>([]);
   const create = async () => {
     await control({ verb: 'group-create', name, policies, users });
-    navigate(linkTo('group', name));
+    navigate(accountLink('group', name));
   };
   return (
     <FormDialog title="Create a group" submitLabel="Create" onSubmit={create} onClose={onClose}>
@@ -69,11 +69,11 @@ export function GroupPage({ name }: { readonly name: string }) {
     </DeleteButton>
   );
   return (
-    <Page title={name} back={{ label: 'Groups', href: linkTo('group') }} actions={actions}>
+    <Page title={name} back={{ label: 'Groups', href: accountLink('group') }} actions={actions}>
       <Loaded load={group}>
         {(details) => (
           <>
-            <Missing report={details} />
+            <MissingReferences report={details} />
             <div class="columns">
               <Relation
                 title="Members"

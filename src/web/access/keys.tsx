@@ -7,19 +7,19 @@ import { DAY_SECONDS } from '../../base/limits.js';
 import { control } from '../api/client.js';
 import { Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
-import { nowMs } from '../ui/clock.js';
+import { browserNowMs } from '../ui/clock.js';
 import { Copyable } from '../ui/copy.js';
 import { confirm, Dialog, FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField } from '../ui/field.js';
-import { formatTime } from '../ui/format.js';
+import { formatLocalTime } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Menu } from '../ui/menu.js';
 import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
-import { attempt } from '../ui/toast.js';
-import { Links, namesOf } from './parts.js';
+import { runWithToast } from '../ui/toast.js';
+import { Links, fetchAccountNames } from './parts.js';
 import type { KeyReport, NewKeyReport } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 
@@ -55,8 +55,8 @@ const COLUMNS: readonly Column<KeyReport>[] = [
     header: 'State',
     cell: ({ state }) => <Badge tone={state === 'active' ? 'good' : 'neutral'}>{STATES[state]}</Badge>,
   },
-  { header: 'Created', wideOnly: true, cell: (key) => formatTime(key.created_at) },
-  { header: 'Expires', cell: (key) => (key.expires_at === null ? 'Never' : formatTime(key.expires_at)) },
+  { header: 'Created', wideOnly: true, cell: (key) => formatLocalTime(key.created_at) },
+  { header: 'Expires', cell: (key) => (key.expires_at === null ? 'Never' : formatLocalTime(key.expires_at)) },
 ];
 
 interface KeyDialogProps {
@@ -69,13 +69,13 @@ interface KeyDialogProps {
 
 function KeyDialog({ old, user: given, onCreated, onClose }: KeyDialogProps) {
   const asksForUser = given === undefined && old === undefined;
-  const users = useLoad(async () => (asksForUser ? namesOf('user') : []), []);
+  const users = useLoad(async () => (asksForUser ? fetchAccountNames('user') : []), []);
   const [user, setUser] = useState(given ?? '');
   const [days, setDays] = useState('');
   const [grace, setGrace] = useState(String(DAY_SECONDS));
   const [own, setOwn] = useState<{ accessKey: string; secretKey: string } | undefined>(undefined);
   const create = async () => {
-    const expires = days === '' ? undefined : Math.floor(nowMs() / 1000) + Number(days) * DAY_SECONDS;
+    const expires = days === '' ? undefined : Math.floor(browserNowMs() / 1000) + Number(days) * DAY_SECONDS;
     if (old === undefined) onCreated(await control({ verb: 'key-create', user, expires, ...own }));
     else onCreated(await control({ verb: 'key-rotate', id: old.access_key, graceSeconds: Number(grace), expires }));
   };
@@ -151,7 +151,7 @@ function SecretDialog({ created, onClose }: { readonly created: NewKeyReport; re
 }
 
 /** Shows the keys of `user`, or else all keys. It loads them again when `version` changes. */
-export function Keys({ user, version }: { readonly user?: string; readonly version?: unknown }) {
+export function KeyList({ user, version }: { readonly user?: string; readonly version?: unknown }) {
   const keys = useLoad(async () => {
     if (user === undefined) return allPages({ request: control }, 'key-list');
     return (await control({ verb: 'user-show', name: user })).keys;
@@ -163,7 +163,7 @@ export function Keys({ user, version }: { readonly user?: string; readonly versi
     if (verb !== 'Enable' && !(await confirm({ title: `${verb} the key ${id}?`, message, confirmLabel: verb }))) return;
     const send = () =>
       control(verb === 'Delete' ? { verb: 'key-delete', id } : { verb: 'key-set', id, disabled: verb === 'Disable' });
-    await attempt(send, `The key is ${verb.toLowerCase()}d.`);
+    await runWithToast(send, `The key is ${verb.toLowerCase()}d.`);
     keys.reload();
   };
   const menu = (key: KeyReport) => (

@@ -4,7 +4,7 @@ import { href } from '../ui/router.js';
 import './access.css';
 import { Audit } from './audit.js';
 import { GroupPage, Groups } from './groups.js';
-import { Keys } from './keys.js';
+import { KeyList } from './keys.js';
 import { Policies, PolicyPage } from './policies.js';
 import { Providers } from './providers.js';
 import { Tester } from './tester.js';
@@ -32,7 +32,7 @@ export function AccessPage({ route }: PageProps) {
       <Tabs label="Access" tabs={TABS} current={tab} />
       {tab === 'users' && <Users />}
       {tab === 'groups' && <Groups />}
-      {tab === 'keys' && <Keys />}
+      {tab === 'keys' && <KeyList />}
       {tab === 'policies' && <Policies />}
       {tab === 'sso' && <Providers />}
       {tab === 'tester' && <Tester key={user} user={user} />}

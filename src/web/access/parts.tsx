@@ -10,7 +10,7 @@ import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { href, navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
-import { attempt } from '../ui/toast.js';
+import { runWithToast } from '../ui/toast.js';
 import type { MissingReport } from '../../admin/accounts/reports.js';
 import type { ControlRequest } from '../../admin/operations.js';
 import { allPages } from '../../admin/paging.js';
@@ -30,9 +30,9 @@ const BUILT_IN: ReadonlyMap<string, string> = new Map([
 ]);
 
 export const builtInSummary = (policy: string): string | undefined => BUILT_IN.get(policy);
-export const linkTo = (kind: Kind, ...name: readonly string[]): string => href(['access', PLURALS[kind], ...name]);
+export const accountLink = (kind: Kind, ...name: readonly string[]): string => href(['access', PLURALS[kind], ...name]);
 
-export async function namesOf(kind: Kind | 'role'): Promise<string[]> {
+export async function fetchAccountNames(kind: Kind | 'role'): Promise<string[]> {
   return (await allPages({ request: control }, `${kind}-list`)).map((each) => {
     if ('role' in each) return each.role;
     if ('policy' in each) return each.policy;
@@ -47,14 +47,14 @@ export function Links({ kind, names }: { readonly kind: Kind; readonly names: re
       {names.map((name, index) => (
         <Fragment key={name}>
           {index > 0 && ', '}
-          <a href={linkTo(kind, name)}>{name}</a>
+          <a href={accountLink(kind, name)}>{name}</a>
         </Fragment>
       ))}
     </span>
   );
 }
 
-export function Missing({ report }: { readonly report: MissingReport }) {
+export function MissingReferences({ report }: { readonly report: MissingReport }) {
   const names = [...report.missing_groups, ...report.missing_policies];
   if (names.length === 0) return null;
   return (
@@ -73,7 +73,7 @@ interface ChooserProps {
 }
 
 export function Chooser({ kind, label, except = [], value, onChange }: ChooserProps) {
-  const names = useLoad(() => namesOf(kind), [kind]);
+  const names = useLoad(() => fetchAccountNames(kind), [kind]);
   const [filter, setFilter] = useState('');
   const choices = (all: readonly string[]) => {
     const found = all.filter((name) => !except.includes(name) && (value.includes(name) || name.includes(filter)));
@@ -118,7 +118,7 @@ export function Relation({ title, kind, names, empty, add, remove, onChange }: R
   const removeOne = async (name: string) => {
     const message = 'The permissions of the users concerned change at once.';
     if (!(await confirm({ title: `${removeVerb} the ${kind} ${name}?`, message, confirmLabel: removeVerb }))) return;
-    await attempt(() => control(remove(name)));
+    await runWithToast(() => control(remove(name)));
     onChange();
   };
   const addChosen = () => control(add(chosen ?? []));
@@ -139,7 +139,7 @@ export function Relation({ title, kind, names, empty, add, remove, onChange }: R
         <ul class="relation">
           {names.map((name) => (
             <li key={name}>
-              <a class="grow break" href={linkTo(kind, name)}>
+              <a class="grow break" href={accountLink(kind, name)}>
                 {name}
               </a>
               <Button
@@ -183,8 +183,8 @@ export function DeleteButton({
     ) {
       return;
     }
-    if (await attempt(() => control({ verb: `${kind}-delete`, name }), `The ${kind} ${name} is deleted.`)) {
-      navigate(linkTo(kind), { replace: true });
+    if (await runWithToast(() => control({ verb: `${kind}-delete`, name }), `The ${kind} ${name} is deleted.`)) {
+      navigate(accountLink(kind), { replace: true });
     }
   };
   return (

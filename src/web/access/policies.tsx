@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { control } from '../api/client.js';
 import { Listing } from '../buckets/listing.js';
-import { indented, policyText } from '../buckets/policy.js';
+import { indented, formatPolicy } from '../buckets/policy.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextArea, TextField } from '../ui/field.js';
@@ -14,11 +14,11 @@ import { navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { toast } from '../ui/toast.js';
-import { builtInSummary, DeleteButton, Links, linkTo, Relation } from './parts.js';
+import { builtInSummary, DeleteButton, Links, accountLink, Relation } from './parts.js';
 import type { PolicyReport, PolicyDetails } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 
-const EXAMPLE = policyText({
+const EXAMPLE = formatPolicy({
   Effect: 'Allow',
   Action: ['s3:ListBucket', 's3:GetObject'],
   Resource: ['arn:aws:s3:::my-bucket', 'arn:aws:s3:::my-bucket/*'],
@@ -45,7 +45,7 @@ function PolicyDialog({ edited, onClose }: { readonly edited?: PolicyDetails; re
       minio,
     });
     toast(warnings.length === 0 ? 'The policy is saved.' : `The policy is saved, but ${warnings.join(', and ')}.`);
-    navigate(linkTo('policy', name));
+    navigate(accountLink('policy', name));
   };
   return (
     <FormDialog
@@ -115,7 +115,12 @@ export function PolicyPage({ name }: { readonly name: string }) {
     />
   );
   return (
-    <Page title={name} description={description} back={{ label: 'Policies', href: linkTo('policy') }} actions={actions}>
+    <Page
+      title={name}
+      description={description}
+      back={{ label: 'Policies', href: accountLink('policy') }}
+      actions={actions}
+    >
       <Loaded load={policy}>
         {(details) => (
           <>

@@ -12,7 +12,7 @@ import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
-import { attempt } from '../ui/toast.js';
+import { runWithToast } from '../ui/toast.js';
 
 const COLUMNS: readonly Column<ProviderReport>[] = [
   { header: 'Provider', cell: ({ provider }) => provider },
@@ -173,7 +173,7 @@ export function Providers() {
   const remove = async (name: string) => {
     const message = 'Everyone who has signed in through it loses access at once. Their buckets stay.';
     if (!(await confirm({ title: `Remove the provider ${name}?`, message, confirmLabel: 'Remove' }))) return;
-    await attempt(() => control({ verb: 'sso-remove', name }), `The provider ${name} is removed.`);
+    await runWithToast(() => control({ verb: 'sso-remove', name }), `The provider ${name} is removed.`);
     providers.reload();
   };
   const actions = (each: ProviderReport) => (

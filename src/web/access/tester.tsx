@@ -1,6 +1,6 @@
 /** The policy tester. It asks the S3 server's own authoriser, as `ostraka policy test` does. */
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { ACTIONS, targetOf, type Action } from '../../frontend/s3/policy/actions.js';
+import { ACTIONS, actionResourceKind, type PolicyAction } from '../../frontend/s3/policy/actions.js';
 import { control } from '../api/client.js';
 import { indented } from '../buckets/policy.js';
 import { Button } from '../ui/button.js';
@@ -10,7 +10,7 @@ import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Facts } from '../ui/page.js';
 import { Empty, Loading } from '../ui/states.js';
-import { Links, namesOf } from './parts.js';
+import { Links, fetchAccountNames } from './parts.js';
 import type { ControlRequest } from '../../admin/operations.js';
 
 type TestRequest = ControlRequest<'policy-test'>;
@@ -31,7 +31,7 @@ function contextOf(text: string): [string, string][] {
 }
 
 async function listCallers() {
-  const [users, roles] = await Promise.all([namesOf('user'), namesOf('role')]);
+  const [users, roles] = await Promise.all([fetchAccountNames('user'), fetchAccountNames('role')]);
   return [
     ...users.map((name) => ({ value: `user/${name}`, label: name })),
     ...roles.map((name) => ({ value: `role/${name}`, label: `The role ${name}` })),
@@ -51,13 +51,13 @@ function TestForm({
 }) {
   const callers = useLoad(listCallers, []);
   const [caller, setCaller] = useState(user === null ? '' : `user/${user}`);
-  const [action, setAction] = useState<Action>('s3:GetObject');
+  const [action, setAction] = useState<PolicyAction>('s3:GetObject');
   const [resource, setResource] = useState('');
   const [address, setAddress] = useState('');
   const [context, setContext] = useState('');
   const [tls, setTls] = useState(false);
   useLayoutEffect(() => onChange(undefined), [caller, action, resource, address, context, tls]);
-  const target = targetOf(action);
+  const target = actionResourceKind(action);
   const submit = (event: Event) => {
     event.preventDefault();
     const [kind, name] = caller.split('/');

@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { ApiError, control } from '../api/client.js';
 import { Listing } from '../buckets/listing.js';
-import { QuotaCard, UsageBar, type Quota } from '../buckets/quota.js';
+import { QuotaCard, UsageBar, type QuotaView } from '../buckets/quota.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
@@ -12,13 +12,13 @@ import { Card, Facts, Page } from '../ui/page.js';
 import { href, navigate } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
-import { attempt } from '../ui/toast.js';
+import { runWithToast } from '../ui/toast.js';
 import { ImportDialog } from './import.js';
-import { Keys } from './keys.js';
-import { Chooser, DeleteButton, Links, linkTo, Missing, Relation } from './parts.js';
+import { KeyList } from './keys.js';
+import { Chooser, DeleteButton, Links, accountLink, MissingReferences, Relation } from './parts.js';
 import type { UserReport, UserDetails } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
-import { usedShare } from '../../admin/monitoring/api/quota-share.js';
+import { quotaUsedShare } from '../../admin/monitoring/api/quota-share.js';
 import { SUBCODES } from '../../base/subcodes.js';
 
 const stateOf = ({ disabled }: UserReport) => (disabled ? <Badge>Disabled</Badge> : <Badge tone="good">Active</Badge>);
@@ -30,14 +30,14 @@ const COLUMNS: readonly Column<UserReport>[] = [
   { header: 'Groups', cell: ({ groups }) => <Links kind="group" names={groups} /> },
 ];
 
-function quotaColumn(quotas: ReadonlyMap<string, Quota>): Column<UserReport> {
+function quotaColumn(quotas: ReadonlyMap<string, QuotaView>): Column<UserReport> {
   const cell = ({ user }: UserReport) => {
     const quota = quotas.get(user);
     if (quota === undefined) return <span class="muted">None</span>;
     return (
       <UsageBar
         quota={quota}
-        of={usedShare({ ...quota, inodes_limit: null }) < usedShare(quota) ? 'inodes' : 'bytes'}
+        of={quotaUsedShare({ ...quota, inodes_limit: null }) < quotaUsedShare(quota) ? 'inodes' : 'bytes'}
       />
     );
   };
@@ -56,7 +56,7 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
       setReuseName(false);
       throw new ApiError(error.code, error.message, error.status);
     });
-    navigate(linkTo('user', name));
+    navigate(accountLink('user', name));
   };
   return (
     <FormDialog title="Create a user" submitLabel="Create" onSubmit={create} onClose={onClose}>
@@ -116,7 +116,7 @@ function Details({ user, onChange }: { readonly user: UserDetails; readonly onCh
   const users = [user.user];
   return (
     <>
-      <Missing report={user} />
+      <MissingReferences report={user} />
       <Card>
         <Facts
           items={[
@@ -128,7 +128,7 @@ function Details({ user, onChange }: { readonly user: UserDetails; readonly onCh
           ]}
         />
       </Card>
-      <Keys user={user.user} version={user.disabled} />
+      <KeyList user={user.user} version={user.disabled} />
       <QuotaCard kind="user" name={user.user} />
       <div class="columns">
         <Relation
@@ -160,7 +160,7 @@ export function UserPage({ name }: { readonly name: string }) {
     const disabled = user.data?.disabled !== true;
     const message = 'None of the user’s keys works until the user is enabled again.';
     if (disabled && !(await confirm({ title: `Disable ${name}?`, message, confirmLabel: 'Disable' }))) return;
-    await attempt(
+    await runWithToast(
       () => control({ verb: 'user-set', name, disabled }),
       `The user is ${disabled ? 'disabled' : 'enabled'}.`,
     );
@@ -182,7 +182,7 @@ export function UserPage({ name }: { readonly name: string }) {
     </>
   );
   return (
-    <Page title={name} back={{ label: 'Users', href: linkTo('user') }} actions={actions}>
+    <Page title={name} back={{ label: 'Users', href: accountLink('user') }} actions={actions}>
       <Loaded load={user}>{(details) => <Details user={details} onChange={user.reload} />}</Loaded>
     </Page>
   );

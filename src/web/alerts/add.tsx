@@ -61,7 +61,7 @@ function requestOf({ kind, level, security, ...form }: typeof NEW_RECEIVER): Con
   return { verb: 'alert-add', type: 'mail', target: form.address.trim(), level, smtp };
 }
 
-export function AddDialog({
+export function AddReceiverDialog({
   onAdded,
   onClose,
 }: {

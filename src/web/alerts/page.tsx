@@ -15,8 +15,8 @@ import { Card, Page, type PageProps } from '../ui/page.js';
 import { href, useRouteFlag } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { attempt } from '../ui/toast.js';
-import { AddDialog, LEVELS } from './add.js';
+import { runWithToast } from '../ui/toast.js';
+import { AddReceiverDialog, LEVELS } from './add.js';
 
 type Receiver = ReceiverReport & DeliveryReport;
 type Line = readonly [Tone, string];
@@ -83,7 +83,7 @@ export function AlertsPage({ session }: PageProps) {
   const remove = async ({ id, receiver }: Receiver) => {
     const message = <span class="break">The pool then sends no more alerts to {receiver}.</span>;
     if (!(await confirm({ title: 'Remove this receiver?', message, confirmLabel: 'Remove' }))) return;
-    await attempt(() => control({ verb: 'alert-remove', id }), 'The receiver was removed.');
+    await runWithToast(() => control({ verb: 'alert-remove', id }), 'The receiver was removed.');
     setLines([]);
     load.reload();
   };
@@ -133,7 +133,7 @@ export function AlertsPage({ session }: PageProps) {
           )}
         </Loaded>
       </Card>
-      {isAdding && <AddDialog onAdded={(id) => void test(id)} onClose={closeForm} />}
+      {isAdding && <AddReceiverDialog onAdded={(id) => void test(id)} onClose={closeForm} />}
     </Page>
   );
 }

@@ -18,7 +18,7 @@ import {
 } from '../../frontend/console/api/messages.js';
 import type { Requester, ControlRequest, AnswerOf } from '../../admin/operations.js';
 
-export type Session = SessionReport;
+export type BrowserSession = SessionReport;
 export type Query = Readonly<Record<string, string | number | undefined>>;
 export type Control = Requester;
 
@@ -126,7 +126,7 @@ export async function api(method: string, path: string, options?: RequestOptions
 }
 
 /** The caller then loads the page again. @throws ApiError */
-export async function signIn(request: SignInRequest): Promise<void> {
+export async function startSession(request: SignInRequest): Promise<void> {
   const response = await send('POST', '/api/session', { json: request });
   if (!response.ok) throw await errorOf(response);
   localStorage.setItem(TOKEN_ITEM, ((await response.json()) as SignInAnswer).token);
@@ -160,7 +160,7 @@ export async function returnFromProvider(): Promise<void> {
   if (provider === null || flow === null) {
     throw new ApiError('EACCES', 'This sign-in was not begun in this browser.', 403, 'Try again.');
   }
-  await signIn({ provider, flow, query });
+  await startSession({ provider, flow, query });
   localStorage.removeItem(LEFT_ITEM);
 }
 
@@ -181,15 +181,15 @@ async function signOut(): Promise<void> {
 }
 
 /** The application calls this before it shows a page. A link that is opened during a session replaces that session. */
-export async function currentSession(): Promise<Session> {
+export async function currentSession(): Promise<BrowserSession> {
   const link = /^#login=(.+)$/.exec(location.hash)?.[1];
   if (link !== undefined) {
     history.replaceState(null, '', '/');
     // If the link was used before, the present session continues.
-    await signIn({ link }).catch(() => undefined);
+    await startSession({ link }).catch(() => undefined);
   }
   const response = await api('GET', '/api/session');
-  const session = (await response.json()) as Session;
+  const session = (await response.json()) as BrowserSession;
   ticket = session.ticket;
   isCluster = session.cluster === true;
   // All tabs share one session, so this page is outdated when another signs in or out.
@@ -207,7 +207,7 @@ export async function hasSession(): Promise<boolean> {
   return localStorage.getItem(TOKEN_ITEM) !== null && (await send('GET', '/api/session')).ok;
 }
 
-export function controlWith(options: Pick<RequestOptions, 'headers' | 'signal'>): Control {
+export function createControl(options: Pick<RequestOptions, 'headers' | 'signal'>): Control {
   return async <R extends ControlRequest>(json: R) => {
     const response = await api('POST', '/api/control', { json, ...options });
     return (await response.json()) as AnswerOf<R['verb']>;
@@ -215,7 +215,7 @@ export function controlWith(options: Pick<RequestOptions, 'headers' | 'signal'>)
 }
 
 /** Sends a request of the control protocol. Only the operator may. */
-export const control = controlWith({});
+export const control = createControl({});
 
 /** Whether the pool is a cluster whose name stands for all its partitions. */
 export async function meansAllPartitions(): Promise<boolean> {
@@ -225,10 +225,10 @@ export async function meansAllPartitions(): Promise<boolean> {
 }
 
 /** Sends the requests of a paged task, which ends with `work`. */
-export async function withConnection<T>(work: (control: Control) => Promise<T>): Promise<T> {
+export async function withTaskConnection<T>(work: (control: Control) => Promise<T>): Promise<T> {
   const headers = { [CONNECTION_HEADER]: crypto.getRandomValues(new Uint32Array(2)).join('-') };
   try {
-    return await work(controlWith({ headers }));
+    return await work(createControl({ headers }));
   } finally {
     // The server also ends a connection that stays idle.
     send('DELETE', '/api/control', { headers }).catch(() => undefined);

@@ -3,7 +3,7 @@ import type { PartitionStep } from '../../admin/api/partitions-page.js';
 import type { AnswerOf, ControlRequest } from '../../admin/operations.js';
 import { PartitionAnswers } from '../../admin/partition-answers.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { ApiError, control, type Control, meansAllPartitions, withConnection } from './client.js';
+import { ApiError, control, type Control, meansAllPartitions, withTaskConnection } from './client.js';
 
 function answerIn({ answer, error }: PartitionStep): unknown {
   if (error !== undefined) throw new ApiError(error.code, error.message, 500, error.hint, error.subcode);
@@ -18,11 +18,11 @@ export async function inAllPartitions<T>(
   request: ControlRequest,
   work: (control: Control, partition?: number) => Promise<T>,
 ): Promise<T[]> {
-  if (!(await meansAllPartitions())) return [await withConnection(work)];
+  if (!(await meansAllPartitions())) return [await withTaskConnection(work)];
   const results = new Map<number, T>();
   const failures = new Map<number, string>();
   let absence: ApiError | undefined;
-  const gaps = await withConnection(async (node) => {
+  const gaps = await withTaskConnection(async (node) => {
     const answers = new PartitionAnswers({ request: node }, request);
     for await (const {
       first: { partition },

@@ -262,7 +262,7 @@ function repositoryKind(header: { readonly slots: readonly unknown[] } | null) {
   return header.slots.length > 0 ? 'encrypted' : 'unencrypted';
 }
 
-export function AddDialog({ onAdded, onClose }: AddProps) {
+export function AddBackupDialog({ onAdded, onClose }: AddProps) {
   const { form, field } = useForm(NEW_BACKUP);
   const [next, setNext] = useState<{ readonly request: Request; readonly found: Found } | undefined>(undefined);
   /** A key that was saved stays valid if the operator goes back to correct the form. */

@@ -2,22 +2,22 @@
 import { useState } from 'preact/hooks';
 import type { FileReport } from '../../copies/backup/restore/browse/file-report.js';
 import { api, ApiError, contentUrl, control } from '../api/client.js';
-import { entriesOf, EntryName, factColumns } from '../files/entry-table.js';
+import { joinEntryPages, EntryNameCell, factColumns } from '../files/entry-table.js';
 import { Breadcrumbs, MoreEntries } from '../files/folder.js';
-import { escapeName, escapePath, pathOfLink, shownName, type Path } from '../files/names.js';
+import { escapeName, escapePath, pathOfLink, shownName, type BrowserPath } from '../files/names.js';
 import { usePages } from '../files/pages.js';
-import type { Entry } from '../files/source.js';
+import type { ListedEntry } from '../files/source.js';
 import { Button } from '../ui/button.js';
 import { Checkbox } from '../ui/field.js';
-import { formatTime } from '../ui/format.js';
+import { formatLocalTime } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { Card, Page } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { saveUrl } from '../ui/save.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table } from '../ui/table.js';
-import { attempt } from '../ui/toast.js';
-import { RestoreDialog } from './restore-dialog.js';
+import { runWithToast } from '../ui/toast.js';
+import { RestoreBackupDialog } from './restore-dialog.js';
 import { TransferList } from './transfer-list.js';
 
 /** A restore takes this many paths, and the head of a request has room for a URL of this length. */
@@ -27,19 +27,19 @@ const URL_LENGTH_MAX = 24_000;
 interface Place {
   readonly name: string;
   readonly point: string;
-  readonly path: Path;
+  readonly path: BrowserPath;
 }
 
-const linkTo = ({ name, point }: Place, path: Path): string =>
+const linkTo = ({ name, point }: Place, path: BrowserPath): string =>
   [href(['backups', name, point]), ...path.map(escapeName)].join('/');
 
 /** A request cannot carry a byte that is not UTF-8, but the daemon also finds a name as it is shown. */
-function typedPath(path: Path): string {
+function typedPath(path: BrowserPath): string {
   const names = path.map((name) => (/\p{Cs}/u.test(name) ? shownName(name.replaceAll('\\', '\\x5c')) : name));
   return `/${names.join('/')}`;
 }
 
-function entryOf({ path, type, size, modified_at, target }: FileReport): Entry {
+function entryOf({ path, type, size, modified_at, target }: FileReport): ListedEntry {
   return {
     name: path.slice(path.lastIndexOf('/') + 1),
     type,
@@ -84,17 +84,17 @@ function PointFolder(place: Place) {
   const [isRestoring, setRestoring] = useState(false);
   const [isPreparing, setPreparing] = useState(false);
   const report = load.data?.[0].point;
-  const entries = load.data === undefined ? [] : entriesOf(load.data);
+  const entries = load.data === undefined ? [] : joinEntryPages(load.data);
   const unlisted = new Set(load.data?.flatMap(({ incomplete }) => incomplete?.paths ?? []));
   const chosenPaths = selected.length === 0 ? [path] : selected.map((each) => [...path, each]);
   const subject = selected.length === 0 ? 'this folder' : `${selected.length} selected`;
 
   const save = async (names: readonly string[]) => {
     setPreparing(true);
-    await attempt(() => download(place, names));
+    await runWithToast(() => download(place, names));
     setPreparing(false);
   };
-  const nameCell = (entry: Entry) => {
+  const nameCell = (entry: ListedEntry) => {
     const isSelected = selected.includes(entry.name);
     const label = <bdi class="file-name">{shownName(entry.name)}</bdi>;
     const toggle = () =>
@@ -108,13 +108,13 @@ function PointFolder(place: Place) {
           value={isSelected}
           onChange={toggle}
         />
-        <EntryName entry={entry}>
+        <EntryNameCell entry={entry}>
           {entry.type === 'directory' ? <a href={linkTo(place, [...path, entry.name])}>{label}</a> : label}
-        </EntryName>
+        </EntryNameCell>
       </div>
     );
   };
-  const rowActions = (entry: Entry) =>
+  const rowActions = (entry: ListedEntry) =>
     entry.type !== 'special' && (
       <Button
         small
@@ -138,7 +138,7 @@ function PointFolder(place: Place) {
     <Page
       title={`Point ${point} of "${name}"`}
       back={{ label: 'Points in time', href: href(['backups', name]) }}
-      description={report && `It has the state of ${formatTime(report.at)}.`}
+      description={report && `It has the state of ${formatLocalTime(report.at)}.`}
       actions={actions}
     >
       <TransferList />
@@ -158,7 +158,7 @@ function PointFolder(place: Place) {
             <div class="entries">
               <Table
                 label="Files"
-                columns={[{ header: 'Name', cell: nameCell }, ...factColumns((entry: Entry) => entry)]}
+                columns={[{ header: 'Name', cell: nameCell }, ...factColumns((entry: ListedEntry) => entry)]}
                 rows={entries}
                 rowKey={(entry) => entry.name}
                 actions={rowActions}
@@ -170,7 +170,7 @@ function PointFolder(place: Place) {
         {more !== undefined && <MoreEntries count={entries.length} isBusy={isBusy} onMore={more} />}
       </Card>
       {isRestoring && report !== undefined && (
-        <RestoreDialog
+        <RestoreBackupDialog
           name={name}
           point={report}
           paths={chosenPaths.map(typedPath)}

@@ -13,8 +13,8 @@ import { usePoolStatus } from '../ui/pool-status.js';
 import { href, navigate, useRouteFlag } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table } from '../ui/table.js';
-import { attempt, toast } from '../ui/toast.js';
-import { AddDialog } from './add.js';
+import { runWithToast, toast } from '../ui/toast.js';
+import { AddBackupDialog } from './add.js';
 import './backups.css';
 import { PointBrowser } from './browser.js';
 import { PointsPage } from './points.js';
@@ -30,7 +30,7 @@ async function remove({ name, target }: BackupReport): Promise<void> {
     </span>
   );
   if (!(await confirm({ title: `Remove the backup "${name}"?`, message, confirmLabel: 'Remove', typed: name }))) return;
-  await attempt(async () => {
+  await runWithToast(async () => {
     const { snapshots_left: left } = await control({ verb: 'backup-remove', name, keepSnapshots: false });
     toast(
       `The backup "${name}" was removed.${left.length === 0 ? '' : ` These snapshots of it stay: ${left.join(', ')}.`}`,
@@ -45,7 +45,7 @@ async function confirmChange({ name, mass_change: change }: BackupReport): Promi
     'as usual. First restore what you miss, and run the backup.';
   const message = change === undefined ? ofPoints : ofFiles;
   if (!(await confirm({ title: `Confirm the change in "${name}"?`, message, confirmLabel: 'Confirm' }))) return;
-  await attempt(() => control({ verb: 'backup-confirm', name }), 'The change is confirmed.');
+  await runWithToast(() => control({ verb: 'backup-confirm', name }), 'The change is confirmed.');
 }
 
 function BackupList() {
@@ -132,7 +132,7 @@ function BackupList() {
           }
         </Loaded>
       </Card>
-      {isAdding && <AddDialog onAdded={added} onClose={closeForm} />}
+      {isAdding && <AddBackupDialog onAdded={added} onClose={closeForm} />}
       {!isAdding && sheet !== undefined && <SheetDialog {...sheet} onClose={() => setSheet(undefined)} />}
     </Page>
   );

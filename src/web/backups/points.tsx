@@ -5,7 +5,7 @@ import { allItems } from '../../admin/paging.js';
 import type { PointReport } from '../../copies/backup/common/results.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
-import { formatBytes, formatCount, formatTime } from '../ui/format.js';
+import { formatBytes, formatCount, formatLocalTime } from '../ui/format.js';
 import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Page } from '../ui/page.js';
@@ -13,7 +13,7 @@ import { usePoolStatus } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { RestoreDialog } from './restore-dialog.js';
+import { RestoreBackupDialog } from './restore-dialog.js';
 import { TransferList } from './transfer-list.js';
 
 /** A backup may keep thousands, and each poll of the status renders the page. */
@@ -25,7 +25,7 @@ function columnsFor(ownPool: string | undefined): Column<PointReport>[] {
       header: 'State of',
       cell: ({ at, damaged, doubt, pool, unconfirmed_since: since }) => (
         <div class="row">
-          <strong class="nowrap">{formatTime(at)}</strong>
+          <strong class="nowrap">{formatLocalTime(at)}</strong>
           {damaged === true && <Badge tone="danger">Damaged</Badge>}
           {since !== undefined && <Badge tone="warning">Most files changed</Badge>}
           {doubt === 'empty' && <Badge tone="warning">Empty</Badge>}
@@ -89,7 +89,7 @@ export function PointsPage({ name }: { readonly name: string }) {
       {(load.data?.length ?? 0) > shown && (
         <Button onClick={() => setShown(shown + SHOWN_STEP)}>Show older points</Button>
       )}
-      {chosen !== undefined && <RestoreDialog name={name} point={chosen} onClose={() => setChosen(undefined)} />}
+      {chosen !== undefined && <RestoreBackupDialog name={name} point={chosen} onClose={() => setChosen(undefined)} />}
     </Page>
   );
 }

@@ -4,7 +4,7 @@ import type { PointReport } from '../../copies/backup/common/results.js';
 import { shownName } from '../files/names.js';
 import { FormDialog } from '../ui/dialog.js';
 import { TextField } from '../ui/field.js';
-import { formatTime } from '../ui/format.js';
+import { formatLocalTime } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { start } from './transfers.js';
 
@@ -15,7 +15,7 @@ const DOUBTS: Readonly<Record<NonNullable<PointReport['doubt']>, string>> = {
   smaller: 'This point is far smaller than an earlier one, which may have the files that you miss.',
 };
 
-export function RestoreDialog({
+export function RestoreBackupDialog({
   name,
   point,
   paths,
@@ -43,7 +43,7 @@ export function RestoreDialog({
   };
   return (
     <FormDialog
-      title={`Restore the state of ${formatTime(point.at)}`}
+      title={`Restore the state of ${formatLocalTime(point.at)}`}
       submitLabel="Restore"
       onSubmit={restore}
       onClose={onClose}

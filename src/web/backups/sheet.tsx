@@ -1,6 +1,6 @@
 /** Shows the recovery sheet of a backup. */
 import { control } from '../api/client.js';
-import { Message } from '../overview/message.js';
+import { OverviewMessage } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';
 import { Notice } from '../ui/indicators.js';
@@ -35,7 +35,7 @@ export function SheetDialog({ name, warnings = [], onClose }: SheetProps) {
     <Dialog wide title={`Recovery sheet of "${name}"`} footer={footer} onClose={onClose}>
       {warnings.map((warning) => (
         <Notice key={warning} tone="warning">
-          <Message text={warning} />
+          <OverviewMessage text={warning} />
         </Notice>
       ))}
       <Loaded load={load}>{(sheet) => <pre>{sheet}</pre>}</Loaded>

@@ -5,9 +5,9 @@ import { Button } from '../ui/button.js';
 import { sentence } from '../ui/format.js';
 import { Notice, Progress } from '../ui/indicators.js';
 import { useStore } from '../ui/load.js';
-import { forget, transfers, type Result, type Transfer } from './transfers.js';
+import { forget, transfers, type TransferResult, type BackupTransfer } from './transfers.js';
 
-function Running({ transfer: { title, progress, stopper, isUnstoppable } }: { readonly transfer: Transfer }) {
+function Running({ transfer: { title, progress, stopper, isUnstoppable } }: { readonly transfer: BackupTransfer }) {
   return (
     <>
       <Progress label={title} value={progress?.fraction ?? null} />
@@ -28,7 +28,7 @@ function Ended({
   result: { message, details, into },
   onClose,
 }: {
-  readonly result: Result;
+  readonly result: TransferResult;
   readonly onClose: () => void;
 }) {
   return (

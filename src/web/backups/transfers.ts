@@ -2,18 +2,23 @@
  * Runs the backups, checks and restores that the operator starts, and words their outcomes. They continue on other
  * pages of the console, but the daemon ends one whose tab has closed.
  */
-import type { Outcome } from '../../admin/backups/transfer-task.js';
+import type { TransferOutcome } from '../../admin/backups/transfer-task.js';
 import type { ControlRequest } from '../../admin/operations.js';
 import type { TransferProgress } from '../../copies/backup/common/backup-report.js';
-import type { CheckResult, Incomplete, ReceiveResult, RunResult } from '../../copies/backup/common/results.js';
-import { type Control, withConnection } from '../api/client.js';
+import type {
+  BackupCheckResult,
+  IncompleteReport,
+  ReceiveResult,
+  RunResult,
+} from '../../copies/backup/common/results.js';
+import { type Control, withTaskConnection } from '../api/client.js';
 import { inAllPartitions } from '../api/partitions.js';
-import { errorText, formatBytes, formatTime, plural } from '../ui/format.js';
+import { errorText, formatBytes, formatLocalTime, plural } from '../ui/format.js';
 import type { Tone } from '../ui/indicators.js';
-import { Store } from '../ui/load.js';
+import { ObservableValue } from '../ui/load.js';
 import { toast } from '../ui/toast.js';
 
-export interface Result {
+export interface TransferResult {
   readonly tone: Tone;
   readonly message: string;
   /** The files that are missing, the problems, and the daemon's notes. */
@@ -22,12 +27,12 @@ export interface Result {
   readonly into?: string;
 }
 
-export interface Transfer {
+export interface BackupTransfer {
   readonly title: string;
   readonly stopper: AbortController;
   progress?: TransferProgress;
   isUnstoppable?: boolean;
-  result?: Result;
+  result?: TransferResult;
 }
 
 type Request = ControlRequest<'backup-run' | 'backup-check' | 'backup-restore'>;
@@ -36,21 +41,21 @@ type Request = ControlRequest<'backup-run' | 'backup-check' | 'backup-restore'>;
  * A new transfer displaces the successes, and the one with its title. Other outcomes stay until the operator closes
  * them.
  */
-export const transfers = new Store<readonly Transfer[]>([]);
+export const transfers = new ObservableValue<readonly BackupTransfer[]>([]);
 
 window.addEventListener('beforeunload', (event) => {
   if (transfers.value.some(({ result }) => result === undefined)) event.preventDefault();
 });
 
-function missing({ count, paths }: Incomplete): string[] {
+function missing({ count, paths }: IncompleteReport): string[] {
   return count > paths.length ? [...paths, `and ${count - paths.length} more`] : [...paths];
 }
 
-function runResult({ at, sent_bytes: sent, incomplete, notes }: RunResult): Result {
+function runResult({ at, sent_bytes: sent, incomplete, notes }: RunResult): TransferResult {
   if (incomplete === undefined) {
     return {
       tone: notes.length > 0 ? 'warning' : 'good',
-      message: `The backup has the state of ${formatTime(at)}. It sent ${formatBytes(sent)}.`,
+      message: `The backup has the state of ${formatLocalTime(at)}. It sent ${formatBytes(sent)}.`,
       details: notes,
     };
   }
@@ -65,7 +70,7 @@ function checkResult({
   damaged_points: damaged = [],
   notes = [],
   ...rest
-}: CheckResult): Result {
+}: BackupCheckResult): TransferResult {
   const repaired = rest.repaired_objects ? ` It repaired ${plural(rest.repaired_objects, 'object')}.` : '';
   const work = `The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.${repaired}`;
   const files = damaged.flatMap(({ point, incomplete }) =>
@@ -81,11 +86,11 @@ function checkResult({
   return { tone: notes.length > 0 ? 'warning' : 'good', message: `The backup restores. ${work}`, details };
 }
 
-function restoreResult({ into, state_at: at, incomplete, notes }: ReceiveResult): Result {
+function restoreResult({ into, state_at: at, incomplete, notes }: ReceiveResult): TransferResult {
   if (incomplete === undefined) {
     return {
       tone: notes.length > 0 ? 'warning' : 'good',
-      message: `The state of ${formatTime(at)} was restored into ${into}.`,
+      message: `The state of ${formatLocalTime(at)} was restored into ${into}.`,
       details: notes,
       into,
     };
@@ -94,22 +99,22 @@ function restoreResult({ into, state_at: at, incomplete, notes }: ReceiveResult)
   return { tone: 'danger', message, details: [...missing(incomplete), ...notes], into };
 }
 
-function resultOf({ ran, checked, received }: Outcome): Result {
+function resultOf({ ran, checked, received }: TransferOutcome): TransferResult {
   const result = (ran && runResult(ran)) ?? (checked && checkResult(checked)) ?? (received && restoreResult(received));
   return result ?? { tone: 'warning', message: 'The daemon has reported no outcome.', details: [] };
 }
 
-function update(transfer: Transfer, changes: Partial<Transfer>): void {
+function update(transfer: BackupTransfer, changes: Partial<BackupTransfer>): void {
   Object.assign(transfer, changes);
   transfers.set([...transfers.value]);
 }
 
-export function forget(transfer: Transfer): void {
+export function forget(transfer: BackupTransfer): void {
   transfers.set(transfers.value.filter((each) => each !== transfer));
 }
 
 /** The worst outcome stands for those of all partitions. */
-function joinResults(results: readonly Result[]): Result {
+function joinResults(results: readonly TransferResult[]): TransferResult {
   const tone =
     (['danger', 'warning'] as const).find((each) => results.some((result) => result.tone === each)) ?? 'good';
   return {
@@ -123,9 +128,9 @@ function joinResults(results: readonly Result[]): Result {
 export async function start(title: string, request: Request, isOfCluster = false): Promise<void> {
   const earlier = transfers.value.find((each) => each.title === title);
   if (earlier !== undefined && earlier.result === undefined) return;
-  const transfer: Transfer = { title, stopper: new AbortController() };
+  const transfer: BackupTransfer = { title, stopper: new AbortController() };
   transfers.set([transfer, ...transfers.value.filter((each) => each !== earlier && each.result?.tone !== 'good')]);
-  const follow = async (control: Control, partition?: number): Promise<Result> => {
+  const follow = async (control: Control, partition?: number): Promise<TransferResult> => {
     let page = await control(request);
     while (page.outcome === null) {
       // The node completes a request for all partitions.
@@ -138,8 +143,8 @@ export async function start(title: string, request: Request, isOfCluster = false
     const own = resultOf(page.outcome);
     return partition === undefined ? own : { ...own, message: `Partition ${partition}: ${own.message}` };
   };
-  const running = isOfCluster ? inAllPartitions(request, follow).then(joinResults) : withConnection(follow);
-  const result = await running.catch((error: unknown): Result => ({
+  const running = isOfCluster ? inAllPartitions(request, follow).then(joinResults) : withTaskConnection(follow);
+  const result = await running.catch((error: unknown): TransferResult => ({
     tone: 'danger',
     message: `It has failed. ${errorText(error)}`,
     details: [],

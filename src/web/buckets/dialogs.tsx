@@ -93,7 +93,7 @@ export function OpenDialog({ onClose }: Closable) {
 }
 
 /** The files of a `published` directory always stay. */
-export function DeleteDialog({
+export function DeleteBucketDialog({
   source,
   name,
   published,

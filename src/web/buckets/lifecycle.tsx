@@ -10,21 +10,24 @@ import { Menu } from '../ui/menu.js';
 import { Card } from '../ui/page.js';
 import { Empty } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { attempt, toast } from '../ui/toast.js';
+import { runWithToast, toast } from '../ui/toast.js';
 import { Permitted } from './permitted.js';
-import { actionsOf, fitsForm, formOf, ruleOf, scopeOf, type RuleForm } from './rules.js';
+import { describeRuleActions, fitsForm, ruleToForm, formToRule, describeRuleScope, type RuleForm } from './rules.js';
 import type { BucketProps } from './source.js';
 
 const NEW_RULE: Rule = { ID: '', Status: 'Enabled' };
 
 const COLUMNS: readonly Column<Rule>[] = [
   { header: 'Rule', cell: ({ ID }) => <span class="break">{ID}</span> },
-  { header: 'Applies to', cell: (rule) => <span class="break">{scopeOf(rule)}</span> },
-  { header: 'What it does', cell: (rule) => actionsOf(rule).map((action) => <div key={action}>{action}</div>) },
+  { header: 'Applies to', cell: (rule) => <span class="break">{describeRuleScope(rule)}</span> },
+  {
+    header: 'What it does',
+    cell: (rule) => describeRuleActions(rule).map((action) => <div key={action}>{action}</div>),
+  },
   { header: 'State', cell: ({ Status }) => <Badge tone={Status === 'Enabled' ? 'good' : 'neutral'}>{Status}</Badge> },
 ];
 
-const summaryOf = (rule: Rule): string => `${scopeOf(rule)}: ${actionsOf(rule).join('. ')}.`;
+const summaryOf = (rule: Rule): string => `${describeRuleScope(rule)}: ${describeRuleActions(rule).join('. ')}.`;
 
 interface RuleDialogProps extends BucketProps {
   readonly rule: Rule;
@@ -33,14 +36,14 @@ interface RuleDialogProps extends BucketProps {
 }
 
 function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
-  const [form, setForm] = useState(formOf(rule));
+  const [form, setForm] = useState(ruleToForm(rule));
   const field = <Name extends keyof RuleForm>(key: Name) => ({
     value: form[key],
     onChange: (value: RuleForm[Name]) => setForm((last) => ({ ...last, [key]: value })),
   });
   const isNew = rule === NEW_RULE;
   const taken = isNew && others.some(({ ID }) => ID === form.id);
-  const wanted = ruleOf(form, rule.Status);
+  const wanted = formToRule(form, rule.Status);
   const deletes = form.expireDays + form.noncurrentDays + form.keptVersions !== '';
   const save = async () => {
     await source.saveRule(name, wanted);
@@ -52,7 +55,7 @@ function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
       submitLabel="Save the rule"
       wide
       danger={deletes}
-      disabled={taken || actionsOf(wanted).length === 0}
+      disabled={taken || describeRuleActions(wanted).length === 0}
       onSubmit={save}
       onClose={onClose}
     >
@@ -103,7 +106,7 @@ export function Lifecycle({ source, name }: BucketProps) {
     ) {
       return;
     }
-    await attempt(() => source.saveRule(name, { ...rule, Status }), `The rule is ${Status.toLowerCase()}.`);
+    await runWithToast(() => source.saveRule(name, { ...rule, Status }), `The rule is ${Status.toLowerCase()}.`);
     rules.reload();
   };
   const remove = async ({ ID }: Rule) => {
@@ -116,7 +119,7 @@ export function Lifecycle({ source, name }: BucketProps) {
     ) {
       return;
     }
-    await attempt(() => source.removeRule(name, ID), 'The rule is deleted.');
+    await runWithToast(() => source.removeRule(name, ID), 'The rule is deleted.');
     rules.reload();
   };
   const menu = (rule: Rule) => (

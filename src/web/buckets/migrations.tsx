@@ -3,8 +3,8 @@
  * shows nothing.
  */
 import { useState } from 'preact/hooks';
-import { fractionOf, isRunning } from '../../copies/migration/progress.js';
-import type { Migration, Problem } from '../../copies/migration/reports.js';
+import { migrationFraction, isMigrationRunning } from '../../copies/migration/progress.js';
+import type { Migration, MigrationProblem } from '../../copies/migration/reports.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';
@@ -48,7 +48,7 @@ function State({ run }: { readonly run: Migration }) {
         {word}
       </Badge>
       {run.state === 'copying' && (
-        <Progress label={`Progress of the migration of ${run.bucket}`} value={fractionOf([run])} />
+        <Progress label={`Progress of the migration of ${run.bucket}`} value={migrationFraction([run])} />
       )}
       {needsRun && (
         <p class="muted small break">
@@ -74,7 +74,7 @@ const COLUMNS: readonly Column<Migration>[] = [
   { header: 'State', cell: (run) => <State run={run} /> },
 ];
 
-const PROBLEM_COLUMNS: readonly Column<Problem & { readonly number: number }>[] = [
+const PROBLEM_COLUMNS: readonly Column<MigrationProblem & { readonly number: number }>[] = [
   {
     header: 'Item',
     cell: ({ key, version }) => (
@@ -135,7 +135,7 @@ export function Migrations() {
           Show {plural(run.failures + run.left_out, 'item')}
         </Button>
       )}
-      {isRunning(run) && (
+      {isMigrationRunning(run) && (
         <Button small onClick={() => void cancel(run)}>
           Cancel
         </Button>

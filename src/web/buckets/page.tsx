@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { chosenPartition, inPartition } from '../api/client.js';
 import { TargetRules } from '../targets/rules.js';
 import { Button } from '../ui/button.js';
-import { formatTime } from '../ui/format.js';
+import { formatLocalTime } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Facts, Page, type PageProps } from '../ui/page.js';
@@ -12,7 +12,7 @@ import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import './buckets.css';
-import { CreateDialog, DeleteDialog, OpenDialog } from './dialogs.js';
+import { CreateDialog, DeleteBucketDialog, OpenDialog } from './dialogs.js';
 import { Lifecycle } from './lifecycle.js';
 import { Listing } from './listing.js';
 import { Migrations } from './migrations.js';
@@ -35,7 +35,7 @@ const NAME: Column<ListedBucket> = {
   header: 'Bucket',
   cell: ({ bucket }) => <a href={href(['buckets', bucket])}>{bucket}</a>,
 };
-const CREATED: Column<ListedBucket> = { header: 'Created', cell: (bucket) => formatTime(bucket.created_at) };
+const CREATED: Column<ListedBucket> = { header: 'Created', cell: (bucket) => formatLocalTime(bucket.created_at) };
 const OPERATOR_COLUMNS: readonly Column<ListedBucket>[] = [
   NAME,
   { header: 'Owner', cell: ({ owner }) => owner ?? <span class="muted">None</span> },
@@ -111,7 +111,7 @@ function Summary({ report }: { readonly report: BucketReport }) {
           ['Directory', path === null ? null : <code>{path}</code>],
           ['Owner', owner === null ? 'None' : <a href={href(['access', 'users', owner])}>{owner}</a>],
           ['Access', <Exposure bucket={report} />],
-          ['Created', formatTime(report.created_at)],
+          ['Created', formatLocalTime(report.created_at)],
         ]}
       />
     </Card>
@@ -148,7 +148,7 @@ function BucketDetails({ source, name }: BucketProps) {
         )}
       </Loaded>
       {deleting && (
-        <DeleteDialog
+        <DeleteBucketDialog
           source={source}
           name={name}
           published={bucket.data?.published === true}

@@ -1,11 +1,11 @@
 /** Shows loaded data, or that the user's policies do not allow it to be read. */
 import type { ComponentChildren } from 'preact';
 import { ApiError } from '../api/client.js';
-import type { Load } from '../ui/load.js';
+import type { LoadedData } from '../ui/load.js';
 import { Empty, ErrorState, Loaded } from '../ui/states.js';
 
 interface PermittedProps<Data> {
-  readonly load: Load<Data>;
+  readonly load: LoadedData<Data>;
   /** The action that a policy must allow. */
   readonly action: string;
   readonly children: (data: Data) => ComponentChildren;

@@ -6,11 +6,11 @@ import { TextArea } from '../ui/field.js';
 import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
-import { attempt, toast } from '../ui/toast.js';
+import { runWithToast, toast } from '../ui/toast.js';
 import { Permitted } from './permitted.js';
 import type { BucketProps } from './source.js';
 
-export const policyText = (...statements: readonly object[]): string =>
+export const formatPolicy = (...statements: readonly object[]): string =>
   JSON.stringify({ Version: '2012-10-17', Statement: statements }, null, 2);
 
 /** Indents a document that is on one line. Any other keeps its author's layout. */
@@ -31,8 +31,8 @@ function PolicyDialog({
 }: BucketProps & { readonly stored: string | null; readonly onClose: () => void }) {
   const [text, setText] = useState(indented(stored ?? ''));
   const objects = `arn:aws:s3:::${name}/*`;
-  const publicReading = policyText({ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: objects });
-  const oneReader = policyText({
+  const publicReading = formatPolicy({ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: objects });
+  const oneReader = formatPolicy({
     Effect: 'Allow',
     Principal: { AWS: 'arn:aws:iam::000000000000:user/NAME' },
     Action: ['s3:ListBucket', 's3:GetObject'],
@@ -76,7 +76,7 @@ export function BucketPolicy({ source, name, onChange }: BucketProps & { readonl
   const remove = async () => {
     const message = 'What it allows and what it denies both end at once.';
     if (!(await confirm({ title: 'Remove the bucket policy?', message, confirmLabel: 'Remove' }))) return;
-    await attempt(() => source.setPolicy(name, null), 'The policy is removed.');
+    await runWithToast(() => source.setPolicy(name, null), 'The policy is removed.');
     refresh();
   };
   const actions = policy.data !== undefined && (

@@ -7,9 +7,9 @@ import { plural } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
-import { attempt, toast } from '../ui/toast.js';
+import { runWithToast, toast } from '../ui/toast.js';
 import { Permitted } from './permitted.js';
-import type { BucketProps, DefaultRetention, ObjectLock, Versioning } from './source.js';
+import type { BucketProps, RetentionForm, ObjectLockSettings, Versioning } from './source.js';
 
 const VERSIONING_TEXTS = {
   off: 'An object that is replaced or deleted is gone, unless a snapshot has it.',
@@ -31,7 +31,7 @@ const UNITS = [
   { value: 'years', label: 'Years' },
 ] as const;
 
-const periodOf = ({ count, unit }: DefaultRetention): string => plural(count, unit.slice(0, -1));
+const periodOf = ({ count, unit }: RetentionForm): string => plural(count, unit.slice(0, -1));
 
 export function VersioningBadge({ state }: { readonly state: Versioning }) {
   if (state === 'enabled') return <Badge tone="good">Enabled</Badge>;
@@ -43,7 +43,7 @@ function LockDialog({
   name,
   lock,
   onClose,
-}: BucketProps & { readonly lock: ObjectLock; readonly onClose: () => void }) {
+}: BucketProps & { readonly lock: ObjectLockSettings; readonly onClose: () => void }) {
   const [mode, setMode] = useState<keyof typeof MODE_HINTS>(lock.retention?.mode ?? 'none');
   const [count, setCount] = useState(String(lock.retention?.count ?? 30));
   const [unit, setUnit] = useState(lock.retention?.unit ?? 'days');
@@ -97,7 +97,7 @@ export function Protection({ source, name }: BucketProps) {
     if (state === 'suspended' && !(await confirm({ title: 'Suspend versioning?', message, confirmLabel: 'Suspend' }))) {
       return;
     }
-    await attempt(() => source.setVersioning(name, state), `Versioning is ${state}.`);
+    await runWithToast(() => source.setVersioning(name, state), `Versioning is ${state}.`);
     versioning.reload();
   };
   const closeDialog = () => {

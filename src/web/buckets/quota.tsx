@@ -10,16 +10,16 @@ import { Badge, Progress } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Facts } from '../ui/page.js';
 import { Loaded } from '../ui/states.js';
-import { attempt, toast } from '../ui/toast.js';
-import { NEARLY_FULL_SHARE, usedShare, type QuotaFigures } from '../../admin/monitoring/api/quota-share.js';
+import { runWithToast, toast } from '../ui/toast.js';
+import { NEARLY_FULL_SHARE, quotaUsedShare, type QuotaFigures } from '../../admin/monitoring/api/quota-share.js';
 import type { QuotaUsage } from '../../admin/monitoring/api/quota-report.js';
 
 export const QUOTA_REFRESH_MS = 5000;
 
-export type Quota = QuotaFigures & Pick<QuotaUsage, 'state'>;
+export type QuotaView = QuotaFigures & Pick<QuotaUsage, 'state'>;
 
 /** A directory is named by its path from the root of the pool, or by its inode. */
-export interface Holder extends Pick<QuotaUsage, 'kind' | 'name'> {
+export interface QuotaSubject extends Pick<QuotaUsage, 'kind' | 'name'> {
   readonly ino?: number;
 }
 
@@ -31,24 +31,24 @@ export const KIND_LABELS = {
   directory: 'Directory',
 } as const;
 
-function placeOf({ kind, name, ino }: Holder) {
+function placeOf({ kind, name, ino }: QuotaSubject) {
   if (kind === 'bucket') return { bucket: name };
   return ino === undefined ? { path: name } : { ino };
 }
 
 /** Returns undefined for a bucket or a directory. */
-function ownerOf({ kind, name }: Holder) {
+function ownerOf({ kind, name }: QuotaSubject) {
   if (kind === 'user') return { user: name };
   if (kind !== 'uid' && kind !== 'gid') return undefined;
   if (!/^\d+$/.test(name)) throw new Error(`Give the ${kind} as a number.`);
   return kind === 'uid' ? { uid: Number(name) } : { gid: Number(name) };
 }
 
-export async function clearQuota(holder: Holder): Promise<void> {
+export async function clearQuota(holder: QuotaSubject): Promise<void> {
   const message = `${KIND_LABELS[holder.kind]} ${holder.name} is then no longer limited by it. No file is affected.`;
   if (!(await confirm({ title: 'Remove the quota?', message, confirmLabel: 'Remove' }))) return;
   const owner = ownerOf(holder);
-  await attempt(async () => {
+  await runWithToast(async () => {
     if (owner === undefined) await control({ verb: 'quota-clear', ...placeOf(holder) });
     else await control({ verb: 'quota-owner-clear', ...owner });
   }, 'The quota is removed.');
@@ -59,7 +59,7 @@ function usageTone(share: number) {
   return share >= NEARLY_FULL_SHARE ? 'warning' : 'info';
 }
 
-export function UsageBar({ quota, of }: { readonly quota: Quota; readonly of: 'bytes' | 'inodes' }) {
+export function UsageBar({ quota, of }: { readonly quota: QuotaView; readonly of: 'bytes' | 'inodes' }) {
   const used = quota[`${of}_used`];
   const max = quota[`${of}_limit`];
   const format = of === 'bytes' ? formatBytes : formatCount;
@@ -76,10 +76,10 @@ export function UsageBar({ quota, of }: { readonly quota: Quota; readonly of: 'b
   );
 }
 
-export function QuotaState({ quota }: { readonly quota: Quota }) {
+export function QuotaStateLabel({ quota }: { readonly quota: QuotaView }) {
   if (quota.state === 'counting') return <Badge tone="info">Counting</Badge>;
   if (quota.state === 'partial') return <Badge tone="warning">Set it again</Badge>;
-  const share = usedShare(quota);
+  const share = quotaUsedShare(quota);
   if (share >= 1) return <Badge tone="danger">Full</Badge>;
   return share >= NEARLY_FULL_SHARE ? <Badge tone="warning">Nearly full</Badge> : <Badge tone="good">Active</Badge>;
 }
@@ -97,8 +97,8 @@ function limitOf(text: string, unit: number): number | null {
 }
 
 interface DialogProps {
-  readonly holder: Holder;
-  readonly quota?: Quota | undefined;
+  readonly holder: QuotaSubject;
+  readonly quota?: QuotaView | undefined;
   /** The fields that choose the holder of a new quota. */
   readonly children?: ComponentChildren;
   readonly onClose: () => void;
@@ -152,7 +152,7 @@ export function QuotaCard({ kind, name }: { readonly kind: 'bucket' | 'user'; re
     usage.reload();
   };
   return (
-    <Card title="Quota" actions={quota !== undefined && <QuotaState quota={quota} />}>
+    <Card title="Quota" actions={quota !== undefined && <QuotaStateLabel quota={quota} />}>
       <Loaded load={usage}>
         {() => (
           <>

@@ -15,7 +15,7 @@ export interface RuleForm {
   readonly removeMarkers: boolean;
 }
 
-export function scopeOf({ Prefix, Filter = {} }: Rule): string {
+export function describeRuleScope({ Prefix, Filter = {} }: Rule): string {
   const {
     Prefix: prefix = Prefix ?? '',
     ObjectSizeGreaterThan: above,
@@ -41,7 +41,7 @@ function whenOld({ NoncurrentDays: days, NewerNoncurrentVersions: kept }: Noncur
   );
 }
 
-export function actionsOf(rule: Rule): string[] {
+export function describeRuleActions(rule: Rule): string[] {
   const { Expiration: expiry = {}, NoncurrentVersionExpiration: old, AbortIncompleteMultipartUpload: abort } = rule;
   return [
     ...(rule.Transitions ?? []).map((move) => `Move to ${move.StorageClass} ${when(move)}`),
@@ -55,7 +55,7 @@ export function actionsOf(rule: Rule): string[] {
   ].filter((each) => each !== false);
 }
 
-export function formOf(rule: Rule): RuleForm {
+export function ruleToForm(rule: Rule): RuleForm {
   const [move] = rule.Transitions ?? [];
   return {
     id: rule.ID,
@@ -70,7 +70,7 @@ export function formOf(rule: Rule): RuleForm {
   };
 }
 
-export function ruleOf(form: RuleForm, status: Rule['Status']): Rule {
+export function formToRule(form: RuleForm, status: Rule['Status']): Rule {
   const number = (text: string): number | undefined => (text === '' ? undefined : Number(text));
   const old = { NoncurrentDays: number(form.noncurrentDays), NewerNoncurrentVersions: number(form.keptVersions) };
   const markers = form.removeMarkers ? { ExpiredObjectDeleteMarker: true } : undefined;
@@ -87,6 +87,6 @@ export function ruleOf(form: RuleForm, status: Rule['Status']): Rule {
 
 /** Returns false if the form would lose a part of the rule. A lost condition would make the rule delete more. */
 export function fitsForm(rule: Rule): boolean {
-  const words = (each: Rule): string => JSON.stringify([scopeOf(each), actionsOf(each)]);
-  return words(ruleOf(formOf(rule), rule.Status)) === words(rule);
+  const words = (each: Rule): string => JSON.stringify([describeRuleScope(each), describeRuleActions(each)]);
+  return words(formToRule(ruleToForm(rule), rule.Status)) === words(rule);
 }

@@ -11,18 +11,18 @@ export type ListedBucket = Pick<BucketReport, 'bucket' | 'created_at'> & Partial
 
 export type Versioning = BucketReport['versioning'];
 
-export interface DefaultRetention {
+export interface RetentionForm {
   readonly mode: 'governance' | 'compliance';
   readonly count: number;
   readonly unit: 'days' | 'years';
 }
 
-export interface ObjectLock {
+export interface ObjectLockSettings {
   readonly enabled: boolean;
-  readonly retention: DefaultRetention | null;
+  readonly retention: RetentionForm | null;
 }
 
-export interface NewBucket {
+export interface NewBucketForm {
   readonly name: string;
   readonly versioning: boolean;
   readonly objectLock: boolean;
@@ -35,16 +35,16 @@ export interface NewBucket {
 export interface BucketSource {
   readonly isOperator: boolean;
   list(): Promise<ListedBucket[]>;
-  create(bucket: NewBucket): Promise<unknown>;
+  create(bucket: NewBucketForm): Promise<unknown>;
   /** Only the operator can keep the files. */
   remove(name: string, keepFiles: boolean): Promise<unknown>;
   /** Returns null to a user. @throws ApiError if the bucket does not exist */
   describe(name: string): Promise<BucketReport | null>;
   versioning(name: string): Promise<Versioning>;
   setVersioning(name: string, state: NonNullable<Versioning>): Promise<unknown>;
-  objectLock(name: string): Promise<ObjectLock>;
+  objectLock(name: string): Promise<ObjectLockSettings>;
   /** Sets the bucket's default retention. It also enables Object Lock, and the versioning that this needs. */
-  setRetention(name: string, retention: DefaultRetention | null): Promise<unknown>;
+  setRetention(name: string, retention: RetentionForm | null): Promise<unknown>;
   rules(name: string): Promise<readonly Rule[]>;
   /** Only the operator sees whether restored rules wait for a confirmation. */
   areRulesHeld?(name: string): Promise<boolean>;

@@ -8,7 +8,7 @@ import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Facts } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
-import { attempt, toast } from '../ui/toast.js';
+import { runWithToast, toast } from '../ui/toast.js';
 import { Permitted } from './permitted.js';
 import type { BucketProps } from './source.js';
 
@@ -135,7 +135,7 @@ export function BucketWebsite({ source, name }: BucketProps) {
   const remove = async () => {
     const message = 'The objects stay, and so does their access through the S3 API.';
     if (!(await confirm({ title: 'Remove the website?', message, confirmLabel: 'Remove' }))) return;
-    await attempt(() => source.setWebsite(name, null), 'The website is removed.');
+    await runWithToast(() => source.setWebsite(name, null), 'The website is removed.');
     refresh();
   };
   const actions = website.data !== undefined && (

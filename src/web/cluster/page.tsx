@@ -8,7 +8,7 @@ import type {
 } from '../../admin/monitoring/api/cluster-report.js';
 import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { control } from '../api/client.js';
-import { DiskState } from '../disks/details.js';
+import { DiskStateLabel } from '../disks/details.js';
 import { errorText, formatBytes, plural, sentence } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
@@ -118,7 +118,7 @@ function StoreName({ path }: DiskReport) {
 
 const STORE_COLUMNS: readonly Column<DiskReport>[] = [
   { header: 'Store', cell: StoreName },
-  { header: 'State', cell: (disk) => <DiskState disk={disk} /> },
+  { header: 'State', cell: (disk) => <DiskStateLabel disk={disk} /> },
   { header: 'Zone', cell: ({ zone }) => zone ?? NONE },
 ];
 

@@ -7,9 +7,9 @@ import { Badge, Notice } from '../ui/indicators.js';
 import { Facts } from '../ui/page.js';
 import { diskLook } from '../ui/pool-status.js';
 
-export const diskName = ({ role, number }: DiskReport) => `${role === 'witness' ? 'Witness' : 'Disk'} ${number}`;
+export const diskTitle = ({ role, number }: DiskReport) => `${role === 'witness' ? 'Witness' : 'Disk'} ${number}`;
 
-export function DiskState({ disk }: { readonly disk: DiskReport }) {
+export function DiskStateLabel({ disk }: { readonly disk: DiskReport }) {
   const { label, tone } = diskLook(disk);
   return (
     <Badge tone={tone} dot>
@@ -37,11 +37,11 @@ export function DetailsDialog({
   const space = (bytes: number | null) => (disk.present && bytes !== null ? formatBytes(bytes) : null);
   const voter = status.voters.find(({ path }) => path === disk.path);
   return (
-    <Dialog title={diskName(disk)} onClose={onClose}>
+    <Dialog title={diskTitle(disk)} onClose={onClose}>
       {disk.reason !== null && <Notice tone="warning">{sentence(disk.reason)}</Notice>}
       <Facts
         items={[
-          ['State', <DiskState disk={disk} />],
+          ['State', <DiskStateLabel disk={disk} />],
           ['Directory', disk.path],
           ['Device', disk.hardware?.device],
           ['Model', disk.hardware?.model],

@@ -72,7 +72,7 @@ function Identity({ disk: { path, hardware } }: Pick<Props, 'disk'>) {
   );
 }
 
-export function AddDialog({ onClose }: Pick<Props, 'onClose'>) {
+export function AddDiskDialog({ onClose }: Pick<Props, 'onClose'>) {
   const [directory, setDirectory] = useState('');
   const [zone, setZone] = useState('');
   const [group, setGroup] = useState('');

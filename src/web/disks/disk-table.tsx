@@ -6,15 +6,15 @@ import { confirm } from '../ui/dialog.js';
 import { formatBytes, formatCount, sentence } from '../ui/format.js';
 import { Badge, Progress } from '../ui/indicators.js';
 import { Menu } from '../ui/menu.js';
-import { spaceTone, usedShare, usePoolStatus } from '../ui/pool-status.js';
+import { spaceTone, diskUsedShare, usePoolStatus } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Table, type Column } from '../ui/table.js';
-import { attempt, toast } from '../ui/toast.js';
-import { diskName, DiskState, Smart } from './details.js';
+import { runWithToast, toast } from '../ui/toast.js';
+import { diskTitle, DiskStateLabel, Smart } from './details.js';
 import { changeDisks, type DiskRequest } from './dialogs.js';
 import { diskControl } from './host.js';
 
-export type OpenDialog = (kind: 'replace' | 'remove', disk: DiskReport) => void;
+export type OpenDiskDialog = (kind: 'replace' | 'remove', disk: DiskReport) => void;
 
 function Name(disk: DiskReport) {
   const labels = [disk.zone === null ? '' : `zone ${disk.zone}`, disk.group ? `group ${disk.group}` : ''].filter(
@@ -23,7 +23,7 @@ function Name(disk: DiskReport) {
   return (
     <>
       <a href={href(['disks', disk.id])}>
-        <strong>{diskName(disk)}</strong>
+        <strong>{diskTitle(disk)}</strong>
       </a>
       <div class="muted small">{[disk.path, ...labels].join(' · ')}</div>
     </>
@@ -33,7 +33,7 @@ function Name(disk: DiskReport) {
 function State(disk: DiskReport) {
   return (
     <>
-      <DiskState disk={disk} />
+      <DiskStateLabel disk={disk} />
       {disk.reason !== null && <div class="disk-reason muted small break">{sentence(disk.reason)}</div>}
     </>
   );
@@ -55,7 +55,7 @@ function Device({ hardware }: DiskReport) {
 
 function Space(disk: DiskReport) {
   if (!disk.present) return <span class="muted">Unknown</span>;
-  const share = usedShare(disk);
+  const share = diskUsedShare(disk);
   return (
     <div class="disk-space">
       <span class="small nowrap">
@@ -81,10 +81,10 @@ const COLUMNS: readonly Column<DiskReport>[] = [
   },
 ];
 
-function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: OpenDialog }) {
+function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: OpenDiskDialog }) {
   const { reload } = usePoolStatus();
   const { id, number, state, role } = disk;
-  const send = (request: DiskRequest, done: string) => attempt(() => changeDisks(request), done).then(reload);
+  const send = (request: DiskRequest, done: string) => runWithToast(() => changeDisks(request), done).then(reload);
   const drain = async () => {
     const message =
       'The disk receives no new data, and its data is moved to the other disks. You can cancel this at any time.';
@@ -133,7 +133,11 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
             onSelect: () => void send({ verb: 'disk-drain', disk: id, on: false }, `Disk ${number} is in use again.`),
           },
           disk.present && !planned && { label: 'Take offline…', icon: 'pause', onSelect: () => void takeOffline() },
-          planned && { label: 'Bring online', icon: 'play', onSelect: () => void attempt(bringOnline).then(reload) },
+          planned && {
+            label: 'Bring online',
+            icon: 'play',
+            onSelect: () => void runWithToast(bringOnline).then(reload),
+          },
           {
             label: 'Remove…',
             icon: 'trash',
@@ -154,7 +158,7 @@ export function DiskTable({
   open,
 }: {
   readonly disks: readonly DiskReport[];
-  readonly open: OpenDialog | undefined;
+  readonly open: OpenDiskDialog | undefined;
 }) {
   const hasSmart = disks.some(({ hardware }) => smartState(hardware) !== null || hardware?.smart_error !== undefined);
   const hasDevices = disks.some(({ hardware }) => typeof hardware?.device === 'string');

@@ -4,13 +4,13 @@ import { useContext, useEffect } from 'preact/hooks';
 import { onHost } from '../../admin/partition-answers.js';
 import { control, type Control } from '../api/client.js';
 import { Select } from '../ui/field.js';
-import { Store, useLoad, useStore } from '../ui/load.js';
+import { ObservableValue, useLoad, useStore } from '../ui/load.js';
 import { PoolStatus, usePoolStatus, WholeStatus } from '../ui/pool-status.js';
 
 const STATUS_EVERY_MS = 2000;
 
 /** The name of the host whose disks are shown. Empty while no host is chosen. */
-export const chosenHost = new Store('');
+export const chosenHost = new ObservableValue('');
 
 /** Sends a request to the pool that the page shows. */
 export const diskControl: Control = (request) =>

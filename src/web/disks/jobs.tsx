@@ -9,15 +9,15 @@ import { dedupSentences } from '../../admin/monitoring/api/dedup-text.js';
 import { compactSentences } from '../../admin/monitoring/api/space-text.js';
 import { control } from '../api/client.js';
 import { controlAll } from '../api/partitions.js';
-import { isActive, jobName, JobProgress } from '../overview/job-progress.js';
-import { Message } from '../overview/message.js';
+import { isReportedJobActive, jobName, JobProgress } from '../overview/job-progress.js';
+import { OverviewMessage } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
 import { Checkbox } from '../ui/field.js';
 import { formatAgo, formatBytes, formatDuration, plural, sentence } from '../ui/format.js';
 import { Badge, type Tone } from '../ui/indicators.js';
 import { usePoolStatus } from '../ui/pool-status.js';
-import { attempt } from '../ui/toast.js';
+import { runWithToast } from '../ui/toast.js';
 import { chosenHost, diskControl } from './host.js';
 import { ScrubSchedule } from './scrub-schedule.js';
 
@@ -106,7 +106,7 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
     setPending(action);
     // The other buttons belong to the run that the page shows.
     const request = action === 'start' && chosenHost.value === '' ? controlAll : diskControl;
-    await attempt(
+    await runWithToast(
       () => request({ verb: 'job', kind, action }),
       action === 'start' ? `The ${kind} has started.` : undefined,
     );
@@ -125,13 +125,13 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
     </Button>
   );
   let first;
-  if (!isActive(job)) first = button('start', 'play');
+  if (!isReportedJobActive(job)) first = button('start', 'play');
   else if (job.state === 'paused') first = button('resume', 'play');
   else if (pauses) first = button('pause', 'pause');
   return (
     <div class="row">
       {first}
-      {isActive(job) && button('cancel', 'close')}
+      {isReportedJobActive(job) && button('cancel', 'close')}
     </div>
   );
 }
@@ -139,7 +139,7 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
 function DedupSetting({ readOnly }: { readonly readOnly: boolean }) {
   const { data, reload } = usePoolStatus();
   const set = async (enabled: boolean) => {
-    await attempt(() => control({ verb: 'dedup-set', enabled }), `Automatic dedup is ${enabled ? 'on' : 'off'}.`);
+    await runWithToast(() => control({ verb: 'dedup-set', enabled }), `Automatic dedup is ${enabled ? 'on' : 'off'}.`);
     reload();
   };
   return (
@@ -173,7 +173,7 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
     ...jobs.filter(
       (job) =>
         !always.includes(job.kind) &&
-        (isActive(job) || job.state === 'failed' || (job.kind === 'drain' && job.state !== 'idle')),
+        (isReportedJobActive(job) || job.state === 'failed' || (job.kind === 'drain' && job.state !== 'idle')),
     ),
   ];
   return (
@@ -192,14 +192,14 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
               {kind !== undefined && <p class="muted small">{kind.purpose}</p>}
               {last !== undefined && (
                 <p class="small break">
-                  <Message text={last} />
+                  <OverviewMessage text={last} />
                 </p>
               )}
               {job.kind === 'scrub' && <ScrubSchedule readOnly={readOnly} />}
               {job.kind === 'dedup' && chosenHost.value === '' && <DedupSetting readOnly={readOnly} />}
             </div>
             {kind?.afterCancel !== undefined && !readOnly && <Controls job={job} {...kind} />}
-            {isActive(job) && <JobProgress job={job} />}
+            {isReportedJobActive(job) && <JobProgress job={job} />}
           </li>
         );
       })}

@@ -2,7 +2,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { DiskReport, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { survivalSentence } from '../../admin/monitoring/api/survival-text.js';
-import { Message } from '../overview/message.js';
+import { OverviewMessage } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
@@ -11,7 +11,7 @@ import { HEALTH, usePoolStatus } from '../ui/pool-status.js';
 import { href, navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import { DetailsDialog } from './details.js';
-import { AddDialog, RemoveDialog, ReplaceDialog } from './dialogs.js';
+import { AddDiskDialog, RemoveDialog, ReplaceDialog } from './dialogs.js';
 import { DiskTable } from './disk-table.js';
 import './disks.css';
 import { diskControl, HostChoice, OnChosenHost } from './host.js';
@@ -84,7 +84,7 @@ function Disks({ route }: PageProps) {
           <>
             {problems[0] !== undefined && (
               <Notice tone={HEALTH[health].tone}>
-                <Message text={problems[0].message} />
+                <OverviewMessage text={problems[0].message} />
               </Notice>
             )}
             {readOnly && <Notice>The disks cannot be changed while the pool is read-only.</Notice>}
@@ -106,7 +106,7 @@ function Disks({ route }: PageProps) {
           </>
         )}
       </Loaded>
-      {open?.kind === 'add' && <AddDialog onClose={close} />}
+      {open?.kind === 'add' && <AddDiskDialog onClose={close} />}
       {open?.kind === 'replace' && (
         <ReplaceDialog
           disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk}

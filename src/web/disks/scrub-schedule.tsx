@@ -1,10 +1,10 @@
 /** Shows and changes how often a scrub starts. `#/disks?schedule` opens the dialog. */
 import { useState } from 'preact/hooks';
 import { Button } from '../ui/button.js';
-import { nowMs } from '../ui/clock.js';
+import { browserNowMs } from '../ui/clock.js';
 import { FormDialog } from '../ui/dialog.js';
 import { TextField } from '../ui/field.js';
-import { errorText, formatTime, plural } from '../ui/format.js';
+import { errorText, formatLocalTime, plural } from '../ui/format.js';
 import { useLoad } from '../ui/load.js';
 import { href, useRouteFlag } from '../ui/router.js';
 import { toast } from '../ui/toast.js';
@@ -41,7 +41,7 @@ export function ScrubSchedule({ readOnly }: { readonly readOnly: boolean }) {
   const { data, error } = useLoad(() => diskControl({ verb: 'scrub-schedule' }), [isOpen], SCHEDULE_EVERY_MS);
   if (data === undefined) return error === undefined ? null : <p class="small">{errorText(error)}</p>;
   const { days, next_at: next } = data;
-  const due = next === null || next * 1000 <= nowMs() ? 'now' : formatTime(next);
+  const due = next === null || next * 1000 <= browserNowMs() ? 'now' : formatLocalTime(next);
   return (
     <div class="schedule row">
       <span class="small">

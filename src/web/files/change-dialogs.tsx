@@ -12,7 +12,7 @@ import { useIsCluster } from '../ui/pool-status.js';
 import { toast } from '../ui/toast.js';
 import type { DialogProps } from './preview.js';
 import { escapeName, shownName } from './names.js';
-import { pathOf } from './source.js';
+import { itemPath } from './source.js';
 import { taskPages } from '../../admin/paging.js';
 
 /** The failures of a restore that its error names. */
@@ -26,14 +26,14 @@ function useClosing(): AbortSignal {
 }
 
 /** @throws Error */
-export function checkName(name: string): string {
+export function checkTypedName(name: string): string {
   if (name.includes('/') || name === '.' || name === '..') {
     throw new Error('A name cannot contain a slash, or be "." or "..".');
   }
   return name;
 }
 
-export function DeleteDialog({ source, item, onClose, onChanged }: DialogProps) {
+export function DeleteFileDialog({ source, item, onClose, onChanged }: DialogProps) {
   const [removed, setRemoved] = useState(0);
   const closing = useClosing();
   const name = shownName(item.entry.name);
@@ -116,13 +116,14 @@ function useRestore(snapshot: string, subject: string) {
   return { restore, closing, progress: files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p> };
 }
 
-export function RestoreDialog({ item, onClose }: Pick<DialogProps, 'item' | 'onClose'>) {
+export function RestoreFileDialog({ item, onClose }: Pick<DialogProps, 'item' | 'onClose'>) {
   const { snapshot = '', path: folder } = item.view;
   const name = shownName(item.entry.name);
   const [target, setTarget] = useState<'place' | 'copy'>('place');
   const [copy, setCopy] = useState(name.replace(/(?<=.)(\.\w+)?$/, ' (restored)$1'));
   const { restore, closing, progress } = useRestore(snapshot, `"${name}"`);
-  const submit = () => restore([...pathOf(item)], [...folder, target === 'place' ? item.entry.name : checkName(copy)]);
+  const submit = () =>
+    restore([...itemPath(item)], [...folder, target === 'place' ? item.entry.name : checkTypedName(copy)]);
   return (
     <FormDialog
       title={`Restore "${name}"?`}
@@ -155,7 +156,7 @@ export function RestoreAllDialog({ snapshot, onClose }: { readonly snapshot: str
       title={`Restore everything from "${snapshot}"?`}
       submitLabel="Restore"
       danger={target === 'place'}
-      onSubmit={() => restore([], target === 'place' ? [] : [checkName(copy)])}
+      onSubmit={() => restore([], target === 'place' ? [] : [checkTypedName(copy)])}
       onClose={() => closing.aborted || onClose()}
     >
       <p>

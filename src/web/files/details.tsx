@@ -1,7 +1,7 @@
 /** Shows the facts about a file: its attributes, its tags, and the disks that hold it. */
 import type { WhereAnswer } from '../../admin/files/where.js';
 import { control } from '../api/client.js';
-import { errorText, formatBytes, formatCount, formatTime, plural } from '../ui/format.js';
+import { errorText, formatBytes, formatCount, formatLocalTime, plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
@@ -9,13 +9,13 @@ import { Facts } from '../ui/page.js';
 import { diskLook, usePoolStatus } from '../ui/pool-status.js';
 import { Loaded } from '../ui/states.js';
 import { shownName } from './names.js';
-import { inodesOf } from './pool-source.js';
+import { fetchItemInodes } from './pool-source.js';
 import type { ItemProps } from './preview.js';
-import { pathOf, type Item } from './source.js';
+import { itemPath, type Item } from './source.js';
 
 /** Adds up the pages of a file's placement. A blob that spans two pages counts twice, which a summary can bear. */
 async function placementOf(item: Item, signal: AbortSignal) {
-  const { file: ino } = await inodesOf(item);
+  const { file: ino } = await fetchItemInodes(item);
   const sum = {
     codes: new Set<string>(),
     inlineBytes: 0,
@@ -107,7 +107,7 @@ export function Details({ source, item }: ItemProps) {
     <>
       <Facts
         items={[
-          ['Path', <bdi class="file-name">/{pathOf(item).map(shownName).join('/')}</bdi>],
+          ['Path', <bdi class="file-name">/{itemPath(item).map(shownName).join('/')}</bdi>],
           ['Type', isFile ? undefined : specialType],
           ['Target', target && <bdi class="file-name">{shownName(target)}</bdi>],
           ['Snapshot', snapshot],
@@ -117,7 +117,7 @@ export function Details({ source, item }: ItemProps) {
               ? formatBytes(size) + (size < 1024 ? '' : ` (${formatCount(size)} bytes)`)
               : undefined,
           ],
-          ['Modified', modified === undefined ? undefined : formatTime(modified)],
+          ['Modified', modified === undefined ? undefined : formatLocalTime(modified)],
           ['Bucket', item.folder.bucket?.name],
           ['Lock', protection && `The file ${protection}.`],
           ['Tags', isFile ? <Tags source={source} item={item} /> : undefined],

@@ -1,8 +1,8 @@
 /** Collects the files and folders that the user drops on the page. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { QUEUED_MAX, type Upload } from './upload-queue.js';
+import { QUEUED_MAX, type QueuedUpload } from './upload-queue.js';
 
-export type Chosen = Pick<Upload, 'path' | 'file'>;
+export type Chosen = Pick<QueuedUpload, 'path' | 'file'>;
 
 async function collect(entry: FileSystemEntry, above: readonly string[], found: Chosen[]): Promise<void> {
   const path = [...above, entry.name];

@@ -1,28 +1,28 @@
 /** The table of a folder's entries, with the actions on each. */
 import type { ComponentChildren } from 'preact';
 import { Button } from '../ui/button.js';
-import { formatBytes, formatTime, plural } from '../ui/format.js';
+import { formatBytes, formatLocalTime, plural } from '../ui/format.js';
 import { Icon, type IconName } from '../ui/icons.js';
 import { Badge } from '../ui/indicators.js';
 import { Menu, type MenuItem } from '../ui/menu.js';
 import { saveUrl } from '../ui/save.js';
 import { Table, type Column } from '../ui/table.js';
-import { attempt } from '../ui/toast.js';
-import { canDownload, canShare, tabsOf, type Action } from './file-dialog.js';
-import { folderLink, kindOf, shownName, type Path } from './names.js';
-import { pathOf, type Entry, type FileSource, type Item, type Listing, type View } from './source.js';
+import { runWithToast } from '../ui/toast.js';
+import { canDownload, canShare, listFileTabs, type FileDialogAction } from './file-dialog.js';
+import { folderLink, guessFileKind, shownName, type BrowserPath } from './names.js';
+import { itemPath, type ListedEntry, type FileSource, type Item, type FolderListing, type View } from './source.js';
 
 interface EntryTableProps {
   readonly source: FileSource;
   readonly view: View;
-  readonly pages: readonly [Listing, ...Listing[]];
-  readonly onAction: (action: Action, item: Item) => void;
+  readonly pages: readonly [FolderListing, ...FolderListing[]];
+  readonly onAction: (action: FileDialogAction, item: Item) => void;
 }
 
 const collator = new Intl.Collator(undefined, { numeric: true });
 
 /** Returns the link to another folder that is shown in the same way. */
-export function viewLink({ snapshot, deleted }: View, path: Path): string {
+export function viewLink({ snapshot, deleted }: View, path: BrowserPath): string {
   return folderLink(path, { snapshot, deleted: deleted ? 'yes' : undefined });
 }
 
@@ -31,38 +31,38 @@ export function zipChoice({ archiveUrl }: FileSource, view: View): MenuItem | fa
   return {
     label: 'Download as ZIP',
     icon: 'download',
-    onSelect: () => void attempt(async () => saveUrl(await archiveUrl(view))),
+    onSelect: () => void runWithToast(async () => saveUrl(await archiveUrl(view))),
   };
 }
 
 /** A folder that fits on one page is sorted for people. A larger one stays in the order in which its pages arrive. */
-export function entriesOf(pages: EntryTableProps['pages']): Entry[] {
+export function joinEntryPages(pages: EntryTableProps['pages']): ListedEntry[] {
   const entries = pages.flatMap((page) => page.entries);
-  const rank = ({ type }: Entry) => Number(type !== 'directory');
+  const rank = ({ type }: ListedEntry) => Number(type !== 'directory');
   return pages[0].next === undefined
     ? entries.sort((a, b) => rank(a) - rank(b) || collator.compare(a.name, b.name))
     : entries;
 }
 
-function sizeOf({ type, size }: Entry): string | null {
+function sizeOf({ type, size }: ListedEntry): string | null {
   if (size === undefined) return null;
   if (type === 'directory') return plural(size, 'item');
   return type === 'file' ? formatBytes(size) : null;
 }
 
-function iconOf({ type, name }: Entry): IconName {
+function iconOf({ type, name }: ListedEntry): IconName {
   if (type === 'directory') return 'folder';
-  return type === 'symlink' ? 'link' : kindOf(name);
+  return type === 'symlink' ? 'link' : guessFileKind(name);
 }
 
 interface EntryNameProps {
-  readonly entry: Entry;
+  readonly entry: ListedEntry;
   readonly icon?: IconName | undefined;
   /** The name itself. */
   readonly children: ComponentChildren;
 }
 
-export function EntryName({ entry, icon = iconOf(entry), children }: EntryNameProps) {
+export function EntryNameCell({ entry, icon = iconOf(entry), children }: EntryNameProps) {
   return (
     <div class={`entry ${entry.type}`}>
       <Icon name={icon} size={18} />
@@ -79,9 +79,9 @@ export function EntryName({ entry, icon = iconOf(entry), children }: EntryNamePr
   );
 }
 
-/** On a phone, `EntryName` shows these facts instead. */
-export function factColumns<Row>(entryOf: (row: Row) => Entry): Column<Row>[] {
-  const column = (header: string, factOf: (entry: Entry) => string | null): Column<Row> => ({
+/** On a phone, `EntryNameCell` shows these facts instead. */
+export function factColumns<Row>(entryOf: (row: Row) => ListedEntry): Column<Row>[] {
+  const column = (header: string, factOf: (entry: ListedEntry) => string | null): Column<Row> => ({
     header,
     align: 'right',
     wideOnly: true,
@@ -90,28 +90,28 @@ export function factColumns<Row>(entryOf: (row: Row) => Entry): Column<Row>[] {
   return [column('Size', sizeOf), column('Modified', timeOf)];
 }
 
-export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
+export function FileTable({ source, view, pages, onAction }: EntryTableProps) {
   const areBuckets = !source.isWholePool && view.path.length === 0;
   const nameCell = (item: Item) => {
     const { entry } = item;
-    const [tab] = tabsOf(source, item);
+    const [tab] = listFileTabs(source, item);
     const name = <bdi class="file-name">{shownName(entry.name)}</bdi>;
     return (
-      <EntryName entry={entry} icon={areBuckets ? 'bucket' : undefined}>
+      <EntryNameCell entry={entry} icon={areBuckets ? 'bucket' : undefined}>
         {tab === undefined ? (
-          <a href={viewLink(view, pathOf(item))}>{name}</a>
+          <a href={viewLink(view, itemPath(item))}>{name}</a>
         ) : (
           <button type="button" onClick={() => onAction(tab, item)}>
             {name}
           </button>
         )}
-      </EntryName>
+      </EntryNameCell>
     );
   };
   const columns = [{ header: 'Name', cell: nameCell }, ...factColumns(({ entry }: Item) => entry)];
   const actions = (item: Item) => {
     const name = shownName(item.entry.name);
-    const choice = (action: Action, label: string, icon: IconName) => ({
+    const choice = (action: FileDialogAction, label: string, icon: IconName) => ({
       label,
       icon,
       onSelect: () => onAction(action, item),
@@ -119,11 +119,11 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
     const isPast = view.snapshot !== undefined;
     const canMove = source.rename !== undefined && !isPast && item.entry.deleted !== true;
     const items = [
-      tabsOf(source, item).includes('details') && choice('details', 'Details', 'info'),
-      tabsOf(source, item).includes('versions') && choice('versions', 'Versions', 'history'),
-      tabsOf(source, item).includes('history') && choice('history', 'History', 'clock'),
+      listFileTabs(source, item).includes('details') && choice('details', 'Details', 'info'),
+      listFileTabs(source, item).includes('versions') && choice('versions', 'Versions', 'history'),
+      listFileTabs(source, item).includes('history') && choice('history', 'History', 'clock'),
       canShare(item) && choice('share', 'Share a link', 'link'),
-      item.entry.type === 'directory' && zipChoice(source, { ...view, path: pathOf(item) }),
+      item.entry.type === 'directory' && zipChoice(source, { ...view, path: itemPath(item) }),
       canMove && choice('rename', 'Rename', 'edit'),
       canMove && choice('move', 'Move', 'swap'),
       !isPast && item.entry.deleted !== true && { ...choice('delete', 'Delete', 'trash'), danger: true },
@@ -153,7 +153,7 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
       </>
     );
   };
-  const rows = entriesOf(pages).map((entry) => ({ view, folder: pages[0], entry }));
+  const rows = joinEntryPages(pages).map((entry) => ({ view, folder: pages[0], entry }));
   const rowKey = ({ entry }: Item) => `${entry.type}/${entry.name}`;
   return (
     <div class="entries">
@@ -162,6 +162,6 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
   );
 }
 
-function timeOf({ modified_at: modified }: Entry): string | null {
-  return modified === undefined ? null : formatTime(modified);
+function timeOf({ modified_at: modified }: ListedEntry): string | null {
+  return modified === undefined ? null : formatLocalTime(modified);
 }

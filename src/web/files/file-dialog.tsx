@@ -7,20 +7,20 @@ import { Details } from './details.js';
 import { History } from './history.js';
 import { shownName } from './names.js';
 import { Preview, type DialogProps } from './preview.js';
-import { type FileSource, type Item, pathOf } from './source.js';
+import { type FileSource, type Item, itemPath } from './source.js';
 import { Versions } from './versions.js';
 
 const LABELS = { preview: 'Preview', details: 'Details', versions: 'Versions', history: 'History' } as const;
 
 export type Tab = keyof typeof LABELS;
-export type Action = Tab | 'share' | 'restore' | 'delete' | 'rename' | 'move';
+export type FileDialogAction = Tab | 'share' | 'restore' | 'delete' | 'rename' | 'move';
 
 export const canDownload = ({ entry }: Item): boolean =>
   entry.type === 'file' && entry.deleted !== true && entry.customer_key !== true;
 export const canShare = (item: Item): boolean => canDownload(item) && item.view.snapshot === undefined;
 
 /** Only the operator sees the history in the snapshots. */
-export function tabsOf({ isWholePool }: FileSource, { entry, folder }: Item): readonly Tab[] {
+export function listFileTabs({ isWholePool }: FileSource, { entry, folder }: Item): readonly Tab[] {
   if (entry.type !== 'file') return entry.type === 'directory' ? [] : ['details'];
   if (entry.deleted === true) return ['versions'];
   const tabs: Tab[] = ['preview', 'details'];
@@ -29,10 +29,12 @@ export function tabsOf({ isWholePool }: FileSource, { entry, folder }: Item): re
   return tabs;
 }
 
-export function FileDialog(props: DialogProps & { readonly first: Tab; readonly onAction: (action: Action) => void }) {
+export function FileDialog(
+  props: DialogProps & { readonly first: Tab; readonly onAction: (action: FileDialogAction) => void },
+) {
   const { source, item, onClose, onChanged, onAction } = props;
   const [tab, setTab] = useState(props.first);
-  const tabs = tabsOf(source, item).map((id) => ({ id, label: LABELS[id] }));
+  const tabs = listFileTabs(source, item).map((id) => ({ id, label: LABELS[id] }));
   const footer = (
     <>
       {item.view.snapshot !== undefined && (
@@ -67,7 +69,7 @@ export function FileDialog(props: DialogProps & { readonly first: Tab; readonly 
       {tab === 'preview' && <Preview source={source} item={item} />}
       {tab === 'details' && <Details source={source} item={item} />}
       {tab === 'versions' && <Versions source={source} item={item} onRestored={restored} />}
-      {tab === 'history' && <History path={pathOf(item)} onChanged={onChanged} />}
+      {tab === 'history' && <History path={itemPath(item)} onChanged={onChanged} />}
     </Dialog>
   );
 }

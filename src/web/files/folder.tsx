@@ -8,11 +8,11 @@ import { useStore } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { navigate } from '../ui/router.js';
 import { Empty, ErrorState, Loading } from '../ui/states.js';
-import { DeleteDialog, RestoreDialog } from './change-dialogs.js';
-import { EntryTable, viewLink } from './entry-table.js';
-import { FileDialog, type Action } from './file-dialog.js';
+import { DeleteFileDialog, RestoreFileDialog } from './change-dialogs.js';
+import { FileTable, viewLink } from './entry-table.js';
+import { FileDialog, type FileDialogAction } from './file-dialog.js';
 import { MoveDialog, RenameDialog } from './move-dialogs.js';
-import { shownName, type Path } from './names.js';
+import { shownName, type BrowserPath } from './names.js';
 import { usePages } from './pages.js';
 import { ShareDialog } from './share-dialog.js';
 import { hasCode, type FileSource, type Item, type View } from './source.js';
@@ -31,8 +31,8 @@ interface FolderProps {
 
 interface BreadcrumbsProps {
   readonly top: string;
-  readonly path: Path;
-  readonly linkTo: (path: Path) => string;
+  readonly path: BrowserPath;
+  readonly linkTo: (path: BrowserPath) => string;
 }
 
 export function Breadcrumbs({ top, path, linkTo }: BreadcrumbsProps) {
@@ -131,7 +131,7 @@ function Nothing({ source, view, prefix }: Pick<FolderProps, 'source' | 'view'> 
 
 export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: FolderProps) {
   const [prefix, setPrefix] = useState('');
-  const [open, setOpen] = useState<{ readonly action: Action; readonly item: Item } | undefined>(undefined);
+  const [open, setOpen] = useState<{ readonly action: FileDialogAction; readonly item: Item } | undefined>(undefined);
   const { load, more, isBusy } = usePages(
     (after, signal) => source.list(view, { prefix, after }, signal),
     ({ next }) => next,
@@ -150,7 +150,7 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
   const table = useMemo(
     () =>
       load.data && (
-        <EntryTable
+        <FileTable
           source={source}
           view={view}
           pages={load.data}
@@ -160,12 +160,12 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
     [load.data],
   );
   // The folders above may be outside the bucket, where no deleted files can be listed.
-  const linkAbove = (path: Path) => viewLink({ ...view, deleted: false }, path);
+  const linkAbove = (path: BrowserPath) => viewLink({ ...view, deleted: false }, path);
   const dialog = open && { source, item: open.item, onClose: () => setOpen(undefined), onChanged: load.reload };
   const renderDialog = () => {
     if (open === undefined || dialog === undefined) return null;
-    if (open.action === 'delete') return <DeleteDialog {...dialog} />;
-    if (open.action === 'restore') return <RestoreDialog {...dialog} />;
+    if (open.action === 'delete') return <DeleteFileDialog {...dialog} />;
+    if (open.action === 'restore') return <RestoreFileDialog {...dialog} />;
     if (open.action === 'rename') return <RenameDialog {...dialog} />;
     if (open.action === 'move') return <MoveDialog {...dialog} />;
     if (open.action === 'share') return <ShareDialog {...dialog} />;

@@ -1,6 +1,6 @@
 /** Says what a snapshot lacks on purpose. */
 import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
-import { formatTime } from '../ui/format.js';
+import { formatLocalTime } from '../ui/format.js';
 import { shownName } from './names.js';
 
 const PURGED = { running: 'is being purged', done: 'was purged', incomplete: 'was purged in part' } as const;
@@ -11,7 +11,9 @@ export function gapsText(snapshot: ListedSnapshot | undefined): string {
   const sentences = excluded.map((path) => `The contents of ${shownName(path)} are excluded from this snapshot.`);
   for (const { path, at, state } of purges) {
     const subject = path === null ? 'An unknown path' : shownName(path);
-    sentences.push(`${subject} ${PURGED[state]} from this snapshot${path === null ? '' : ` (${formatTime(at)})`}.`);
+    sentences.push(
+      `${subject} ${PURGED[state]} from this snapshot${path === null ? '' : ` (${formatLocalTime(at)})`}.`,
+    );
   }
   return sentences.join(' ');
 }

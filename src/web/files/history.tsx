@@ -3,13 +3,13 @@ import { useState } from 'preact/hooks';
 import type { FileVersionReport } from '../../admin/snapshots/history.js';
 import { readHistory } from '../api/history.js';
 import { Button } from '../ui/button.js';
-import { formatBytes, formatTime, plural } from '../ui/format.js';
+import { formatBytes, formatLocalTime, plural } from '../ui/format.js';
 import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { RestoreDialog } from './change-dialogs.js';
-import { exactPath, type Path } from './names.js';
+import { RestoreFileDialog } from './change-dialogs.js';
+import { exactPath, type BrowserPath } from './names.js';
 import { poolSource } from './pool-source.js';
 import type { Item } from './source.js';
 
@@ -18,7 +18,7 @@ const COLUMNS: readonly Column<FileVersionReport>[] = [
     header: 'Modified',
     cell: ({ modified_at: modified, is_present: isPresent, is_damaged: isDamaged }) => (
       <>
-        {formatTime(modified)} {isPresent && <Badge tone="good">Current</Badge>}{' '}
+        {formatLocalTime(modified)} {isPresent && <Badge tone="good">Current</Badge>}{' '}
         {isDamaged && <Badge tone="warning">Damaged</Badge>}
       </>
     ),
@@ -35,7 +35,7 @@ const COLUMNS: readonly Column<FileVersionReport>[] = [
   { header: 'Size', align: 'right', cell: ({ type, size }) => (type === 'file' ? formatBytes(size) : type) },
 ];
 
-export function History({ path, onChanged }: { readonly path: Path; readonly onChanged: () => void }) {
+export function History({ path, onChanged }: { readonly path: BrowserPath; readonly onChanged: () => void }) {
   const [restored, setRestored] = useState<Item | undefined>(undefined);
   const load = useLoad(
     (signal) => readHistory({ verb: 'snapshot-versions', ...exactPath(path) }, signal),
@@ -83,7 +83,7 @@ export function History({ path, onChanged }: { readonly path: Path; readonly onC
           />
         )}
       </Loaded>
-      {restored !== undefined && <RestoreDialog item={restored} onClose={closeRestore} />}
+      {restored !== undefined && <RestoreFileDialog item={restored} onClose={closeRestore} />}
     </>
   );
 }

@@ -6,15 +6,15 @@ import { TextField } from '../ui/field.js';
 import { errorText } from '../ui/format.js';
 import { Loaded } from '../ui/states.js';
 import { toast } from '../ui/toast.js';
-import { checkName } from './change-dialogs.js';
+import { checkTypedName } from './change-dialogs.js';
 import type { DialogProps } from './preview.js';
-import { shownName, type Path } from './names.js';
+import { shownName, type BrowserPath } from './names.js';
 import { usePages } from './pages.js';
-import { hasCode, pathOf } from './source.js';
+import { hasCode, itemPath } from './source.js';
 
-const shownPath = (path: Path): string => `/${path.map(shownName).join('/')}`;
+const shownPath = (path: BrowserPath): string => `/${path.map(shownName).join('/')}`;
 
-async function rename({ source, item, onChanged }: DialogProps, to: Path, done: string): Promise<void> {
+async function rename({ source, item, onChanged }: DialogProps, to: BrowserPath, done: string): Promise<void> {
   try {
     await source.rename?.(item, to);
     toast(done);
@@ -35,7 +35,8 @@ export function RenameDialog(props: DialogProps) {
   const { view, entry } = props.item;
   const old = shownName(entry.name);
   const [name, setName] = useState(old);
-  const submit = () => rename(props, [...view.path, checkName(name)], `"${old}" is now called "${shownName(name)}".`);
+  const submit = () =>
+    rename(props, [...view.path, checkTypedName(name)], `"${old}" is now called "${shownName(name)}".`);
   return (
     <FormDialog
       title={`Rename "${old}"`}
@@ -58,9 +59,9 @@ export function MoveDialog(props: DialogProps) {
     ({ next }) => next,
     [path],
   );
-  const isSame = (a: Path, b: Path) => a.join('/') === b.join('/');
+  const isSame = (a: BrowserPath, b: BrowserPath) => a.join('/') === b.join('/');
   const folders = (load.data ?? []).flatMap(({ entries }) =>
-    entries.filter((each) => each.type === 'directory' && !isSame([...path, each.name], pathOf(item))),
+    entries.filter((each) => each.type === 'directory' && !isSame([...path, each.name], itemPath(item))),
   );
   const leavesBucket = load.data !== undefined && load.data[0].bucket?.name !== item.folder.bucket?.name;
   return (

@@ -3,7 +3,7 @@
  * `frontend/console/files/messages.ts` says how.
  */
 
-export type Path = readonly string[];
+export type BrowserPath = readonly string[];
 
 const RAW_BYTE_BASE = 0xdc00;
 /** Stands for the empty name that an S3 key can have between two slashes. */
@@ -19,10 +19,10 @@ export function escapeName(name: string): string {
   return name.replace(/[^\w.-]/gu, escapeCharacter);
 }
 
-export const escapePath = (path: Path): string => path.map(escapeName).join('/');
+export const escapePath = (path: BrowserPath): string => path.map(escapeName).join('/');
 
 /** Returns the fields of a request for a path from a listing, which must get no other spelling. */
-export function exactPath(path: Path): { readonly path: string[]; readonly escaped: true } {
+export function exactPath(path: BrowserPath): { readonly path: string[]; readonly escaped: true } {
   return { path: path.map(escapeName), escaped: true };
 }
 
@@ -39,7 +39,7 @@ function unescapeCharacter(escaped: string): string {
 }
 
 /** Returns the link to a folder. The router's own functions cannot carry a name that is not UTF-8. */
-export function folderLink(path: Path, query: Readonly<Record<string, string | undefined>> = {}): string {
+export function folderLink(path: BrowserPath, query: Readonly<Record<string, string | undefined>> = {}): string {
   const given = Object.entries(query).flatMap(([name, value]) =>
     value === undefined ? [] : `${name}=${escapeName(value)}`,
   );
@@ -49,7 +49,7 @@ export function folderLink(path: Path, query: Readonly<Record<string, string | u
   );
 }
 
-export function pathOfLink(link: string): Path {
+export function pathOfLink(link: string): BrowserPath {
   const segments = link.replace(/^#\/?|\?.*/g, '').split('/');
   return segments.slice(1).flatMap((name) => {
     if (name === '') return [];
@@ -65,16 +65,16 @@ export function shownName(name: string): string {
   return name === '' ? '(no name)' : name.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\p{Cs}]/gu, hex);
 }
 
-export type Kind = 'image' | 'audio' | 'video' | 'text' | 'file';
+export type FileKind = 'image' | 'audio' | 'video' | 'text' | 'file';
 
 /** The server shows only these types in the browser. */
-const KINDS: readonly (readonly [Kind, RegExp])[] = [
+const KINDS: readonly (readonly [FileKind, RegExp])[] = [
   ['image', /\.(avif|bmp|gif|ico|jpe?g|png|svg|webp)$/i],
   ['audio', /\.(flac|m4a|mp3|ogg|opus|wav)$/i],
   ['video', /\.(m4v|mov|mp4|webm)$/i],
   ['text', /\.(csv|html?|json|log|md|txt|xml|ya?ml)$/i],
 ];
 
-export function kindOf(name: string): Kind {
+export function guessFileKind(name: string): FileKind {
   return KINDS.find(([, pattern]) => pattern.test(name))?.[0] ?? 'file';
 }

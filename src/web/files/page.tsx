@@ -7,7 +7,7 @@ import { controlAll } from '../api/partitions.js';
 import { listSnapshots } from '../api/snapshots.js';
 import { Button } from '../ui/button.js';
 import { Select } from '../ui/field.js';
-import { formatTime } from '../ui/format.js';
+import { formatLocalTime } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
@@ -15,8 +15,8 @@ import { Menu } from '../ui/menu.js';
 import { Page, type PageProps } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { navigate } from '../ui/router.js';
-import { attempt, toast } from '../ui/toast.js';
-import { checkName, NameDialog, SNAPSHOT_DIALOG } from './change-dialogs.js';
+import { runWithToast, toast } from '../ui/toast.js';
+import { checkTypedName, NameDialog, SNAPSHOT_DIALOG } from './change-dialogs.js';
 import { useDrop, type Chosen } from './drop.js';
 import { zipChoice } from './entry-table.js';
 import './files.css';
@@ -25,7 +25,7 @@ import { Folder } from './folder.js';
 import { folderLink, pathOfLink, shownName } from './names.js';
 import { poolSource } from './pool-source.js';
 import { s3Source } from './s3-source.js';
-import { Search } from './search.js';
+import { FileSearch } from './search.js';
 import type { View } from './source.js';
 import { UploadList } from './upload-list.js';
 import { enqueue } from './upload-queue.js';
@@ -34,7 +34,7 @@ function SnapshotSelector({ view, snapshots }: { readonly view: View; readonly s
   if (snapshots.length === 0) return null;
   const past = snapshots.map(({ name, created_at: created }) => ({
     value: name,
-    label: `${name} · ${formatTime(created)}`,
+    label: `${name} · ${formatLocalTime(created)}`,
   }));
   const choose = (name: string) => navigate(folderLink(view.path, { snapshot: name || undefined }));
   return (
@@ -94,14 +94,14 @@ export function FilesPage({ session, route }: PageProps) {
   const lacking = gapsText(snapshots.data?.find(({ name }) => name === snapshot));
   const canAdd = snapshot === undefined && searched === undefined && (isOperator || view.path.length > 0);
   const upload = (files: Chosen[] | Promise<Chosen[]>) =>
-    void attempt(async () => enqueue(source, view.path, await files));
+    void runWithToast(async () => enqueue(source, view.path, await files));
   const isDragging = useDrop(canAdd ? upload : undefined);
   const top = isOperator ? partitionName(session.pool, session.cluster ? chosenPartition : 0) : 'Buckets';
   const submit = async (text: string) => {
     if (dialog === 'path') return navigate(folderLink(text.split('/').filter(Boolean), { snapshot }));
     if (dialog === 'search') return navigate(folderLink(view.path, { find: text }));
     if (dialog === 'folder') {
-      await source.makeFolder([...view.path, checkName(text)]);
+      await source.makeFolder([...view.path, checkTypedName(text)]);
     } else {
       toast(
         `The snapshot "${(await controlAll({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`,
@@ -143,7 +143,7 @@ export function FilesPage({ session, route }: PageProps) {
       {lacking !== '' && <Notice tone="warning">{lacking}</Notice>}
       {snapshots.error !== undefined && <Notice tone="warning">The list of snapshots could not be loaded.</Notice>}
       <UploadList />
-      {searched !== undefined && <Search top={view.path} text={searched} />}
+      {searched !== undefined && <FileSearch top={view.path} text={searched} />}
       {searched === undefined && (
         <Folder
           key={folderLink(view.path)}

@@ -1,11 +1,11 @@
 /** A hook that loads a list page by page, on demand. */
 import { useMemo, useState } from 'preact/hooks';
-import { useLoad, type Load } from '../ui/load.js';
-import { attempt } from '../ui/toast.js';
+import { useLoad, type LoadedData } from '../ui/load.js';
+import { runWithToast } from '../ui/toast.js';
 
 export interface Pages<Page> {
   /** The pages so far. A reload starts again with the first. */
-  readonly load: Load<readonly [Page, ...Page[]]>;
+  readonly load: LoadedData<readonly [Page, ...Page[]]>;
   /** Loads the next page. It is undefined after the last. */
   readonly more: (() => void) | undefined;
   readonly isBusy: boolean;
@@ -24,7 +24,7 @@ export function usePages<Page extends object>(
   const next = first && nextOf(pages.at(-1) ?? first);
   const more = async () => {
     setBusy(true);
-    await attempt(async () => setLater({ first, pages: [...pages, await fetchPage(next)] }));
+    await runWithToast(async () => setLater({ first, pages: [...pages, await fetchPage(next)] }));
     setBusy(false);
   };
   // An outdated list must not hide that its reload has failed.

@@ -1,8 +1,8 @@
 /** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
-import type { RemovalReport, TagsReport, UploadReport } from '../../frontend/console/files/messages.js';
+import type { RemovalReport, TagsReport, StartedUploadReport } from '../../frontend/console/files/messages.js';
 import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
 import { escapeName, escapePath } from './names.js';
-import { objectOf, pathOf, type FileSource, type Item, type Listing } from './source.js';
+import { itemObjectAddress, itemPath, type FileSource, type Item, type FolderListing } from './source.js';
 
 /** The progress bar moves once for each part. */
 const PART_BYTES = 4 * 1024 * 1024;
@@ -12,19 +12,19 @@ async function call<Answer>(method: string, route: string, query: Query, options
   return (await response.json()) as Answer;
 }
 
-const fileQuery = (item: Item): Query => ({ path: escapePath(pathOf(item)), snapshot: item.view.snapshot });
+const fileQuery = (item: Item): Query => ({ path: escapePath(itemPath(item)), snapshot: item.view.snapshot });
 const base64 = (text: string): string => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 
 /**
  * Returns the inode numbers of an entry and its folder. A listing with deleted files has none, so they are looked up.
  */
-export async function inodesOf({
+export async function fetchItemInodes({
   view,
   folder,
   entry,
 }: Item): Promise<{ readonly folder: number; readonly file: number }> {
   if (folder.ino !== undefined && entry.ino !== undefined) return { folder: folder.ino, file: entry.ino };
-  const { ino, entries } = await call<Listing>('GET', 'list', {
+  const { ino, entries } = await call<FolderListing>('GET', 'list', {
     path: escapePath(view.path),
     prefix: escapeName(entry.name),
   });
@@ -52,7 +52,7 @@ export const poolSource: FileSource = {
 
   url(item, { version, inline } = {}) {
     if (version === undefined) return contentUrl('/api/files/content', fileQuery(item), inline);
-    return contentUrl('/api/files/version', { ...objectOf(item), id: version }, inline);
+    return contentUrl('/api/files/version', { ...itemObjectAddress(item), id: version }, inline);
   },
 
   async head(item, bytes, signal) {
@@ -65,17 +65,17 @@ export const poolSource: FileSource = {
   },
 
   async versions(item, id) {
-    const object = objectOf(item);
+    const object = itemObjectAddress(item);
     const after = id === undefined ? undefined : { key: base64(object.key), id };
     return (await control({ verb: 'version-list', ...object, below: false, after })).items;
   },
 
   async restoreVersion(item, id) {
-    await control({ verb: 'version-restore', ...objectOf(item), id });
+    await control({ verb: 'version-restore', ...itemObjectAddress(item), id });
   },
 
   async share(item, seconds, options) {
-    const { folder, file } = await inodesOf(item);
+    const { folder, file } = await fetchItemInodes(item);
     const object = await control({ verb: 'share-locate', ino: folder, name: item.entry.name, file });
     return control({ verb: 'share', ...object, seconds, ...options });
   },
@@ -85,7 +85,7 @@ export const poolSource: FileSource = {
   },
 
   async *remove(item) {
-    const query = { path: escapePath(pathOf(item)), ino: (await inodesOf(item)).file };
+    const query = { path: escapePath(itemPath(item)), ino: (await fetchItemInodes(item)).file };
     for (let step = { removed: 0, done: false }; !step.done; yield step.removed) {
       step = await call<RemovalReport>('DELETE', 'entry', query);
     }
@@ -93,8 +93,8 @@ export const poolSource: FileSource = {
 
   async rename(item, to) {
     await call('POST', 'rename', {
-      path: escapePath(pathOf(item)),
-      ino: (await inodesOf(item)).file,
+      path: escapePath(itemPath(item)),
+      ino: (await fetchItemInodes(item)).file,
       to: escapePath(to),
     });
   },
@@ -106,7 +106,7 @@ export const poolSource: FileSource = {
   },
 
   async upload(path, file, overwrite) {
-    const { id } = await call<UploadReport>('POST', 'upload', {
+    const { id } = await call<StartedUploadReport>('POST', 'upload', {
       path: escapePath(path),
       size: file.size,
       overwrite: String(overwrite),

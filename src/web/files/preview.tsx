@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { formatBytes } from '../ui/format.js';
 import { useLoad } from '../ui/load.js';
 import { Empty, Loaded } from '../ui/states.js';
-import { kindOf, shownName } from './names.js';
+import { guessFileKind, shownName } from './names.js';
 import type { FileSource, Item } from './source.js';
 
 /** A browser lays out this much text without delay. */
@@ -59,7 +59,7 @@ function TextPreview({ source, item }: ItemProps) {
 export function Preview({ source, item }: ItemProps) {
   const [hasFailed, setFailed] = useState(false);
   const { name, size = 0, customer_key: hasCustomerKey } = item.entry;
-  const kind = kindOf(name);
+  const kind = guessFileKind(name);
   if (hasCustomerKey === true) {
     return <NoPreview>The file is encrypted with a key that only its S3 client has (SSE-C).</NoPreview>;
   }

@@ -1,14 +1,14 @@
 /** A user's files: the buckets and objects that the user's policies allow, through the S3 gateway. */
 import { ApiError, s3, s3Url, s3Xml, shareAsUser } from '../api/client.js';
-import type { Path } from './names.js';
+import type { BrowserPath } from './names.js';
 import {
   hasCode,
-  objectOf,
+  itemObjectAddress,
   VERSIONS_PAGE,
-  type Entry,
+  type ListedEntry,
   type FileSource,
-  type Listing,
-  type Transfer,
+  type FolderListing,
+  type UploadTransfer,
   type Version,
 } from './source.js';
 
@@ -25,11 +25,11 @@ const text = (parent: ParentNode, selector: string): string => parent.querySelec
 const keyIn = (parent: ParentNode, selector: string): string =>
   decodeURIComponent(text(parent, selector).replaceAll('+', ' '));
 const timeIn = (parent: ParentNode, selector: string): number => Date.parse(text(parent, selector)) / 1000;
-const prefixOf = (path: Path): string => [...path.slice(1), ''].join('/');
-const addressOf = ([bucket = '', ...names]: Path): [bucket: string, key: string] => [bucket, names.join('/')];
+const prefixOf = (path: BrowserPath): string => [...path.slice(1), ''].join('/');
+const addressOf = ([bucket = '', ...names]: BrowserPath): [bucket: string, key: string] => [bucket, names.join('/')];
 
-async function listBuckets(prefix: string, signal?: AbortSignal): Promise<Listing> {
-  const entries = all(await s3Xml('GET', '', '', { signal }), 'Bucket').map((bucket): Entry => ({
+async function listBuckets(prefix: string, signal?: AbortSignal): Promise<FolderListing> {
+  const entries = all(await s3Xml('GET', '', '', { signal }), 'Bucket').map((bucket): ListedEntry => ({
     name: text(bucket, 'Name'),
     type: 'directory',
     modified_at: timeIn(bucket, 'CreationDate'),
@@ -45,14 +45,14 @@ async function isVersioned(bucket: string): Promise<boolean> {
   );
 }
 
-function entriesOf(answer: Document, prefix: string): Entry[] {
-  const folders = all(answer, 'CommonPrefixes').map((each): Entry => ({
+function entriesOf(answer: Document, prefix: string): ListedEntry[] {
+  const folders = all(answer, 'CommonPrefixes').map((each): ListedEntry => ({
     name: keyIn(each, 'Prefix').slice(prefix.length, -1),
     type: 'directory',
   }));
   const files = all(answer, 'Contents, Version, DeleteMarker')
     .filter((each) => text(each, 'IsLatest') !== 'false' && keyIn(each, 'Key') !== prefix)
-    .map((each): Entry => {
+    .map((each): ListedEntry => {
       const common = {
         name: keyIn(each, 'Key').slice(prefix.length),
         type: 'file',
@@ -86,7 +86,7 @@ function checked(answer: Document): void {
   }
 }
 
-async function uploadInParts(bucket: string, key: string, file: File, overwrite: boolean): Promise<Transfer> {
+async function uploadInParts(bucket: string, key: string, file: File, overwrite: boolean): Promise<UploadTransfer> {
   // The completion decides. This only saves sending a large file in vain, so its failure does not matter.
   const existing = overwrite ? undefined : await s3('HEAD', bucket, key).catch(() => undefined);
   if (existing !== undefined) throw exists();
@@ -138,17 +138,17 @@ export const s3Source: FileSource = {
   },
 
   url(item, { version, inline } = {}) {
-    const { bucket, key } = objectOf(item);
+    const { bucket, key } = itemObjectAddress(item);
     return s3Url(bucket, key, { versionId: version }, inline);
   },
 
   async head(item, bytes, signal) {
-    const { bucket, key } = objectOf(item);
+    const { bucket, key } = itemObjectAddress(item);
     return (await s3('GET', bucket, key, { headers: { range: `bytes=0-${bytes - 1}` }, signal })).arrayBuffer();
   },
 
   async tags(item) {
-    const { bucket, key } = objectOf(item);
+    const { bucket, key } = itemObjectAddress(item);
     return all(await s3Xml('GET', bucket, key, { query: { tagging: '' } }), 'Tag').map((tag) => [
       text(tag, 'Key'),
       text(tag, 'Value'),
@@ -156,7 +156,7 @@ export const s3Source: FileSource = {
   },
 
   async versions(item, after) {
-    const { bucket, key } = objectOf(item);
+    const { bucket, key } = itemObjectAddress(item);
     const start = after === undefined ? {} : { 'key-marker': key, 'version-id-marker': after };
     const query = { versions: '', prefix: key, ...start, 'max-keys': VERSIONS_PAGE, 'encoding-type': 'url' };
     const found = all(await s3Xml('GET', bucket, '', { query }), 'Version, DeleteMarker').filter(
@@ -172,13 +172,13 @@ export const s3Source: FileSource = {
   },
 
   async restoreVersion(item, id) {
-    const { bucket, key } = objectOf(item);
+    const { bucket, key } = itemObjectAddress(item);
     const source = `/${bucket}/${encodeURIComponent(key)}?versionId=${encodeURIComponent(id)}`;
     checked(await s3Xml('PUT', bucket, key, { headers: { 'x-amz-copy-source': source } }));
   },
 
   share(item, seconds) {
-    const { bucket, key } = objectOf(item);
+    const { bucket, key } = itemObjectAddress(item);
     return shareAsUser(bucket, key, seconds);
   },
 
@@ -187,7 +187,7 @@ export const s3Source: FileSource = {
   },
 
   async *remove(item) {
-    const { bucket, key } = objectOf(item);
+    const { bucket, key } = itemObjectAddress(item);
     let keys = [key];
     let token: string | undefined;
     do {

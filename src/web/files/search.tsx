@@ -3,23 +3,23 @@ import { useState } from 'preact/hooks';
 import type { FoundPathReport } from '../../admin/snapshots/history.js';
 import { readHistory } from '../api/history.js';
 import { Dialog } from '../ui/dialog.js';
-import { formatCount, formatTime } from '../ui/format.js';
+import { formatCount, formatLocalTime } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { EntryName } from './entry-table.js';
+import { EntryNameCell } from './entry-table.js';
 import { History } from './history.js';
-import { exactPath, folderLink, shownName, type Path } from './names.js';
+import { exactPath, folderLink, shownName, type BrowserPath } from './names.js';
 
 /** Each poll of the pool's status renders the page. */
 const FOUND_MAX = 200;
 
-const namesOf = ({ path }: FoundPathReport): Path => path.split('/').slice(1);
+const namesOf = ({ path }: FoundPathReport): BrowserPath => path.split('/').slice(1);
 
-export function Search({ top, text }: { readonly top: Path; readonly text: string }) {
-  const [open, setOpen] = useState<Path | undefined>(undefined);
+export function FileSearch({ top, text }: { readonly top: BrowserPath; readonly text: string }) {
+  const [open, setOpen] = useState<BrowserPath | undefined>(undefined);
   const load = useLoad(
     (signal) => readHistory({ verb: 'snapshot-find', ...exactPath(top), name: text, limit: FOUND_MAX }, signal),
     [top.join('/'), text],
@@ -28,7 +28,7 @@ export function Search({ top, text }: { readonly top: Path; readonly text: strin
     const { path, type, is_present: isPresent, last } = found;
     const name = <bdi class="file-name">{shownName(path)}</bdi>;
     return (
-      <EntryName entry={{ name: path, type }}>
+      <EntryNameCell entry={{ name: path, type }}>
         {type === 'directory' ? (
           <a href={folderLink(namesOf(found), { snapshot: isPresent ? undefined : last?.name })}>{name}</a>
         ) : (
@@ -37,12 +37,12 @@ export function Search({ top, text }: { readonly top: Path; readonly text: strin
           </button>
         )}
         {!isPresent && <Badge tone="warning">Deleted</Badge>}
-      </EntryName>
+      </EntryNameCell>
     );
   };
   const columns: Column<FoundPathReport>[] = [
     { header: 'Path', cell: pathCell },
-    { header: 'Newest snapshot', align: 'right', cell: ({ last }) => last && formatTime(last.created_at) },
+    { header: 'Newest snapshot', align: 'right', cell: ({ last }) => last && formatLocalTime(last.created_at) },
   ];
   return (
     <>

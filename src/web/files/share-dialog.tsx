@@ -5,7 +5,7 @@ import { Button } from '../ui/button.js';
 import { Copyable } from '../ui/copy.js';
 import { Dialog, FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
-import { formatTime, sentence } from '../ui/format.js';
+import { formatLocalTime, sentence } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import type { DialogProps } from './preview.js';
 import { shownName } from './names.js';
@@ -28,8 +28,8 @@ export function ShareDialog({ source, item, onClose }: DialogProps) {
       <Dialog title={title} onClose={onClose} footer={<Button onClick={onClose}>Done</Button>}>
         <Copyable text={link.url} label="Copy the link" />
         <p>
-          Anyone who has this link can download the file until {formatTime(link.expires_at)}. To end it earlier, disable
-          the access key <code>{link.access_key}</code> of the user {link.user}.
+          Anyone who has this link can download the file until {formatLocalTime(link.expires_at)}. To end it earlier,
+          disable the access key <code>{link.access_key}</code> of the user {link.user}.
         </p>
         {link.warnings.map((warning) => (
           <Notice key={warning} tone="warning">

@@ -6,14 +6,14 @@ import { Notice, Progress } from '../ui/indicators.js';
 import { useStore } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { shownName } from './names.js';
-import { dismiss, isUnderWay, resume, uploads, type Upload } from './upload-queue.js';
+import { dismiss, isUnderWay, resume, uploads, type QueuedUpload } from './upload-queue.js';
 
 /** More rows would push the folder off the screen. */
 const ROWS_MAX = 6;
 /** The uploads that need the user come first. */
-const ORDER: readonly Upload['state'][] = ['conflict', 'failed', 'retrying', 'running', 'waiting', 'done'];
+const ORDER: readonly QueuedUpload['state'][] = ['conflict', 'failed', 'retrying', 'running', 'waiting', 'done'];
 
-function statusOf({ state, sentBytes, file, error }: Upload): string {
+function statusOf({ state, sentBytes, file, error }: QueuedUpload): string {
   if (state === 'failed') return errorText(error);
   if (state === 'conflict') return 'A file with this name exists. Replace it?';
   if (state === 'retrying') return 'The pool did not answer. Trying again…';
@@ -21,15 +21,15 @@ function statusOf({ state, sentBytes, file, error }: Upload): string {
   return state === 'done' ? 'Uploaded' : `${formatBytes(sentBytes)} of ${formatBytes(file?.size ?? 0)}`;
 }
 
-const TONES: Partial<Record<Upload['state'], 'good' | 'danger' | 'warning'>> = {
+const TONES: Partial<Record<QueuedUpload['state'], 'good' | 'danger' | 'warning'>> = {
   done: 'good',
   failed: 'danger',
   conflict: 'warning',
 };
-const RETRY_LABELS: Partial<Record<Upload['state'], string>> = { conflict: 'Replace', failed: 'Retry' };
-const END_LABELS: Partial<Record<Upload['state'], string>> = { conflict: 'Skip', failed: 'Dismiss' };
+const RETRY_LABELS: Partial<Record<QueuedUpload['state'], string>> = { conflict: 'Replace', failed: 'Retry' };
+const END_LABELS: Partial<Record<QueuedUpload['state'], string>> = { conflict: 'Skip', failed: 'Dismiss' };
 
-function UploadRow({ upload }: { readonly upload: Upload }) {
+function UploadRow({ upload }: { readonly upload: QueuedUpload }) {
   const { state, sentBytes, file, path } = upload;
   const name = shownName(path.at(-1) ?? '');
   const tone = TONES[state];
@@ -64,11 +64,11 @@ function UploadRow({ upload }: { readonly upload: Upload }) {
 export function UploadList() {
   const all = useStore(uploads);
   if (all.length === 0) return null;
-  const inState = (wanted: Upload['state']) => all.filter(({ state }) => state === wanted);
+  const inState = (wanted: QueuedUpload['state']) => all.filter(({ state }) => state === wanted);
   const conflicts = inState('conflict');
   const failed = inState('failed');
   const underWay = all.filter(isUnderWay);
-  const sum = (bytesOf: (upload: Upload) => number) => all.reduce((total, upload) => total + bytesOf(upload), 0);
+  const sum = (bytesOf: (upload: QueuedUpload) => number) => all.reduce((total, upload) => total + bytesOf(upload), 0);
   const actions = (
     <>
       {conflicts.length > 1 && (

@@ -4,9 +4,9 @@
  */
 import { ApiError } from '../api/client.js';
 import { after } from '../ui/clock.js';
-import { Store } from '../ui/load.js';
-import type { Path } from './names.js';
-import { hasCode, type FileSource, type Transfer } from './source.js';
+import { ObservableValue } from '../ui/load.js';
+import type { BrowserPath } from './names.js';
+import { hasCode, type FileSource, type UploadTransfer } from './source.js';
 
 /** A browser opens six connections to a server. The others stay free for browsing. */
 const RUNNING_MAX = 3;
@@ -17,10 +17,10 @@ const RETRY_PAUSES_MS = [500, 2000, 5000, 15_000];
 /** The shortest time between two reloads of the listing. */
 const ANNOUNCE_MS = 300;
 
-export interface Upload {
+export interface QueuedUpload {
   readonly id: number;
   readonly source: FileSource;
-  readonly path: Path;
+  readonly path: BrowserPath;
   /** An empty folder has none. */
   readonly file: File | undefined;
   state: 'waiting' | 'running' | 'retrying' | 'conflict' | 'failed' | 'done';
@@ -31,26 +31,26 @@ export interface Upload {
    * The state of the transfer. It is kept after a failure that may pass, so that a retry continues with the failed
    * part.
    */
-  transfer?: Transfer | undefined;
+  transfer?: UploadTransfer | undefined;
   controller?: AbortController;
 }
 
-export const uploads = new Store<readonly Upload[]>([]);
+export const uploads = new ObservableValue<readonly QueuedUpload[]>([]);
 /** Counts up soon after an upload has changed a folder. */
-export const uploadRounds = new Store(0);
+export const uploadRounds = new ObservableValue(0);
 
 let lastId = 0;
 let running = 0;
 let isAnnouncing = false;
 
-export const isUnderWay = ({ state }: Upload): boolean =>
+export const isUnderWay = ({ state }: QueuedUpload): boolean =>
   state === 'waiting' || state === 'running' || state === 'retrying';
 
 window.addEventListener('beforeunload', (event) => {
   if (uploads.value.some(isUnderWay)) event.preventDefault();
 });
 
-function update(upload: Upload, changes: Partial<Upload>): void {
+function update(upload: QueuedUpload, changes: Partial<QueuedUpload>): void {
   Object.assign(upload, changes);
   uploads.set([...uploads.value]);
 }
@@ -68,7 +68,7 @@ function mayPass(error: unknown): boolean {
   return error instanceof ApiError && error.code !== 'EROFS' && [0, 408, 502, 503, 504].includes(error.status);
 }
 
-async function withRetries<T>(upload: Upload, signal: AbortSignal, request: () => Promise<T>): Promise<T> {
+async function withRetries<T>(upload: QueuedUpload, signal: AbortSignal, request: () => Promise<T>): Promise<T> {
   for (const pauseMs of RETRY_PAUSES_MS) {
     try {
       return await request();
@@ -82,7 +82,7 @@ async function withRetries<T>(upload: Upload, signal: AbortSignal, request: () =
   return request();
 }
 
-async function send(upload: Upload, file: File, signal: AbortSignal): Promise<void> {
+async function send(upload: QueuedUpload, file: File, signal: AbortSignal): Promise<void> {
   upload.transfer ??= await withRetries(upload, signal, () =>
     upload.source.upload(upload.path, file, upload.overwrite),
   );
@@ -100,12 +100,12 @@ async function send(upload: Upload, file: File, signal: AbortSignal): Promise<vo
 }
 
 /** If the request fails, the upload expires or the bucket's lifecycle rules remove it. */
-function abandon(upload: Upload): void {
+function abandon(upload: QueuedUpload): void {
   upload.transfer?.cancel().catch(() => undefined);
   Object.assign(upload, { transfer: undefined, sentBytes: 0 });
 }
 
-async function run(upload: Upload): Promise<void> {
+async function run(upload: QueuedUpload): Promise<void> {
   const controller = new AbortController();
   running++;
   update(upload, { state: 'running', controller });
@@ -134,7 +134,11 @@ function startWaiting(): void {
 }
 
 /** @param files their paths begin in `folder` @throws Error if the queue would be too long */
-export function enqueue(source: FileSource, folder: Path, files: readonly Pick<Upload, 'path' | 'file'>[]): void {
+export function enqueue(
+  source: FileSource,
+  folder: BrowserPath,
+  files: readonly Pick<QueuedUpload, 'path' | 'file'>[],
+): void {
   const kept = uploads.value.some(isUnderWay) ? uploads.value : uploads.value.filter(({ state }) => state !== 'done');
   if (kept.length + files.length > QUEUED_MAX) {
     throw new Error(
@@ -150,7 +154,7 @@ export function enqueue(source: FileSource, folder: Path, files: readonly Pick<U
 }
 
 /** Tries failed uploads again. One that has met an existing file now replaces it. */
-export function resume(chosen: readonly Upload[]): void {
+export function resume(chosen: readonly QueuedUpload[]): void {
   for (const upload of chosen) {
     Object.assign(upload, { overwrite: upload.overwrite || upload.state === 'conflict', state: 'waiting' });
   }
@@ -159,7 +163,7 @@ export function resume(chosen: readonly Upload[]): void {
 }
 
 /** Cancels uploads that have not ended, and takes them off the list. */
-export function dismiss(chosen: readonly Upload[]): void {
+export function dismiss(chosen: readonly QueuedUpload[]): void {
   const gone = new Set(chosen);
   uploads.set(uploads.value.filter((upload) => !gone.has(upload)));
   for (const upload of chosen) {

@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
-import { errorText, formatBytes, formatTime } from '../ui/format.js';
+import { errorText, formatBytes, formatLocalTime } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
@@ -17,7 +17,7 @@ const COLUMNS: readonly Column<Version>[] = [
     header: 'Modified',
     cell: ({ modified_at: modified, latest, delete_marker: isMarker }) => (
       <>
-        {formatTime(modified)}{' '}
+        {formatLocalTime(modified)}{' '}
         {isMarker ? <Badge tone="warning">Deleted</Badge> : latest && <Badge tone="good">Current</Badge>}
       </>
     ),
@@ -32,7 +32,7 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
   const { load, more, isBusy } = usePages((after) => source.versions(item, after), nextOf, [item]);
   const name = shownName(item.entry.name);
   const restore = async ({ id, modified_at: modified }: Version) => {
-    const message = `A copy of the version of ${formatTime(modified)} becomes the current content of "${name}".`;
+    const message = `A copy of the version of ${formatLocalTime(modified)} becomes the current content of "${name}".`;
     if (!(await confirm({ title: 'Restore this version?', message, confirmLabel: 'Restore', danger: false }))) return;
     await source.restoreVersion(item, id);
     toast(`"${name}" was restored.`);

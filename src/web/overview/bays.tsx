@@ -1,7 +1,7 @@
 /** The picture of the disks: one bay for each, with its state and how full it is. */
 import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { formatBytes } from '../ui/format.js';
-import { diskLook, usedShare } from '../ui/pool-status.js';
+import { diskLook, diskUsedShare } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 
 function Bay({ disk }: { readonly disk: DiskReport }) {
@@ -9,7 +9,7 @@ function Bay({ disk }: { readonly disk: DiskReport }) {
     disk.state === 'online' && disk.hardware?.smart === 'failing'
       ? { label: 'SMART failing', tone: 'warning' }
       : diskLook(disk);
-  const percent = Math.round(usedShare(disk) * 100);
+  const percent = Math.round(diskUsedShare(disk) * 100);
   return (
     <a
       class={`bay tone-${tone}`}

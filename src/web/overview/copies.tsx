@@ -3,7 +3,7 @@ import { copiedText, progressText, runsText, transferText } from '../../admin/mo
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { BackupReport, MirrorReport } from '../../copies/backup/common/backup-report.js';
 import { damageText, isAtRisk } from '../../copies/backup/common/damage-text.js';
-import { formatAgo, formatBytes, formatTime, sentence } from '../ui/format.js';
+import { formatAgo, formatBytes, formatLocalTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
 import { href } from '../ui/router.js';
@@ -13,7 +13,7 @@ function Ago({ seconds }: { readonly seconds: number | null }) {
   return seconds === null ? (
     <span class="muted">None yet</span>
   ) : (
-    <span class="nowrap" title={formatTime(seconds)}>
+    <span class="nowrap" title={formatLocalTime(seconds)}>
       {formatAgo(seconds)}
     </span>
   );

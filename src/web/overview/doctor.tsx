@@ -3,7 +3,7 @@
  * their remedies.
  */
 import { useState } from 'preact/hooks';
-import type { DoctorReport, Point } from '../../admin/doctor/report.js';
+import type { DoctorReport, DoctorCheck } from '../../admin/doctor/report.js';
 import { THREATS } from '../../admin/doctor/threats.js';
 import { chosenPartition, control, inPartition } from '../api/client.js';
 import { Button } from '../ui/button.js';
@@ -11,17 +11,17 @@ import { Copyable } from '../ui/copy.js';
 import { errorText, plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Badge, Notice, toneIcon } from '../ui/indicators.js';
-import { useLoad, type Load } from '../ui/load.js';
+import { useLoad, type LoadedData } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
-import { attempt } from '../ui/toast.js';
-import { Message } from './message.js';
+import { runWithToast } from '../ui/toast.js';
+import { OverviewMessage } from './message.js';
 
 /** An examination costs about as much as a status, and in a cluster it asks every leader. */
 const DOCTOR_EVERY_MS = 5000;
 
-const ACTIONS: Readonly<Record<NonNullable<Point['action']>, readonly [label: string, link: string]>> = {
+const ACTIONS: Readonly<Record<NonNullable<DoctorCheck['action']>, readonly [label: string, link: string]>> = {
   disks: ['Go to the disks', href(['disks'])],
   scrub: ['Go to the scrub', href(['disks'])],
   'scrub-schedule': ['Schedule scrubs', href(['disks'], { schedule: '' })],
@@ -34,16 +34,16 @@ const ACTIONS: Readonly<Record<NonNullable<Point['action']>, readonly [label: st
 
 const TONES = { open: 'warning', covered: 'good', dismissed: 'neutral' } as const;
 
-export function useDoctor(): Load<DoctorReport> {
+export function useDoctor(): LoadedData<DoctorReport> {
   return useLoad(() => control({ verb: 'doctor' }), [], DOCTOR_EVERY_MS);
 }
 
-function Item({ point, reload }: { readonly point: Point; readonly reload: () => void }) {
+function Item({ point, reload }: { readonly point: DoctorCheck; readonly reload: () => void }) {
   const { id, threat, state, message, command, action, partition } = point;
   const [busy, setBusy] = useState(false);
   const dismiss = async () => {
     setBusy(true);
-    await attempt(() => control({ verb: 'doctor-dismiss', id, dismissed: state === 'open', partition }));
+    await runWithToast(() => control({ verb: 'doctor-dismiss', id, dismissed: state === 'open', partition }));
     setBusy(false);
     reload();
   };
@@ -56,7 +56,7 @@ function Item({ point, reload }: { readonly point: Point; readonly reload: () =>
           {THREATS[threat]} {partition !== undefined && <Badge>Partition {partition}</Badge>}
         </h3>
         <p class="muted break">
-          <Message text={message} />
+          <OverviewMessage text={message} />
         </p>
         {state === 'open' && link === undefined && command !== null && (
           <Copyable text={command} label="Copy the command" />
@@ -79,8 +79,8 @@ function Item({ point, reload }: { readonly point: Point; readonly reload: () =>
 }
 
 function Points({ report, reload }: { readonly report: DoctorReport; readonly reload: () => void }) {
-  const having = (state: Point['state']) => report.points.filter((point) => point.state === state);
-  const list = (state: Point['state']) => (
+  const having = (state: DoctorCheck['state']) => report.points.filter((point) => point.state === state);
+  const list = (state: DoctorCheck['state']) => (
     <ul class="points" aria-label={`The ${state} points`}>
       {having(state).map((point) => (
         <Item key={`${point.partition} ${point.id}`} point={point} reload={reload} />
@@ -107,7 +107,7 @@ function openPointsText(open: number | undefined): string | undefined {
   return `${plural(open, 'point is', 'points are')} open.`;
 }
 
-export function Doctor({ load }: { readonly load: Load<DoctorReport> }) {
+export function Doctor({ load }: { readonly load: LoadedData<DoctorReport> }) {
   const { data, error } = load;
   const open = error === undefined ? data?.open : undefined;
   const summary = openPointsText(open);

@@ -2,10 +2,10 @@
 import { useRef, useState } from 'preact/hooks';
 import { missingText, placeText } from '../../admin/monitoring/api/cluster-text.js';
 import type { EventReport } from '../../admin/monitoring/api/event-report.js';
-import type { ClusterEvents, Missing, Place } from '../../admin/monitoring/api/whole-cluster.js';
+import type { ClusterEvents, Missing, NodeAndPartition } from '../../admin/monitoring/api/whole-cluster.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
-import { formatAgo, formatTime } from '../ui/format.js';
+import { formatAgo, formatLocalTime } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
 import { Notice, toneIcon, type Tone } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
@@ -13,7 +13,7 @@ import { Card, Page, Tabs } from '../ui/page.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
-import { Message } from './message.js';
+import { OverviewMessage } from './message.js';
 
 const EVERY_MS = 3000;
 const RECENT_EVENTS = 5;
@@ -22,7 +22,7 @@ const PAGE_EVENTS = 200;
 /** The page keeps no more, however long it stays open. */
 const EVENTS_MAX = 10_000;
 
-type Shown = EventReport | (EventReport & Place);
+type Shown = EventReport | (EventReport & NodeAndPartition);
 /** Only a cluster has the other fields. */
 type History = { readonly items: readonly Shown[] } & Partial<Omit<ClusterEvents, 'items'>>;
 
@@ -59,10 +59,10 @@ function EventList({
           <Icon name={toneIcon(toneOf(event))} />
           <span class="grow">
             <span class="visually-hidden">{event.severity}: </span>
-            <Message text={event.message} />
+            <OverviewMessage text={event.message} />
             {'node' in event && <span class="muted small"> {placeText(event)}</span>}
           </span>
-          <time class="muted small nowrap" title={formatTime(event.time)}>
+          <time class="muted small nowrap" title={formatLocalTime(event.time)}>
             {when(event.time)}
           </time>
         </li>
@@ -127,7 +127,7 @@ export function EventsPage() {
             matching.length === 0 && filter === 'trouble' ? (
               <Empty icon="good" title="There was no trouble" />
             ) : (
-              <EventList events={matching.slice(-shown)} when={formatTime} />
+              <EventList events={matching.slice(-shown)} when={formatLocalTime} />
             )
           }
         </Loaded>

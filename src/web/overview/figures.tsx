@@ -6,7 +6,7 @@ import { formatAgo, formatBytes, formatCount, plural } from '../ui/format.js';
 import { Progress } from '../ui/indicators.js';
 import { spaceTone } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
-import { isActive } from './job-progress.js';
+import { isReportedJobActive } from './job-progress.js';
 
 interface Props {
   readonly status: StatusReport;
@@ -77,7 +77,7 @@ function Scrub({ status }: Props) {
   const outcome = { done: 'It verified the whole pool.', failed: 'It failed.', cancelled: 'It was cancelled.' }[
     String(job?.state)
   ];
-  const active = job !== undefined && isActive(job);
+  const active = job !== undefined && isReportedJobActive(job);
   const activity = job?.state === 'paused' ? 'Paused' : 'In progress';
   return (
     <Figure name="Last scrub" value={active ? activity : ended}>

@@ -3,7 +3,7 @@ import type { JobReport } from '../../admin/monitoring/api/status-report.js';
 import { formatBytes, formatCount, formatDuration } from '../ui/format.js';
 import { Progress } from '../ui/indicators.js';
 
-export function isActive({ state }: JobReport): boolean {
+export function isReportedJobActive({ state }: JobReport): boolean {
   return state === 'waiting' || state === 'running' || state === 'paused';
 }
 

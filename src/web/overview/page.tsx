@@ -12,10 +12,10 @@ import { Doctor, useDoctor } from './doctor.js';
 import { EventsPage, RecentEvents } from './events.js';
 import { Figures } from './figures.js';
 import { FullPool } from './full-pool.js';
-import { isActive, jobName, JobProgress } from './job-progress.js';
+import { isReportedJobActive, jobName, JobProgress } from './job-progress.js';
 import './overview.css';
-import { Partitions } from './partitions.js';
-import { Traffic } from './traffic.js';
+import { PartitionTable } from './partitions.js';
+import { TrafficPanel } from './traffic.js';
 import { Verdict } from './verdict.js';
 
 function whereServed({ state, mountpoint, s3 }: StatusReport): string {
@@ -28,7 +28,7 @@ function whereServed({ state, mountpoint, s3 }: StatusReport): string {
 }
 
 function Overview({ status }: { readonly status: StatusReport }) {
-  const jobs = status.jobs.filter(isActive);
+  const jobs = status.jobs.filter(isReportedJobActive);
   const doctor = useDoctor();
   return (
     <>
@@ -53,7 +53,7 @@ function Overview({ status }: { readonly status: StatusReport }) {
         ))}
       </Card>
       <Copies status={status} />
-      <Traffic />
+      <TrafficPanel />
       <RecentEvents />
     </>
   );
@@ -64,7 +64,7 @@ export function OverviewPage({ route }: PageProps) {
   if (route.segments[0] === 'events') return <EventsPage />;
   return (
     <Page title="Overview" description={status.data && <span class="break">{whereServed(status.data)}</span>}>
-      <Partitions />
+      <PartitionTable />
       <Loaded load={status}>{(data) => <Overview status={data} />}</Loaded>
     </Page>
   );

@@ -32,7 +32,7 @@ const COLUMNS: readonly Column<PartitionStatus>[] = [
   { header: 'Snapshots', wideOnly: true, cell: ({ snapshots }) => snapshots },
 ];
 
-export function Partitions() {
+export function PartitionTable() {
   const { data, error } = useContext(WholeStatus) ?? {};
   if (error !== undefined) {
     return <Notice tone="danger">The partitions could not be checked. {errorText(error)}</Notice>;

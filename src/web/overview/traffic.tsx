@@ -45,7 +45,7 @@ const formatRate = (bytes: number) => `${formatBytes(Math.round(bytes))}/s`;
 const formatLatency = (ms: number) =>
   ms >= 1000 ? `${Number((ms / 1000).toPrecision(3))} s` : `${Number(ms.toPrecision(ms < 1 ? 2 : 3))} ms`;
 
-export function Traffic() {
+export function TrafficPanel() {
   const known = useRef<Samples>([]);
   const { data, error, reload } = useLoad(
     async () => {

@@ -11,7 +11,7 @@ import { Icon } from '../ui/icons.js';
 import { toneIcon } from '../ui/indicators.js';
 import { HEALTH } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
-import { Message } from './message.js';
+import { OverviewMessage } from './message.js';
 
 interface Advice {
   readonly headline: string;
@@ -178,7 +178,7 @@ function List({ messages }: { readonly messages: readonly string[] }) {
     <ul>
       {messages.map((text) => (
         <li key={text}>
-          <Message text={text} />
+          <OverviewMessage text={text} />
         </li>
       ))}
     </ul>
@@ -199,7 +199,7 @@ export function Verdict({ status, open }: { readonly status: StatusReport; reado
       <div class="grow">
         <h2>{headline}</h2>
         <p>
-          <Message text={remedy} />
+          <OverviewMessage text={remedy} />
         </p>
         {details.length > 0 && <List messages={details} />}
         {notes.length > 0 && (

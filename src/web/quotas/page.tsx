@@ -7,10 +7,10 @@ import {
   KIND_LABELS,
   QUOTA_REFRESH_MS,
   QuotaDialog,
-  QuotaState,
+  QuotaStateLabel,
   UsageBar,
-  type Holder,
-  type Quota,
+  type QuotaSubject,
+  type QuotaView,
 } from '../buckets/quota.js';
 import { Button } from '../ui/button.js';
 import { Select, TextField } from '../ui/field.js';
@@ -19,9 +19,9 @@ import { Card, Page } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { allPages, directoryQuotas } from '../../admin/paging.js';
-import { usedShare } from '../../admin/monitoring/api/quota-share.js';
+import { quotaUsedShare } from '../../admin/monitoring/api/quota-share.js';
 
-type Row = Holder & Quota;
+type Row = QuotaSubject & QuotaView;
 
 const KINDS = (['bucket', 'user', 'uid', 'gid', 'directory'] as const).map((value) => ({
   value,
@@ -40,7 +40,7 @@ const COLUMNS: readonly Column<Row>[] = [
   { header: 'Kind', cell: ({ kind }) => KIND_LABELS[kind] },
   { header: 'Size', cell: (row) => <UsageBar quota={row} of="bytes" /> },
   { header: 'Files', cell: (row) => <UsageBar quota={row} of="inodes" /> },
-  { header: 'State', cell: (row) => <QuotaState quota={row} /> },
+  { header: 'State', cell: (row) => <QuotaStateLabel quota={row} /> },
 ];
 
 async function loadRows(): Promise<Row[]> {
@@ -48,11 +48,13 @@ async function loadRows(): Promise<Row[]> {
   const directories = (await directoryQuotas(client)).flatMap((each): Row[] =>
     each.bucket === undefined ? [{ ...each, kind: 'directory', name: each.path, ino: each.directory }] : [],
   );
-  return [...directories, ...(await allPages(client, 'quota-usage'))].sort((a, b) => usedShare(b) - usedShare(a));
+  return [...directories, ...(await allPages(client, 'quota-usage'))].sort(
+    (a, b) => quotaUsedShare(b) - quotaUsedShare(a),
+  );
 }
 
 function CreateDialog({ onClose }: { readonly onClose: () => void }) {
-  const [kind, setKind] = useState<Holder['kind']>('bucket');
+  const [kind, setKind] = useState<QuotaSubject['kind']>('bucket');
   const [name, setName] = useState('');
   return (
     <QuotaDialog holder={{ kind, name: kind === 'directory' ? name : name.trim() }} onClose={onClose}>

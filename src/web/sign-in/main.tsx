@@ -4,7 +4,7 @@
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { SSO_CALLBACK_PATH, type ProviderChoice } from '../../frontend/console/api/messages.js';
-import { hasSession, listProviders, returnFromProvider, signIn, visitProvider } from '../api/client.js';
+import { hasSession, listProviders, returnFromProvider, startSession, visitProvider } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { TextField } from '../ui/field.js';
 import { errorText } from '../ui/format.js';
@@ -25,7 +25,7 @@ async function resume(): Promise<boolean> {
   if (location.pathname === SSO_CALLBACK_PATH) return returnFromProvider().then(() => true);
   const link = takeLink();
   if (link === undefined) return hasSession();
-  await signIn({ link });
+  await startSession({ link });
   return true;
 }
 
@@ -88,7 +88,7 @@ function SignIn() {
     event.preventDefault();
     if (step === 'sending') return;
     setStep('sending');
-    void enter(signIn({ access_key: accessKey.trim(), secret_key: secretKey }).then(() => true));
+    void enter(startSession({ access_key: accessKey.trim(), secret_key: secretKey }).then(() => true));
   };
 
   return (

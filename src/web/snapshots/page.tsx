@@ -9,7 +9,7 @@ import { NameDialog, RestoreAllDialog, SNAPSHOT_DIALOG } from '../files/change-d
 import { folderLink } from '../files/names.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
-import { formatBytes, formatTime, plural } from '../ui/format.js';
+import { formatBytes, formatLocalTime, plural } from '../ui/format.js';
 import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Menu } from '../ui/menu.js';
@@ -17,7 +17,7 @@ import { Card, Page } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { attempt, toast } from '../ui/toast.js';
+import { runWithToast, toast } from '../ui/toast.js';
 import { ScheduleCard } from './schedule.js';
 import './snapshots.css';
 
@@ -40,13 +40,13 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
           </a>
           {scheduled && <Badge>Scheduled</Badge>}
           {backup !== undefined && <Badge>Base of backup {backup}</Badge>}
-          {held !== null && <Badge tone="info">Held until {formatTime(held)}</Badge>}
+          {held !== null && <Badge tone="info">Held until {formatLocalTime(held)}</Badge>}
           {excluded.length > 0 && <Badge>Excludes {plural(excluded.length, 'folder')}</Badge>}
           {purges.length > 0 && <Badge tone="warning">{plural(purges.length, 'path')} purged</Badge>}
         </div>
       ),
     },
-    { header: 'Taken', cell: ({ created_at: at }) => <span class="nowrap">{formatTime(at)}</span> },
+    { header: 'Taken', cell: ({ created_at: at }) => <span class="nowrap">{formatLocalTime(at)}</span> },
     { header: 'Would free', align: 'right', cell: ({ name }) => sizes.get(name) ?? '…' },
   ];
 }
@@ -63,7 +63,7 @@ async function remove(name: string, backup: string | undefined): Promise<void> {
       if (state.deleted) return;
     }
   });
-  await attempt(() => work, `The snapshot "${name}" was deleted.`);
+  await runWithToast(() => work, `The snapshot "${name}" was deleted.`);
 }
 
 export function SnapshotsPage() {

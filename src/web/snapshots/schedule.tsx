@@ -1,7 +1,7 @@
 /** Shows and changes the snapshot schedule. `#/snapshots?schedule` opens the dialog. */
 import { useState } from 'preact/hooks';
 import { amountText, budgetSentence } from '../../admin/monitoring/api/budget-text.js';
-import type { Budget } from '../../pool/jobs/snapshot-budget.js';
+import type { SnapshotBudget } from '../../pool/jobs/snapshot-budget.js';
 import type { Period, Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { control } from '../api/client.js';
 import { controlAll } from '../api/partitions.js';
@@ -39,7 +39,7 @@ function summaryOf(schedule: Schedule): string | undefined {
 interface DialogProps {
   readonly schedule: Schedule;
   /** Undefined if it cannot be read. */
-  readonly budget: Budget | undefined;
+  readonly budget: SnapshotBudget | undefined;
   readonly onClose: () => void;
 }
 

@@ -2,12 +2,12 @@
  * The Space page: a bar for each entry of a folder, with its live data and its history. The fragment names the folder.
  */
 import type { ComponentChildren } from 'preact';
-import type { EntrySpaceReport, SpaceReport, SpaceTotals } from '../../admin/snapshots/history.js';
+import type { EntrySpaceReport, PathSpaceReport, PathSpaceTotals } from '../../admin/snapshots/history.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { chosenPartition } from '../api/client.js';
 import { readHistory } from '../api/history.js';
 import { Breadcrumbs } from '../files/folder.js';
-import { escapeName, exactPath, pathOfLink, shownName, type Path } from '../files/names.js';
+import { escapeName, exactPath, pathOfLink, shownName, type BrowserPath } from '../files/names.js';
 import { Button } from '../ui/button.js';
 import { formatBytes, plural } from '../ui/format.js';
 import { Badge } from '../ui/indicators.js';
@@ -24,13 +24,13 @@ const BARS_MAX = 100;
 interface Bar {
   readonly key: string;
   readonly label: ComponentChildren;
-  readonly space: SpaceReport;
+  readonly space: PathSpaceReport;
 }
 
-const spaceLink = (path: Path): string => ['#/space', ...path.map(escapeName)].join('/');
-const bytesIn = (space: SpaceReport): number => space.live_bytes + space.history_bytes;
+const spaceLink = (path: BrowserPath): string => ['#/space', ...path.map(escapeName)].join('/');
+const bytesIn = (space: PathSpaceReport): number => space.live_bytes + space.history_bytes;
 
-function entryBar(folder: Path, entry: EntrySpaceReport): Bar {
+function entryBar(folder: BrowserPath, entry: EntrySpaceReport): Bar {
   const name = <bdi class="file-name">{shownName(entry.name)}</bdi>;
   const label = (
     <div class="row">
@@ -42,9 +42,9 @@ function entryBar(folder: Path, entry: EntrySpaceReport): Bar {
   return { key: `/${entry.name}`, label, space: entry };
 }
 
-function barsOf(folder: Path, entries: readonly EntrySpaceReport[], { rest, unnamed }: SpaceTotals): Bar[] {
+function barsOf(folder: BrowserPath, entries: readonly EntrySpaceReport[], { rest, unnamed }: PathSpaceTotals): Bar[] {
   const bars = entries.map((entry) => entryBar(folder, entry));
-  const other = (key: string, text: string, space: SpaceReport) =>
+  const other = (key: string, text: string, space: PathSpaceReport) =>
     bars.push({ key, label: <span class="muted">{text}</span>, space });
   if (rest.entries > 0) other('rest', plural(rest.entries, 'smaller item'), rest);
   if (unnamed !== null && bytesIn(unnamed) > 0) other('unnamed', 'Uploads, and data that is being freed', unnamed);

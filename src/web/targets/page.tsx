@@ -19,7 +19,7 @@ import { Card, Page } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { attempt, toast } from '../ui/toast.js';
+import { runWithToast, toast } from '../ui/toast.js';
 import { KIND_NAMES, TargetDialog } from './dialogs.js';
 
 const EVERY_MS = 2000;
@@ -92,7 +92,7 @@ export function TargetsPage() {
     question?: { title: string; message: string; confirmLabel: string },
   ) => {
     if (question !== undefined && !(await confirm(question))) return;
-    await attempt(work, done);
+    await runWithToast(work, done);
     targets.reload();
   };
   const menu = ({ name, kind, backlog, dropped, failed, used_by: users }: TargetReport) => {

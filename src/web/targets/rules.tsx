@@ -10,7 +10,7 @@ import { Card } from '../ui/page.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import { attempt } from '../ui/toast.js';
+import { runWithToast } from '../ui/toast.js';
 import { RuleDialog } from './dialogs.js';
 
 type Rule = NotificationRule | ReplicationRule;
@@ -40,7 +40,7 @@ export function TargetRules({ bucket }: { readonly bucket: string }) {
   const remove = async (rule: Rule) => {
     const message = 'The changes that wait for the target are still delivered.';
     if (!(await confirm({ title: `Delete the rule ${rule.id}?`, message, confirmLabel: 'Delete' }))) return;
-    await attempt(() => control({ verb: `${kindOf(rule)}-set`, bucket, remove: rule.id }), 'The rule is deleted.');
+    await runWithToast(() => control({ verb: `${kindOf(rule)}-set`, bucket, remove: rule.id }), 'The rule is deleted.');
     found.reload();
   };
   const add = targets.length > 0 && (

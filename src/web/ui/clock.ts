@@ -1,6 +1,6 @@
 /** The browser's clock and timers. The rest of the console gets them from here, as the daemon gets them from base/. */
 
-export function nowMs(): number {
+export function browserNowMs(): number {
   return Date.now();
 }
 

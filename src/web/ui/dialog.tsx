@@ -5,7 +5,7 @@ import { Button } from './button.js';
 import { TextField } from './field.js';
 import { errorText } from './format.js';
 import { Notice } from './indicators.js';
-import { Store, useStore } from './load.js';
+import { ObservableValue, useStore } from './load.js';
 
 interface DialogProps {
   readonly title: string;
@@ -120,7 +120,7 @@ interface Question {
 
 type OpenQuestion = Question & { readonly id: number; readonly answer: (confirmed: boolean) => void };
 
-const openQuestion = new Store<OpenQuestion | undefined>(undefined);
+const openQuestion = new ObservableValue<OpenQuestion | undefined>(undefined);
 let lastId = 0;
 
 /** Asks before a destructive action, and resolves to whether the user agreed. */

@@ -1,5 +1,5 @@
 /** Numbers, times and errors as the console words them. Sizes and durations read as on the command line. */
-import { nowMs } from './clock.js';
+import { browserNowMs } from './clock.js';
 
 export { plural } from '../../base/plural.js';
 export { formatBytes, formatDuration } from '../../base/values/readable.js';
@@ -13,15 +13,15 @@ export function formatCount(count: number): string {
 }
 
 /** Formats seconds since 1970 in the browser's locale and time zone. */
-export function formatTime(seconds: number): string {
+export function formatLocalTime(seconds: number): string {
   const date = new Date(seconds * 1000);
   return Number.isNaN(date.getTime()) ? 'unknown' : times.format(date);
 }
 
 /** Formats seconds since 1970 as in "5 min ago". After a week it gives the date. */
 export function formatAgo(seconds: number): string {
-  const minutes = Math.floor((nowMs() / 1000 - seconds) / 60);
-  if (minutes < -1 || minutes >= 7 * 24 * 60) return formatTime(seconds);
+  const minutes = Math.floor((browserNowMs() / 1000 - seconds) / 60);
+  if (minutes < -1 || minutes >= 7 * 24 * 60) return formatLocalTime(seconds);
   if (minutes < 1) return 'just now';
   if (minutes < 60) return `${minutes} min ago`;
   return minutes < 24 * 60 ? `${Math.floor(minutes / 60)} h ago` : `${Math.floor(minutes / (24 * 60))} d ago`;

@@ -2,7 +2,7 @@
 import { useCallback, useEffect, useLayoutEffect, useMemo, useState } from 'preact/hooks';
 import { after } from './clock.js';
 
-export interface Load<Data> {
+export interface LoadedData<Data> {
   /** The last answer for the present inputs. It stays during a reload, and after a reload that failed. */
   readonly data: Data | undefined;
   /** Why the last attempt failed. */
@@ -18,7 +18,7 @@ export function useLoad<Data>(
   load: (signal: AbortSignal) => Promise<Data>,
   inputs: readonly unknown[],
   everyMs?: number,
-): Load<Data> {
+): LoadedData<Data> {
   const subject = useMemo(() => ({}), inputs);
   const [result, setResult] = useState<{ subject?: object; data?: Data | undefined; error?: unknown }>({});
   const [round, setRound] = useState(0);
@@ -56,7 +56,7 @@ export function useLoad<Data>(
 }
 
 /** A value that code outside components can change. A component reads it with `useStore`. */
-export class Store<Value> {
+export class ObservableValue<Value> {
   readonly listeners = new Set<(value: Value) => void>();
 
   constructor(public value: Value) {}
@@ -67,7 +67,7 @@ export class Store<Value> {
   }
 }
 
-export function useStore<Value>(store: Store<Value>): Value {
+export function useStore<Value>(store: ObservableValue<Value>): Value {
   const [value, setValue] = useState(store.value);
   useLayoutEffect(() => {
     store.listeners.add(setValue);

@@ -1,14 +1,14 @@
 /** The layout of a page: its heading, cards, tabs and lists of facts. */
 import { Fragment, type ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
-import type { Session } from '../api/client.js';
+import type { BrowserSession } from '../api/client.js';
 import { Icon } from './icons.js';
-import type { Route } from './router.js';
+import type { BrowserRoute } from './router.js';
 
 /** What the shell passes to each page. */
 export interface PageProps {
-  readonly session: Session;
-  readonly route: Route;
+  readonly session: BrowserSession;
+  readonly route: BrowserRoute;
 }
 
 interface SectionProps {

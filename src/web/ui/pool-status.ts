@@ -4,21 +4,21 @@ import { useContext } from 'preact/hooks';
 import type { DiskReport, PoolHealth, ShownDiskState, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js';
 import type { Tone } from './indicators.js';
-import type { Load } from './load.js';
+import type { LoadedData } from './load.js';
 
-export const PoolStatus = createContext<Load<StatusReport>>({
+export const PoolStatus = createContext<LoadedData<StatusReport>>({
   data: undefined,
   error: undefined,
   reload: () => undefined,
 });
 
 /** An S3 user never gets data. */
-export function usePoolStatus(): Load<StatusReport> {
+export function usePoolStatus(): LoadedData<StatusReport> {
   return useContext(PoolStatus);
 }
 
 /** Only the operator of a cluster has it. */
-export const WholeStatus = createContext<Load<ClusterStatus | undefined> | undefined>(undefined);
+export const WholeStatus = createContext<LoadedData<ClusterStatus | undefined> | undefined>(undefined);
 
 export const useIsCluster = (): boolean => useContext(WholeStatus) !== undefined;
 
@@ -51,7 +51,7 @@ export function diskLook(disk: DiskReport): Look {
 }
 
 /** Returns the share of a disk's file system that is used, from 0 to 1. */
-export function usedShare({ used_bytes: used, free_bytes: free }: DiskReport): number {
+export function diskUsedShare({ used_bytes: used, free_bytes: free }: DiskReport): number {
   return used + free === 0 ? 0 : used / (used + free);
 }
 

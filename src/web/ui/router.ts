@@ -1,7 +1,7 @@
 /** Routing by the URL's fragment, as in `#/files/photos/2031?snapshot=daily`. */
-import { Store, useStore } from './load.js';
+import { ObservableValue, useStore } from './load.js';
 
-export interface Route {
+export interface BrowserRoute {
   /** The first segment: "files" in the example. */
   readonly page: string;
   /** The decoded segments after it. Empty ones are kept, because an S3 key may have them. */
@@ -20,7 +20,7 @@ function decode(segment: string): string {
   }
 }
 
-function currentRoute(): Route {
+function currentRoute(): BrowserRoute {
   const [path = '', ...query] = location.hash.replace(/^#\/?/, '').split('?');
   const [page = '', ...segments] = path.split('/').map(decode);
   return {
@@ -30,12 +30,12 @@ function currentRoute(): Route {
   };
 }
 
-const route = new Store(currentRoute());
+const route = new ObservableValue(currentRoute());
 window.addEventListener('hashchange', () => {
   route.set(currentRoute());
 });
 
-export function useRoute(): Route {
+export function useRoute(): BrowserRoute {
   return useStore(route);
 }
 

@@ -3,7 +3,7 @@ import type { ComponentChildren } from 'preact';
 import { Button } from './button.js';
 import { errorText } from './format.js';
 import { Icon, type IconName } from './icons.js';
-import type { Load } from './load.js';
+import type { LoadedData } from './load.js';
 
 interface EmptyProps {
   readonly icon?: IconName;
@@ -66,7 +66,7 @@ export function Loaded<Data>({
   load,
   children,
 }: {
-  readonly load: Load<Data>;
+  readonly load: LoadedData<Data>;
   readonly children: (data: Data) => ComponentChildren;
 }) {
   if (load.data !== undefined) return <>{children(load.data)}</>;

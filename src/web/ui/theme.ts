@@ -1,5 +1,5 @@
 /** The choice between the light and the dark theme. The browser remembers it. */
-import { Store } from './load.js';
+import { ObservableValue } from './load.js';
 
 export type Theme = 'system' | 'light' | 'dark';
 
@@ -15,7 +15,7 @@ function withStorage<Result>(use: (storage: Storage) => Result): Result | undefi
   }
 }
 
-export const theme = new Store<Theme>('system');
+export const theme = new ObservableValue<Theme>('system');
 
 function apply(chosen: Theme): void {
   document.documentElement.setAttribute('data-theme', chosen);

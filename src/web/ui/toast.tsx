@@ -4,14 +4,16 @@ import { after } from './clock.js';
 import { errorText } from './format.js';
 import { Icon } from './icons.js';
 import { toneIcon, type Tone } from './indicators.js';
-import { Store, useStore } from './load.js';
+import { ObservableValue, useStore } from './load.js';
 
 /** More toasts would cover a phone's screen. */
 const TOASTS_MAX = 3;
 /** Long enough to read two lines. An error or warning stays until it is dismissed. */
 const TOAST_MS = 6000;
 
-const toasts = new Store<readonly { readonly id: number; readonly message: string; readonly tone: Tone }[]>([]);
+const toasts = new ObservableValue<readonly { readonly id: number; readonly message: string; readonly tone: Tone }[]>(
+  [],
+);
 let lastId = 0;
 
 function dismiss(id: number): void {
@@ -30,7 +32,7 @@ export function toast(message: string, tone: Tone = 'good'): void {
 }
 
 /** Runs an action, and reports its error or the message `done` in a toast. Returns whether it succeeded. */
-export async function attempt(action: () => Promise<unknown>, done?: string): Promise<boolean> {
+export async function runWithToast(action: () => Promise<unknown>, done?: string): Promise<boolean> {
   try {
     await action();
   } catch (error) {

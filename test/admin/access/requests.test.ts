@@ -11,7 +11,12 @@ import type { Bucket } from '../../../src/engine/namespace/api/object-store.js';
 import { AccessRig, allow, deny, policyOf, toEveryone } from '../../frontend/s3/access/fixture.js';
 import { putRole } from '../../frontend/s3/sts/fixture.js';
 import type { ControlRequest } from '../../../src/admin/operations.js';
-import { type AccessChange, settingsFor, exposures, accessReport } from '../../../src/admin/buckets/bucket-access.js';
+import {
+  type AccessChange,
+  planAccessSettings,
+  exposures,
+  accessReport,
+} from '../../../src/admin/buckets/bucket-access.js';
 
 type Server = Partial<NonNullable<AccessContext['server']>> | null;
 
@@ -167,7 +172,9 @@ t.test('policy test for roles, sessions and disabled users', async (t) => {
 
 t.test("the operator sees and changes a bucket's public access", async (t) => {
   const change = async (wanted: AccessChange, server: Server = null): Promise<unknown> => {
-    for (const [name, value] of settingsFor(contextOf(server), photos(), wanted)) await rig.configure(name, value);
+    for (const [name, value] of planAccessSettings(contextOf(server), photos(), wanted)) {
+      await rig.configure(name, value);
+    }
     return [...(await exposures(contextOf(server), [photos()])).values()][0];
   };
   const policy = policyOf(allow('s3:GetObject', toEveryone));

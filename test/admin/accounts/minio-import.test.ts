@@ -7,7 +7,7 @@ import t, { type Test } from 'tap';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import { crashOnBug } from '../../../src/base/errors.js';
-import { featuresOf } from '../../../src/metadata/index/schema/pool-rows.js';
+import { readIndexFeatures } from '../../../src/metadata/index/schema/pool-rows.js';
 import { exportAccounts, importAccounts } from '../../../src/copies/backup/transfer/accounts.js';
 import { Authoriser } from '../../../src/frontend/s3/access/authoriser.js';
 import { asMinioPolicy } from '../../../src/frontend/s3/policy/minio.js';
@@ -39,12 +39,12 @@ async function open(t: Test) {
 t.test('an import can be tried and repeated', async (t) => {
   const { pool, load, accounts, keys } = await open(t);
   const tried = await load({}, { dryRun: true });
-  t.same([keys(), await featuresOf(pool.index)], [[], []]);
+  t.same([keys(), await readIndexFeatures(pool.index)], [[], []]);
   t.same(await load(), { ...tried, dry_run: false });
   t.same([keys(), tried.skipped], [['ann@example.com', 'bob', 'reader'], []]);
   t.has(accounts.user('ann@example.com'), { policies: ['minio-readwrite'] });
   t.match(accounts.user('bob')?.groups, [/^the_staff-[\da-f]{8}$/]);
-  t.ok((await featuresOf(pool.index)).includes('key-policies'));
+  t.ok((await readIndexFeatures(pool.index)).includes('key-policies'));
   const again = await load({
     policies: { ...FILES.policies, keep: policy('Deny', ['s3:DeleteBucket', 's3:DeleteObject']) },
   });

@@ -10,7 +10,7 @@ import { openPool, type PoolSettings } from '../../engine/namespace/fixture.js';
 import type { ControlRequest } from '../../../src/admin/operations.js';
 import { askHost } from '../ask.js';
 import type { NewKeyReport, RotationReport, UserReport } from '../../../src/admin/accounts/reports.js';
-import type { Page } from '../../../src/admin/api/page.js';
+import type { ListPage } from '../../../src/admin/api/page.js';
 
 const document = JSON.stringify({
   Version: '2012-10-17',
@@ -222,8 +222,8 @@ t.test('the limits are enforced, and long lists come in pages', async (t) => {
     accounts.edit((edit) => numbered('p', 103).map((name) => edit.putPolicy({ name, document: large }))),
     /bytes of policies/,
   );
-  const first = await ask<Page<UserReport>>({ verb: 'user-list', after: '' });
-  const second = await ask<Page<UserReport>>({ verb: 'user-list', after: first.next ?? '' });
+  const first = await ask<ListPage<UserReport>>({ verb: 'user-list', after: '' });
+  const second = await ask<ListPage<UserReport>>({ verb: 'user-list', after: first.next ?? '' });
   t.same([[...first.items, ...second.items].map(({ user }) => user), second.next], [['ann', ...users].sort(), null]);
 });
 

@@ -10,7 +10,7 @@
  */
 import assert from 'node:assert/strict';
 import t from 'tap';
-import type { Finding } from '../../../src/admin/apply/entries.js';
+import type { ApplyFinding } from '../../../src/admin/apply/entries.js';
 import { allPages } from '../../../src/admin/paging.js';
 import { orElse } from '../../../src/base/errors.js';
 import { Dice } from '../../operator/dice.js';
@@ -29,7 +29,7 @@ interface Start {
 }
 
 const contents = (file: DrawnFile) => contentsOf(JSON.stringify(file));
-const failures = ({ findings }: Outcome): Finding[] => findings.filter(({ outcome }) => outcome === 'failed');
+const failures = ({ findings }: Outcome): ApplyFinding[] => findings.filter(({ outcome }) => outcome === 'failed');
 
 /** Returns the part of a start's file that has a say in a power. */
 function partFor({ file, prune }: Start, { bucket, user }: Power): string {
@@ -142,7 +142,7 @@ class History {
     assert.deepEqual(outcome.findings, planned.findings, 'a dry run lists what the real run does');
     if (failures(outcome).length > 0) {
       // Only something that the operator has added can stand in the way: a holder of a left-over, or a block.
-      const isExplained = ({ reason = '' }: Finding): boolean =>
+      const isExplained = ({ reason = '' }: ApplyFinding): boolean =>
         /is attached to|is in use by|Block Public|was refused/.test(reason);
       assert(this.hasOperator && failures(outcome).every(isExplained), 'the pool takes the whole file');
       for (const { subject } of failures(outcome)) this.#touched.add(`${subject.replace(/ "(.*)"/, '/$1')}/`);

@@ -1,15 +1,15 @@
 /** Tests that a daemon completes the record of an interrupted change before it answers any request. */
 import t from 'tap';
-import type { Host } from '../../../src/admin/api/host.js';
+import type { OperationContext } from '../../../src/admin/api/host.js';
 import { OperationTable } from '../../../src/admin/api/table.js';
 import { operations } from '../../../src/admin/operations.js';
 import { must } from '../../../src/base/assert.js';
 import { ApiRig } from '../http/rig.js';
 
-let seen: Host | undefined;
+let seen: OperationContext | undefined;
 const spying = operations.all.map((operation) => {
   if (operation.name !== 'sync' || operation.on !== 'pool') return operation;
-  const run = (host: Host): object => {
+  const run = (host: OperationContext): object => {
     seen = host;
     return {};
   };
@@ -17,7 +17,7 @@ const spying = operations.all.map((operation) => {
 });
 const rig = await ApiRig.create(t, { table: new OperationTable(spying) });
 
-async function managed(): Promise<Host['pool']['managed']> {
+async function managed(): Promise<OperationContext['pool']['managed']> {
   await rig.socket.request({ verb: 'sync' });
   return must(seen, 'the operation has run').pool.managed;
 }

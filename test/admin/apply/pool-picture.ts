@@ -1,6 +1,6 @@
 /** Describes a pool through the ordinary operations, which share no code with the planner. */
 import { allPages } from '../../../src/admin/paging.js';
-import { filterOf } from '../../../src/frontend/s3/lifecycle/configuration.js';
+import { ruleFilter } from '../../../src/frontend/s3/lifecycle/configuration.js';
 import type { SimulatedServer } from './simulated-server.js';
 
 /** Returns the pool's values by paths, which follow the names in a file. Empty values are left out. */
@@ -39,7 +39,7 @@ export async function describePool(server: SimulatedServer): Promise<Map<string,
     put(`bucket/${name}`, { ...fields, ...quota('bucket', name) });
     const { rules } = await server.request({ verb: 'lifecycle-show', bucket: name });
     for (const rule of rules) {
-      const what = [filterOf(rule).prefix, rule.Expiration];
+      const what = [ruleFilter(rule).prefix, rule.Expiration];
       put(`bucket/${name}/lifecycle/${rule.ID}`, { rule: what, disabled: rule.Status === 'Disabled' });
     }
   }
@@ -81,7 +81,7 @@ export async function listPowers(server: SimulatedServer): Promise<Power[]> {
     }
     const { rules } = await server.request({ verb: 'lifecycle-show', bucket });
     for (const rule of rules.filter(({ Status }) => Status === 'Enabled')) {
-      powers.push({ text: `${bucket} deletes ${filterOf(rule).prefix} after ${rule.Expiration?.Days}`, bucket });
+      powers.push({ text: `${bucket} deletes ${ruleFilter(rule).prefix} after ${rule.Expiration?.Days}`, bucket });
     }
   }
   return powers;

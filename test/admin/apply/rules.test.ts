@@ -1,6 +1,6 @@
 /** Tests the rules for left-overs, drift, refusals and the record, one by one, on a simulated pool. */
 import t from 'tap';
-import type { ApplyMode, Finding } from '../../../src/admin/apply/entries.js';
+import type { ApplyMode, ApplyFinding } from '../../../src/admin/apply/entries.js';
 import { must } from '../../../src/base/assert.js';
 import { refuse } from '../../../src/base/errors.js';
 import { DAY_SECONDS } from '../../../src/base/limits.js';
@@ -18,7 +18,7 @@ const PUBLIC =
 const DENY = "{ Statement: { Effect: Deny, Action: 's3:*', Resource: '*' } }";
 const SHOP = 'users: { shop: { policies: [read-write], keys: { shop-key: { secret-env: S0 } } } }';
 
-const line = ({ outcome, subject, action }: Finding): string => `${outcome} ${subject}: ${action}`;
+const line = ({ outcome, subject, action }: ApplyFinding): string => `${outcome} ${subject}: ${action}`;
 
 async function scene() {
   const server = await SimulatedServer.create();

@@ -1,7 +1,7 @@
 /** A simulated pool with the operations that a file is applied through. It can be killed, restarted and restored. */
 import { parse } from 'valibot';
-import type { Host } from '../../../src/admin/api/host.js';
-import type { ApplyMode, FileContents, Finding } from '../../../src/admin/apply/entries.js';
+import type { OperationContext } from '../../../src/admin/api/host.js';
+import type { ApplyMode, FileContents, ApplyFinding } from '../../../src/admin/apply/entries.js';
 import { settleInterruptedApply } from '../../../src/admin/apply/interrupted.js';
 import { applyFile } from '../../../src/admin/apply/run.js';
 import type { AnswerOf, ControlRequest } from '../../../src/admin/operations.js';
@@ -17,7 +17,7 @@ import { World } from '../../simulation/world/world.js';
 import { askHost } from '../ask.js';
 
 export interface Outcome {
-  readonly findings: Finding[];
+  readonly findings: ApplyFinding[];
   readonly isKilled: boolean;
   readonly stopsServer: boolean;
 }
@@ -32,7 +32,7 @@ export interface Kill {
 const READS = /-(list|show|usage)$/;
 
 export class SimulatedServer {
-  host!: Host;
+  host!: OperationContext;
   /** Is called before each request of a run. */
   onRequest: (request: { verb: string }) => void = () => undefined;
 
@@ -55,11 +55,11 @@ export class SimulatedServer {
     const pool = await this.world.start();
     const parts = { pool, clock: this.world.clockOf(pool), random: seededRandom(1), log: () => undefined };
     const schedules = createSchedules(parts, { recordLifecycle: () => undefined }, () => undefined);
-    const send: Host['send'] = (request) => {
+    const send: OperationContext['send'] = (request) => {
       this.onRequest(request);
       return askHost(host, request as ControlRequest);
     };
-    const own: Partial<Host> = {
+    const own: Partial<OperationContext> = {
       ...parts,
       ...schedules,
       store: pool.namespace.objects,
@@ -67,7 +67,7 @@ export class SimulatedServer {
       isServer: false,
       send,
     };
-    const host = own as Host;
+    const host = own as OperationContext;
     this.host = host;
     await this.within(settleInterruptedApply(host));
   }
@@ -89,9 +89,13 @@ export class SimulatedServer {
   }
 
   async apply(file: FileContents, given: Partial<ApplyMode> = {}, kill?: Kill): Promise<Outcome> {
-    const findings: Finding[] = [];
+    const findings: ApplyFinding[] = [];
     const progress = { total: 0, examined: 0, unchanged: 0, stops_server: false };
-    const observer = { progress, report: (each: Finding) => void findings.push(each), checkWanted: () => undefined };
+    const observer = {
+      progress,
+      report: (each: ApplyFinding) => void findings.push(each),
+      checkWanted: () => undefined,
+    };
     const origin = { connection: new AbortController().signal, caller: undefined };
     const mode = { prune: false, dryRun: false, atStart: false, ...given };
 

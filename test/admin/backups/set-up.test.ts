@@ -4,7 +4,7 @@ import t from 'tap';
 import { judgeDirectory } from '../../../src/admin/backups/directory-place.js';
 import { backupOperations } from '../../../src/admin/backups/operations.js';
 import { neededVariables } from '../../../src/admin/backups/recovery.js';
-import { sheetOf } from '../../../src/admin/backups/sheet.js';
+import { buildRecoverySheet } from '../../../src/admin/backups/sheet.js';
 import { serviceWarnings } from '../../../src/cli/commands/backups/warnings.js';
 import { configuredMountpoints } from '../../../src/pool/config/fstab.js';
 import {
@@ -101,7 +101,7 @@ t.test('the environment reaches the sheet and the warnings', async (t) => {
   t.equal(serviceWarnings(variables, '').length, 2);
   t.match(serviceWarnings(variables, 'Environment="NODE_EXTRA_CA_CERTS=/my ca"'), { length: 1, 0: /AWS_SHARED/ });
   const restores = async (from: string): Promise<string> => {
-    const { commands } = sheetOf('p', {
+    const { commands } = buildRecoverySheet('p', {
       address: from,
       path: '/',
       key_fingerprint: 'f',

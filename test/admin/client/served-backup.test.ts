@@ -2,7 +2,7 @@
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { refuseMountedPool } from '../../../src/admin/client/pool-status.js';
-import { foldersOf } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../../src/pool/config/folders.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { TestPool, until, mainProgram } from '../../support/pool.js';
 
@@ -14,7 +14,7 @@ void t.test('it is stopped through its socket, because its pid may be of another
   });
   t.teardown(() => void session.kill('SIGKILL'));
   await until('the session has opened the pool', async () => (await pool.status()).work === 'backup serve', 100_000);
-  const folders = foldersOf(pool.env, process.getuid?.() ?? 0);
+  const folders = resolveUserFolders(pool.env, process.getuid?.() ?? 0);
   const definition = await readDefinition(folders, pool.name);
   await t.rejects(refuseMountedPool(folders, definition), { code: 'EBUSY' }, 'it does not give way to a command');
   const signals = t.capture(process, 'kill', process.kill.bind(process));

@@ -3,7 +3,7 @@
  * its point to open.
  */
 import t from 'tap';
-import { examine, type Evidence } from '../../../src/admin/doctor/examine.js';
+import { examinePool, type DoctorEvidence } from '../../../src/admin/doctor/examine.js';
 
 const DAY = 86_400;
 const NOW = 2e9;
@@ -46,7 +46,7 @@ const evidence = {
 };
 
 const findings = (ofStatus: object, rest: object = {}) =>
-  examine({ ...evidence, status: { ...status, ...ofStatus }, ...rest } as unknown as Evidence);
+  examinePool({ ...evidence, status: { ...status, ...ofStatus }, ...rest } as unknown as DoctorEvidence);
 const open = (ofStatus: object, rest?: object): string =>
   findings(ofStatus, rest)
     .flatMap(({ id, state }) => (state === 'open' && id !== 'intruder' ? id : []))

@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import * as v from 'valibot';
-import { operation, type Operation } from '../../../src/admin/api/operation.js';
+import { operation, type AdminOperation } from '../../../src/admin/api/operation.js';
 import { OperationTable } from '../../../src/admin/api/table.js';
 import { AdminClient } from '../../../src/admin/http/client.js';
 import { GATHERED_ITEMS_MAX } from '../../../src/admin/limits.js';
@@ -30,7 +30,7 @@ const countDown = operation({
   run: (_, { left }) => ({ items: Array<number>(1000).fill(left), left: left - 1 }),
 });
 
-const rig = await ApiRig.create(t, { table: new OperationTable<Operation>([...operations.all, countDown]) });
+const rig = await ApiRig.create(t, { table: new OperationTable<AdminOperation>([...operations.all, countDown]) });
 const token = await rig.token('all', { scope: EVERYTHING });
 const client = rig.client(token);
 

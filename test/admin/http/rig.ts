@@ -5,7 +5,7 @@ import { AdminClient } from '../../../src/admin/http/client.js';
 import { operations, type InputOf } from '../../../src/admin/operations.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { scopeNames } from '../../../src/admin/tokens/scope.js';
-import { foldersOf, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
 import { parseMountOptions } from '../../../src/pool/config/mount-options.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { Daemon } from '../../../src/daemon/daemon.js';
@@ -58,7 +58,7 @@ export class ApiRig {
 
   async start(mounted = false): Promise<void> {
     const { pool, table } = this;
-    const folders = foldersOf(pool.env, ownUid());
+    const folders = resolveUserFolders(pool.env, ownUid());
     const daemon = new Daemon({
       folders,
       table,

@@ -1,7 +1,7 @@
 /** Walks the whole table with tokens that must be refused, and reaches an added operation by every way. */
 import t from 'tap';
 import * as v from 'valibot';
-import { operation, type Operation } from '../../../src/admin/api/operation.js';
+import { operation, type AdminOperation } from '../../../src/admin/api/operation.js';
 import { OperationTable } from '../../../src/admin/api/table.js';
 import { operations } from '../../../src/admin/operations.js';
 import { changeTokens } from '../../../src/admin/tokens/token-store.js';
@@ -33,7 +33,7 @@ const expire = operation({
     ),
 });
 
-const rig = await ApiRig.create(t, { table: new OperationTable<Operation>([...operations.all, greet, expire]) });
+const rig = await ApiRig.create(t, { table: new OperationTable<AdminOperation>([...operations.all, greet, expire]) });
 const names = operations.all.map(({ name }) => name);
 
 /** Returns the operations that refuse a token. No operation accepts the request, so none runs. */
@@ -64,7 +64,7 @@ t.test('an added operation is served on the socket and over HTTP, and is recorde
 });
 
 t.test('each operation on a pool declares how it spans the partitions of a cluster', async (t) => {
-  const namesOf = (chosen: (each: Operation) => boolean): string[] =>
+  const namesOf = (chosen: (each: AdminOperation) => boolean): string[] =>
     operations.all.filter(chosen).map(({ name }) => name);
   t.same(
     namesOf(({ on, route }) => (on === 'pool') !== (route !== undefined)),

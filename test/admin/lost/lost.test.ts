@@ -6,14 +6,14 @@ import { createHash } from 'node:crypto';
 import { rename, writeFile as save } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { putBackFrom } from '../../../src/admin/lost/from-backup.js';
+import { putBackFromBackup } from '../../../src/admin/lost/from-backup.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import { BackupService } from '../../../src/copies/backup/backup-service.js';
 import { newRepositoryKey } from '../../../src/copies/backup/repository/keys.js';
 import { must } from '../../../src/base/assert.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js';
-import type { FileId } from '../../../src/engine/durability/recover/lost-file.js';
+import type { LostFileId } from '../../../src/engine/durability/recover/lost-file.js';
 import { recordEndangered } from '../../../src/engine/durability/survey/survey.js';
 import { changedInode } from '../../../src/metadata/index/schema/inode-row.js';
 import {
@@ -73,13 +73,13 @@ async function lose(ino: number, shards: readonly number[]): Promise<void> {
   await recordEndangered(pool.index, new Map([[location.blob, shards]]));
 }
 
-async function putBack(file: FileId, data: Buffer, unverified = false): Promise<unknown> {
+async function putBack(file: LostFileId, data: Buffer, unverified = false): Promise<unknown> {
   const copy = join(rig.root, 'copy');
   await save(copy, data);
   return ask(pool, { verb: 'lost-put-back', file, copy, unverified });
 }
 
-const giveUp = (file: FileId): Promise<unknown> => ask(pool, { verb: 'lost-give-up', files: [file] });
+const giveUp = (file: LostFileId): Promise<unknown> => ask(pool, { verb: 'lost-give-up', files: [file] });
 const listed = async (givenUp = false): Promise<LostList['files']> =>
   (await ask(pool, { verb: 'lost-list', givenUp })).files;
 const problems = async (): Promise<string[]> =>
@@ -233,7 +233,7 @@ await t.test(
     for (const ino of [moved, givenUp, rewritten]) await lose(ino, ino === moved ? [1, 2] : [0, 1, 2]);
     for (const ino of [givenUp, rewritten]) await giveUp({ ino });
 
-    const result = await backups.perform(undefined, (work) => putBackFrom({ pool, backups }, 'usb', false, work));
+    const result = await backups.perform(undefined, (work) => putBackFromBackup({ pool, backups }, 'usb', false, work));
     t.match(result, { files: 4, notes: [/--unverified/] });
     t.same(
       result.incomplete?.paths.filter((path) => !path.includes('small')),

@@ -12,7 +12,7 @@ import { createPool } from '../../../src/pool/offline/create-pool.js';
 import { destroyLeftovers, destroyPool, type DestroyOptions } from '../../../src/admin/offline/destroy-pool.js';
 import { importPool } from '../../../src/admin/offline/import-pool.js';
 import { NativeDirectory } from '../../../src/data/disk/device/native-disk.js';
-import { fstabLinesOf } from '../../../src/pool/config/fstab.js';
+import { readFstabLines } from '../../../src/pool/config/fstab.js';
 import { exists, until } from '../../support/pool.js';
 import { PoolRig, writeFile } from '../../pool/pool-rig.js';
 import { longOnly } from '../../support/tier.js';
@@ -183,7 +183,7 @@ t.test('fstab lines', async (t) => {
     ' p\t/d fuse.ostraka ro\r',
   ];
   const folder = t.testdir({ fstab: lines.join('\n') });
-  const found = await fstabLinesOf('p', join(folder, 'fstab'));
+  const found = await readFstabLines('p', join(folder, 'fstab'));
   t.same(
     found.map(({ number }) => number),
     [1, 5],

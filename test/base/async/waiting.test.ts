@@ -1,10 +1,10 @@
 import t from 'tap';
 import { limitWait, systemClock, type Clock } from '../../../src/base/async/clock.js';
-import { Condition, Deferred, within } from '../../../src/base/async/waiting.js';
+import { ConditionVariable, Deferred, within } from '../../../src/base/async/waiting.js';
 import { OperatingError } from '../../../src/base/errors.js';
 
 t.test('a condition wakes all who wait, and nobody who comes later', async (t) => {
-  const condition = new Condition();
+  const condition = new ConditionVariable();
   const woken: string[] = [];
   for (const name of ['first', 'second']) void condition.wait().then(() => woken.push(name));
   condition.notify();

@@ -11,15 +11,15 @@ import t, { type Test } from 'tap';
 import { AdminClient } from '../../../src/admin/http/client.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { HttpClient, readBody } from '../../../src/base/net/http.js';
-import { proxyFor } from '../../../src/base/net/proxies.js';
-import { identityOf } from '../../../src/base/net/trust.js';
+import { chooseProxy } from '../../../src/base/net/proxies.js';
+import { serverIdentityOptions } from '../../../src/base/net/trust.js';
 import { connectionVariables } from '../../../src/pool/config/connection-variables.js';
 import { connectS3 } from '../../../src/data/disk/s3/connect.js';
 import { CONTINUE_BYTES_MIN } from '../../../src/data/disk/s3/limits.js';
 import { providerFetch } from '../../../src/frontend/s3/sso/provider-fetch.js';
-import { keysOf, renewedKeys } from '../../../src/copies/migration/access.js';
-import { Source } from '../../../src/copies/migration/source.js';
-import type { Receiver } from '../../../src/admin/monitoring/alerts/receivers.js';
+import { loadSourceKeys, renewedKeys } from '../../../src/copies/migration/access.js';
+import { MigrationSource } from '../../../src/copies/migration/source.js';
+import type { AlertReceiver } from '../../../src/admin/monitoring/alerts/receivers.js';
 import { sendTest } from '../../../src/admin/monitoring/alerts/send.js';
 import { NatsSender } from '../../../src/copies/targets/nats.js';
 import { WebhookSender } from '../../../src/copies/targets/webhook.js';
@@ -70,7 +70,7 @@ const CLIENTS: Record<string, (url: string, ca?: typeof own) => Promise<unknown>
   },
   async 'a migration'(from, ca) {
     const abort = new AbortController();
-    const source = await Source.open({ from, credentials, ca: ca?.cert }, systemClock, abort.signal);
+    const source = await MigrationSource.open({ from, credentials, ca: ca?.cert }, systemClock, abort.signal);
     await source.bytes({ path: '/' }).finally(() => abort.abort());
   },
   'a webhook': (url, ca) => new WebhookSender({ kind: 'webhook', url }, ca?.cert, systemClock, region).test('{}'),
@@ -79,14 +79,14 @@ const CLIENTS: Record<string, (url: string, ca?: typeof own) => Promise<unknown>
     return providerFetch({ ...PROVIDER, settings }, systemClock, url, { method: 'GET', headers: {} });
   },
   async 'an alert'(target) {
-    const receiver = { id: 1, type: 'webhook', target, format: 'json' } as Receiver;
+    const receiver = { id: 1, type: 'webhook', target, format: 'json' } as AlertReceiver;
     const [result] = await sendTest([receiver], { name: 'tank', poolId: '' }, 'ok', new AbortController().signal);
     if (result?.error !== null) throw new Error(result?.error);
   },
   'the admin client': (endpoint) => new AdminClient({ endpoint, token: 't' }).call('status', {}),
   'the provider of a role'(from) {
     env.AWS_ENDPOINT_URL_STS = from;
-    return keysOf({ from, profile: 'role' }, systemClock);
+    return loadSourceKeys({ from, profile: 'role' }, systemClock);
   },
 };
 
@@ -154,9 +154,9 @@ t.test('a certificate must name the address', async (t) => {
   await t.rejects(get(`https://127.0.0.1:${port}`), /does not match/);
   const certificate = new X509Certificate(hashed.cert).toLegacyObject();
   for (const host of ['[2001:db8::1]', '2001:DB8:0:0:0:0:0:1', '2001:db8::0.0.0.1', '2001:db8::1%eth0']) {
-    t.equal(identityOf(host).checkServerIdentity('', certificate), undefined, host);
+    t.equal(serverIdentityOptions(host).checkServerIdentity('', certificate), undefined, host);
   }
-  t.ok(identityOf('[2001:db8::2]').checkServerIdentity('localhost', certificate));
+  t.ok(serverIdentityOptions('[2001:db8::2]').checkServerIdentity('localhost', certificate));
 });
 
 async function reachNats(t: Test, host: string): Promise<void> {
@@ -216,15 +216,15 @@ t.test('the variables', async (t) => {
     https_proxy: 'lower',
     NO_PROXY: 'A.test, .b.test,*.c.test d.test:443,10.0.0.0/8,fd00::/8,[fe80::1]:9,11.0.0.0/99,',
   };
-  const via = (host: string): string | undefined => proxyFor(`https://${host}`, variables)?.host;
+  const via = (host: string): string | undefined => chooseProxy(`https://${host}`, variables)?.host;
   for (const host of 'localhost 127.0.0.2 [::1] a.test x.a.test b.test x.c.test d.test 10.1.2.3 [fd00::5] [fe80::1]:9'.split(
     ' ',
   )) {
     t.equal(via(host), undefined, host);
   }
   for (const host of 'xa.test d.test:9 11.0.0.0 [fe80::1] e.test.'.split(' ')) t.equal(via(host), 'lower', host);
-  t.equal(proxyFor('http://e.test', variables), undefined);
-  t.equal(proxyFor('https://e.test', { ...variables, no_proxy: '*' }), undefined);
+  t.equal(chooseProxy('http://e.test', variables), undefined);
+  t.equal(chooseProxy('https://e.test', { ...variables, no_proxy: '*' }), undefined);
   t.strictSame(
     connectionVariables({ ...variables, HTTP_PROXY: proxy }),
     variables,

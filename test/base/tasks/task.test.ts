@@ -2,12 +2,12 @@
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import { Supervisor } from '../../../src/base/tasks/supervisor.js';
-import type { Gate, TaskSpec } from '../../../src/base/tasks/task.js';
+import type { TaskGate, TaskSpec } from '../../../src/base/tasks/task.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 
 const broken = new OperatingError('EIO', 'broken');
 
-function rig(spec: Partial<TaskSpec>, gate?: Gate) {
+function rig(spec: Partial<TaskSpec>, gate?: TaskGate) {
   const clock = new ManualClock();
   const starts: number[] = [];
   const lines: string[] = [];

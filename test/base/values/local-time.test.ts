@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import t from 'tap';
 import { fromLocalMs, localZoneName, toLocalMs } from '../../../src/base/values/local-time.js';
 import { formatMoment, parseEnd } from '../../../src/base/values/moment.js';
-import { isDue } from '../../../src/copies/backup/common/schedule.js';
+import { isBackupDue } from '../../../src/copies/backup/common/schedule.js';
 
 const ZONE_FILE = '/usr/share/zoneinfo/Europe/Berlin';
 const RULES = 'CET-1CEST,M3.5.0,M10.5.0/3';
@@ -22,6 +22,6 @@ for (const zone of ['Europe/Berlin', `:${ZONE_FILE}`, RULES]) {
 
     const dueSeconds = JULY_MS / 1000;
     const backup = { everySeconds: 86_400, timeOfDay: '03:30', lastRunSeconds: dueSeconds - 40_000 };
-    t.same([isDue(backup, dueSeconds - 1), isDue(backup, dueSeconds)], [false, true]);
+    t.same([isBackupDue(backup, dueSeconds - 1), isBackupDue(backup, dueSeconds)], [false, true]);
   });
 }

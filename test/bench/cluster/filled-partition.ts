@@ -8,12 +8,12 @@ import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { deserialize, serialize } from 'node:v8';
 import { must } from '../../../src/base/assert.js';
-import { prefixEnd } from '../../../src/cluster/api/key-value.js';
+import { textPrefixEnd } from '../../../src/cluster/api/key-value.js';
 import { partitionPrefix } from '../../../src/cluster/api/keys.js';
 import { dueMerges } from '../../../src/cluster/log/run-chains.js';
 import type { PoolDefinition } from '../../../src/pool/config/pool-definition.js';
 import { encodeExtent } from '../../../src/metadata/index/schema/extent-row.js';
-import { changedInode, draftOf, ROOT_INO } from '../../../src/metadata/index/schema/inode-row.js';
+import { changedInode, draftInode, ROOT_INO } from '../../../src/metadata/index/schema/inode-row.js';
 import { extentKey } from '../../../src/metadata/index/schema/tables.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { md5 } from '../../engine/objects/fixture.js';
@@ -26,7 +26,7 @@ export const FOLDERS = 100;
 const TRANSACTION_OBJECTS = 500;
 const OPTIONS = { name: 'growth', workingFailed: () => undefined };
 const START = partitionPrefix(0);
-const END = prefixEnd(partitionPrefix(0));
+const END = textPrefixEnd(partitionPrefix(0));
 
 export interface Filling {
   readonly objects: number;
@@ -81,7 +81,7 @@ async function fillFolder(pool: Pool, folder: string, count: number, bulk: boole
         const ino = change.newIno();
         const cookie = parent.nextCookie + at;
         const data = contents.subarray(at * OBJECT_BYTES, (at + 1) * OBJECT_BYTES);
-        change.putInode(Object.assign(draftOf(model), { ino, cookie, etag: md5(data) }));
+        change.putInode(Object.assign(draftInode(model), { ino, cookie, etag: md5(data) }));
         change.putDirent(parent.ino, `${randomUUID()}.jpg`, { ino, type: entry.type, cookie });
         change.put(
           extentKey(ino, model.generation, 0),

@@ -3,7 +3,7 @@ import { PutBucketPolicyCommand, PutObjectAclCommand } from '@aws-sdk/client-s3'
 import { systemClock } from '../../../src/base/async/clock.js';
 import { Authoriser } from '../../../src/frontend/s3/access/authoriser.js';
 import { demandOnObject } from '../../../src/frontend/s3/calls/access.js';
-import type { Call } from '../../../src/frontend/s3/calls/call.js';
+import type { S3Call } from '../../../src/frontend/s3/calls/call.js';
 import { BucketRig } from '../../engine/objects/fixture.js';
 import type { Teardown } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
@@ -53,7 +53,7 @@ async function decisionTimes(t: Teardown): Promise<number[]> {
       headers: new Map(),
       query: new Map(),
     };
-    const call = { store, authoriser, request } as unknown as Call;
+    const call = { store, authoriser, request } as unknown as S3Call;
     const startMs = performance.now();
     for (let count = 0; count < DECISIONS; count++) {
       await demandOnObject(call, 's3:GetObject', { bucket, key: `key-${count}`, version: undefined });

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { must } from '../../../src/base/assert.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { KEEP_CODE_FLAGS } from '../../../src/pool/process/launch.js';
-import { foldersOf, poolPaths } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders, poolPaths } from '../../../src/pool/config/folders.js';
 import { forgetJournals } from '../../support/janitor.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
@@ -117,7 +117,7 @@ export class Ostraka extends MountedSubject {
   }
 
   async withDaemon(use: (daemon: ControlClient) => Promise<void>): Promise<void> {
-    const { socket } = poolPaths(foldersOf(this.environment, 0), 'bench');
+    const { socket } = poolPaths(resolveUserFolders(this.environment, 0), 'bench');
     const daemon = must(await ControlClient.connect(socket), 'the pool is mounted');
     await use(daemon).finally(() => daemon.close());
   }

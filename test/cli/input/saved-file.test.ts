@@ -9,7 +9,7 @@ import { readKeyFile, readNewKeyFile } from '../../../src/cli/keys/read-secret.j
 import { Output } from '../../../src/cli/shared/output.js';
 import { readSecretText } from '../../../src/cli/input/saved-file.js';
 import { pathInAnswer, pathsInAnswer } from '../../../src/cli/input/typed-paths.js';
-import { foldersOf } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../../src/pool/config/folders.js';
 import { readSources } from '../../support/sources.js';
 
 const ENCODINGS: Record<string, (text: string) => Buffer> = {
@@ -23,7 +23,7 @@ const ENCODINGS: Record<string, (text: string) => Buffer> = {
 const WORD = 'Grüße aus Köln';
 const PEM = '-----BEGIN CERTIFICATE-----';
 const silent = { write: () => true };
-const context = { folders: foldersOf({}, 0), output: new Output(silent, silent) };
+const context = { folders: resolveUserFolders({}, 0), output: new Output(silent, silent) };
 
 for (const [name, save] of Object.entries(ENCODINGS)) {
   void t.test(name, async (t) => {

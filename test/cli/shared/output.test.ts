@@ -3,11 +3,11 @@ import { execFileSync } from 'node:child_process';
 import stringWidth from 'string-width';
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
-import { shellWord } from '../../../src/base/printable.js';
+import { shellWordForMessage } from '../../../src/base/printable.js';
 import { buildProgram } from '../../../src/cli/program.js';
 import { Output, typedPaths } from '../../../src/cli/shared/output.js';
-import { barLine, type Progress } from '../../../src/cli/shared/progress.js';
-import { foldersOf } from '../../../src/pool/config/folders.js';
+import { barLine, type ProgressBarState } from '../../../src/cli/shared/progress.js';
+import { resolveUserFolders } from '../../../src/pool/config/folders.js';
 import { reasonWithoutPath } from '../../../src/admin/monitoring/api/status-report.js';
 import { journalLine } from '../../../src/pool/process/logger.js';
 import { nativeError } from '../../../src/data/disk/device/native-error.js';
@@ -69,7 +69,10 @@ t.test('usage errors escape the argument and keep the suggestion', async (t) => 
   const usage = async (word: string): Promise<string> => {
     let text = '';
     const sink = { isTTY: true, write: (more: string) => (text += more) };
-    const program = await buildProgram({ folders: foldersOf({}, 0), output: new Output(sink, sink, PLAIN) }, 'list');
+    const program = await buildProgram(
+      { folders: resolveUserFolders({}, 0), output: new Output(sink, sink, PLAIN) },
+      'list',
+    );
     await t.rejects(program.parseAsync(['list', word], { from: 'user' }));
     return text;
   };
@@ -85,9 +88,9 @@ t.test('the text of a file is escaped only on a terminal', async (t) => {
 
 t.test('a quoted word survives the shell', async (t) => {
   const words = ['/mnt/a', "it's here", '$HOME `id` \\', `'\\${NAME}`, ''];
-  const script = `printf '%s\\0' ${words.map(shellWord).join(' ')}`;
+  const script = `printf '%s\\0' ${words.map(shellWordForMessage).join(' ')}`;
   t.same(execFileSync('bash', ['-c', script]).toString().split('\0').slice(0, -1), words);
-  t.equal(shellWord('/mnt/a'), '/mnt/a');
+  t.equal(shellWordForMessage('/mnt/a'), '/mnt/a');
 });
 
 t.test('JSON', async (t) => {
@@ -161,7 +164,7 @@ t.test('tables', async (t) => {
 });
 
 t.test('a bar fits the terminal, and keeps the percentage and the time left', async (t) => {
-  const progress: Progress = {
+  const progress: ProgressBarState = {
     label: 'rebalance',
     fraction: 0.425,
     secondsLeft: 185,

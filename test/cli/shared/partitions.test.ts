@@ -1,11 +1,11 @@
 /** Tests which partitions a command covers, and that it ends with the worst of their exit codes. */
 import t from 'tap';
-import { emptyCoverage } from '../../../src/admin/api/fan-out.js';
+import { emptyPartitionCoverage } from '../../../src/admin/api/fan-out.js';
 import { OperatingError, type ErrnoName } from '../../../src/base/errors.js';
 import { SUBCODES } from '../../../src/base/subcodes.js';
-import type { Context } from '../../../src/cli/shared/context.js';
+import type { CommandContext } from '../../../src/cli/shared/context.js';
 import { exitCodeOfPartitions } from '../../../src/cli/shared/each-partition.js';
-import { reachOf } from '../../../src/cli/shared/partitions.js';
+import { resolveReach } from '../../../src/cli/shared/partitions.js';
 
 t.test('the exit code', async (t) => {
   for (const [codes, expected] of [
@@ -16,15 +16,15 @@ t.test('the exit code', async (t) => {
     [[0, 0], 0],
   ] as const) {
     const covered = new Map(codes.map((exitCode, partition) => [partition, { exitCode }]));
-    t.equal(exitCodeOfPartitions({ ...emptyCoverage<never>(), covered }, false), expected, codes.join());
+    t.equal(exitCodeOfPartitions({ ...emptyPartitionCoverage<never>(), covered }, false), expected, codes.join());
   }
 });
 
 t.test('a cluster that gives no answer does not pass for a single pool', async (t) => {
   const reachAfter = (code: ErrnoName, title: string, subcode?: string): Promise<unknown> => {
     const client = { request: () => Promise.reject(new OperatingError(code, 'no scope', { subcode })) };
-    const context = { remote: () => client } as unknown as Context;
-    return reachOf(context, title, 'whole', 'big', 'name');
+    const context = { remote: () => client } as unknown as CommandContext;
+    return resolveReach(context, title, 'whole', 'big', 'name');
   };
   await t.rejects(reachAfter('ENOTCONN', 'snapshot create'), { code: 'ENOTCONN' });
   t.same(await reachAfter('EINVAL', 'snapshot create'), {}, 'a pool that is no cluster');

@@ -5,12 +5,12 @@ import { createServer } from 'node:net';
 import { createInterface } from 'node:readline';
 import t from 'tap';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
-import { foldersOf, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
 import { TestPool } from '../../support/pool.js';
 
 t.test('a command exits if the daemon fails all its requests', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
-  const folders = foldersOf(pool.env, ownUid());
+  const folders = resolveUserFolders(pool.env, ownUid());
   const refusal = JSON.stringify({ error: { code: 'EIO', message: 'out of order' } });
   const daemon = createServer((socket) => {
     const requests = createInterface(socket);

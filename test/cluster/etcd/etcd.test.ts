@@ -4,7 +4,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { systemClock } from '../../../src/base/async/clock.js';
-import type { KeyChange, KeyValueStore } from '../../../src/cluster/api/key-value.js';
+import type { WatchedChange, KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
@@ -18,8 +18,8 @@ import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 const skip = lacksEtcd();
 const value = Buffer.from('value');
 
-async function firstChanges(kv: KeyValueStore, from: number, count: number): Promise<KeyChange[]> {
-  const seen: KeyChange[] = [];
+async function firstChanges(kv: KeyValueStore, from: number, count: number): Promise<WatchedChange[]> {
+  const seen: WatchedChange[] = [];
   for await (const changes of kv.watch('a/', 'a0', from, new AbortController().signal)) {
     seen.push(...changes);
     if (seen.length >= count) break;

@@ -14,17 +14,17 @@ import { hostFiles } from '../../../src/base/user-folders.js';
 import { describeProtection } from '../../../src/cli/commands/cluster/hosts.js';
 import {
   invite,
-  keyPairOf,
+  readHostKeyPair,
   parseInvitation,
   requestAdmission,
   serveAdmission,
 } from '../../../src/cluster/hosts/machine/admission.js';
 import { ensureAuthority, ensureCertificate, revokeHosts } from '../../../src/cluster/hosts/machine/certificates.js';
-import { Connection } from '../../../src/cluster/hosts/machine/connection.js';
+import { HostConnection } from '../../../src/cluster/hosts/machine/connection.js';
 import { reclaimSpace } from '../../../src/cluster/hosts/etcd/member.js';
 import { ensureEtcd, stopEtcd } from '../../../src/cluster/hosts/etcd/process.js';
-import { portOf, type Host } from '../../../src/cluster/hosts/machine/host.js';
-import { EtcdAdmin, type Member } from '../../../src/cluster/etcd/etcd-admin.js';
+import { servicePort, type Host } from '../../../src/cluster/hosts/machine/host.js';
+import { EtcdAdmin, type EtcdMember } from '../../../src/cluster/etcd/etcd-admin.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { leaveNothing } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
@@ -65,7 +65,7 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
   await ensureCertificate(host, longAgo);
   await revokeHosts(host, [], longAgo);
   await ensureEtcd(host, log);
-  const connection = await Connection.open(host);
+  const connection = await HostConnection.open(host);
   t.teardown(async () => {
     connection.close();
     await stopEtcd(host);
@@ -81,9 +81,9 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
     );
     const socket = connect({
       host: host.host,
-      port: portOf(host, 'etcd'),
+      port: servicePort(host, 'etcd'),
       ca: await readFile(host.files.authority),
-      ...(await keyPairOf(host)),
+      ...(await readHostKeyPair(host)),
     });
     await once(socket, 'secureConnect');
     t.equal(
@@ -128,7 +128,7 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
     const { stdout } = await run('openssl', ['crl', '-inform', 'DER', '-in', host.files.revoked, '-noout', '-text']);
     t.match(stdout, /Version 2/, 'in the only version that etcd 3.6 reads');
     const connects = async (): Promise<boolean> => {
-      const fresh = await Connection.open(host);
+      const fresh = await HostConnection.open(host);
       return fresh.etcd
         .members()
         .then(Boolean, () => false)
@@ -149,7 +149,7 @@ t.test('a full etcd takes writes again', { skip: lacksEtcd(), timeout: 300_000 }
   const write = (): Promise<boolean> =>
     kv.transact([], [{ put: 'large', value: Buffer.alloc(MiB) }]).then(Boolean, () => false);
   await until('etcd is full', async () => !(await write()), 100_000, 10);
-  const [member] = (await admin.members()) as [Member];
+  const [member] = (await admin.members()) as [EtcdMember];
   t.equal((await admin.space(member)).isFull, true);
   await admin.defragment(member, true);
   t.same([(await admin.space(member)).isFull, await write()], [false, true]);

@@ -13,8 +13,8 @@ import {
   prepareUpgrade,
   stepBackWarnings,
 } from '../../../src/cluster/hosts/etcd/upgrade.js';
-import type { Connection } from '../../../src/cluster/hosts/machine/connection.js';
-import { etcdFolder, type Host, urlOf } from '../../../src/cluster/hosts/machine/host.js';
+import type { HostConnection } from '../../../src/cluster/hosts/machine/connection.js';
+import { etcdFolder, type Host, serviceUrl } from '../../../src/cluster/hosts/machine/host.js';
 import { ETCD_SNAPSHOT_ENTRIES } from '../../../src/cluster/hosts/machine/limits.js';
 
 const release = (text: string) => must(parseRelease(text), 'it is a version');
@@ -100,10 +100,10 @@ t.test('a host gets no more than one release ahead of the members', async (t) =>
 
 t.test('a host that is ahead matters only if etcd needs its vote', async (t) => {
   const hosts = [1, 2, 3, 4].map((id) => ({ id: `${id}`, host: `127.0.0.${id}`, port: 9000, state: 'active' }));
-  const members = hosts.map((host) => ({ id: host.id, peerUrls: [urlOf(host, 'etcdPeers')], isLearner: false }));
+  const members = hosts.map((host) => ({ id: host.id, peerUrls: [serviceUrl(host, 'etcdPeers')], isLearner: false }));
   const isNeeded = (host: object, known: readonly object[]) => {
     const etcd = { knownMembers: async () => known };
-    return needsVote({ host, etcd, hosts: async () => ({ list: { hosts } }) } as unknown as Connection);
+    return needsVote({ host, etcd, hosts: async () => ({ list: { hosts } }) } as unknown as HostConnection);
   };
   const [first = {}, , , spare = {}] = hosts;
   t.notOk(await isNeeded(spare, members.slice(0, 3)), 'three others vote');

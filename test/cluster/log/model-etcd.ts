@@ -6,11 +6,11 @@
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Clock, Random } from '../../../src/base/async/clock.js';
 import type {
-  Condition,
-  KeyChange,
+  RevisionCondition,
+  WatchedChange,
   KeyValueStore,
-  Operation,
-  Outcome,
+  KeyValueOperation,
+  KeyValueOutcome,
   StoredValue,
 } from '../../../src/cluster/api/key-value.js';
 
@@ -22,13 +22,13 @@ export class ModelEtcd {
   readonly values = new Map<string, StoredValue>();
   revision = 1;
   compacted = 0;
-  history: KeyChange[] = [];
+  history: WatchedChange[] = [];
   /** Called for each change. */
-  changed: (change: KeyChange) => void = () => undefined;
+  changed: (change: WatchedChange) => void = () => undefined;
   /** A mutation makes the model skip some conditions. */
-  ignores: (condition: Condition) => boolean = () => false;
+  ignores: (condition: RevisionCondition) => boolean = () => false;
 
-  transact(conditions: readonly Condition[], operations: readonly Operation[]): Outcome {
+  transact(conditions: readonly RevisionCondition[], operations: readonly KeyValueOperation[]): KeyValueOutcome {
     const bytes = operations.reduce((sum, operation) => sum + ('put' in operation ? operation.value.length : 0), 0);
     if (bytes > REQUEST_BYTES_MAX || operations.length > OPERATIONS_MAX) {
       throw new Error('the request exceeds the limits of etcd');
@@ -37,7 +37,7 @@ export class ModelEtcd {
       return { succeeded: false, revision: this.revision, values: operations.map(() => []) };
     }
     const modRevision = this.revision + 1;
-    const change = (next: KeyChange): void => {
+    const change = (next: WatchedChange): void => {
       this.revision = modRevision;
       if (next.deleted) this.values.delete(next.key);
       else this.values.set(next.key, next);
@@ -90,7 +90,7 @@ export class ModelEtcd {
     this.history = this.history.filter(({ modRevision }) => modRevision >= this.compacted);
   }
 
-  #holds(condition: Condition): boolean {
+  #holds(condition: RevisionCondition): boolean {
     const { createRevision = 0, modRevision = 0 } = this.values.get(condition.key) ?? {};
     return 'createRevision' in condition
       ? condition.createRevision === createRevision
@@ -116,7 +116,10 @@ export class ModelClient implements KeyValueStore {
     private readonly random: Random,
   ) {}
 
-  transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
+  transact(
+    conditions: readonly RevisionCondition[],
+    operations: readonly KeyValueOperation[],
+  ): Promise<KeyValueOutcome> {
     return this.#call(() => this.etcd.transact(conditions, operations));
   }
 
@@ -133,7 +136,7 @@ export class ModelClient implements KeyValueStore {
     end: string,
     fromRevision: number,
     signal: AbortSignal,
-  ): AsyncGenerator<readonly KeyChange[]> {
+  ): AsyncGenerator<readonly WatchedChange[]> {
     for (let next = fromRevision; !signal.aborted; await this.clock.sleep(20 + this.random.below(200))) {
       if (this.link.stalledUntilMs > this.clock.monotonicMs()) continue;
       if (next <= this.etcd.compacted) throw new OperatingError('ESTALE', 'the history was compacted');

@@ -7,12 +7,17 @@ import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { listRuns, readManifest, runName } from '../../../src/cluster/log/checkpoint-objects.js';
-import { isComplete, withRun } from '../../../src/cluster/log/checkpoint-record.js';
+import { listRuns, readCheckpointManifest, runName } from '../../../src/cluster/log/checkpoint-objects.js';
+import { isCheckpointComplete, withRun } from '../../../src/cluster/log/checkpoint-record.js';
 import { writeRun } from '../../../src/cluster/log/checkpoint-writer.js';
-import { logPoint, type LogState, type Run, type StoredPoint } from '../../../src/cluster/log/layout.js';
-import { continuesReplica, restore } from '../../../src/cluster/log/restore.js';
-import { chainsOf, dueMerges } from '../../../src/cluster/log/run-chains.js';
+import {
+  logPoint,
+  type PartitionLogState,
+  type CheckpointRun,
+  type StoredPoint,
+} from '../../../src/cluster/log/layout.js';
+import { continuesReplica, restoreReplica } from '../../../src/cluster/log/restore.js';
+import { findRunChains, dueMerges } from '../../../src/cluster/log/run-chains.js';
 import { mergedContent, type RunContent } from '../../../src/cluster/log/run-rows.js';
 import { RunStores, type RunStoresOptions } from '../../../src/cluster/log/run-stores.js';
 import { MemoryStores } from '../../data/disk/object/memory-store.js';
@@ -45,7 +50,7 @@ function nextRunName(): string {
   return runName(1, serial);
 }
 
-const stored = (content: RunContent): Promise<Run> =>
+const stored = (content: RunContent): Promise<CheckpointRun> =>
   writeRun({
     ...access,
     membership,
@@ -55,7 +60,7 @@ const stored = (content: RunContent): Promise<Run> =>
     failed: () => undefined,
   });
 
-function write(from: number | undefined, to: number, rows: Rows): Promise<Run> {
+function write(from: number | undefined, to: number, rows: Rows): Promise<CheckpointRun> {
   const page = Object.entries(rows).map(([key, value]) => ({
     key: Buffer.from(key),
     value: value === undefined ? value : Buffer.from(value),
@@ -63,7 +68,7 @@ function write(from: number | undefined, to: number, rows: Rows): Promise<Run> {
   return stored({ ...span(from, to), pages: () => [page.sort((a, b) => a.key.compare(b.key))] });
 }
 
-const described = (from: number | undefined, to: number, more: Partial<Run> = {}): Run => ({
+const described = (from: number | undefined, to: number, more: Partial<CheckpointRun> = {}): CheckpointRun => ({
   ...span(from, to),
   poolId,
   name: nextRunName(),
@@ -77,10 +82,14 @@ const described = (from: number | undefined, to: number, more: Partial<Run> = {}
 });
 
 /** Restores the runs, and returns the replica's rows. The log's first epoch has ended at position 50. */
-async function restored(runs: readonly Run[], replica = new MemoryWorkingReplica(), ends = [at(50)]): Promise<Rows> {
+async function restored(
+  runs: readonly CheckpointRun[],
+  replica = new MemoryWorkingReplica(),
+  ends = [at(50)],
+): Promise<Rows> {
   const head = { poolId, point: at(99, 2), epoch: 2, logBytes: 0 };
-  const state: LogState = { head, ends, revision: 1, headRevision: 1, headCreated: 1, batches: [] };
-  await restore({ ...access, replica, log: () => undefined }, state, {
+  const state: PartitionLogState = { head, ends, revision: 1, headRevision: 1, headCreated: 1, batches: [] };
+  await restoreReplica({ ...access, replica, log: () => undefined }, state, {
     runs,
     trimmed: runs.at(-1) ?? null,
     incremental: true,
@@ -90,7 +99,7 @@ async function restored(runs: readonly Run[], replica = new MemoryWorkingReplica
 }
 
 t.test('a merge has the effect of its runs, and a full one drops the deletions', async (t) => {
-  const runs: Run[] = [];
+  const runs: CheckpointRun[] = [];
   const model = {} as Rows;
   for (const count of [3000, 0, 2500, 1, 4000, 300]) {
     const change = (): [string, string | undefined] => [
@@ -180,7 +189,7 @@ t.test('a day of increments leaves few runs, and writes a row once for each leve
     }
     longest = Math.max(longest, runs.length);
   }
-  t.ok(isComplete({ runs, trimmed: null, incremental: true }));
+  t.ok(isCheckpointComplete({ runs, trimmed: null, incremental: true }));
   t.equal(runs[0], full);
   t.ok(written < 3 * count && longest < 4 * 36, `${written} rows, ${longest} runs`);
 });
@@ -197,9 +206,9 @@ t.test('a chain takes the fewest runs, and crosses no gap or fork', async (t) =>
   const merged = described(1, 3);
   const last = described(3, 4);
   const others = [described(1, 2), described(2, 3), described(5, 6), described(4, 9, { from: at(4, 2) })];
-  t.same(chainsOf([last, ...others, merged, full])[0]?.runs, [full, merged, last]);
-  t.equal(chainsOf([last, ...others, full])[0]?.runs.length, 4);
-  t.same(chainsOf([last, merged]), []);
+  t.same(findRunChains([last, ...others, merged, full])[0]?.runs, [full, merged, last]);
+  t.equal(findRunChains([last, ...others, full])[0]?.runs.length, 4);
+  t.same(findRunChains([last, merged]), []);
 });
 
 t.test('the runs in the golden file are read', async (t) => {
@@ -210,8 +219,8 @@ t.test('the runs in the golden file are read', async (t) => {
   >;
   for (const [key, content] of Object.entries(objects)) golden.objects.set(key, Buffer.from(content, 'base64'));
   const client = golden.connect();
-  const manifests = await Promise.all((await listRuns(client)).map((name) => readManifest(client, name)));
-  const [chain] = chainsOf(
+  const manifests = await Promise.all((await listRuns(client)).map((name) => readCheckpointManifest(client, name)));
+  const [chain] = findRunChains(
     manifests.map((manifest) => ({ ...manifest, stores: [golden.address], logBytes: 0, durationMs: 0 })),
   );
   t.same(await restored(chain?.runs ?? []), { changed: 'new', empty: '', kept: 'old' });
@@ -253,7 +262,8 @@ t.test('runs share the client of a store until it fails or the leader stops', as
   const connect = t.captureFn(stores.connect);
   const options = { ...access, disks, connect, signal: stopping.signal, log: () => undefined };
   const runStores = new RunStores(options, { epoch: 2, missingStores: [] });
-  const add = (): Promise<Run> => runStores.write({ ...span(1, 2), pages: () => [] }, () => Promise.resolve());
+  const add = (): Promise<CheckpointRun> =>
+    runStores.write({ ...span(1, 2), pages: () => [] }, () => Promise.resolve());
   await add();
   await add();
   t.equal(connect.calls.length, 1);

@@ -1,6 +1,6 @@
 /** Runs the log on a model of etcd with many seeds, and shows that the world notices when a guard is removed. */
 import t from 'tap';
-import type { Condition } from '../../../src/cluster/api/key-value.js';
+import type { RevisionCondition } from '../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { headKey } from '../../../src/cluster/log/layout.js';
 import { bySoak, byTier, longOnly } from '../../support/tier.js';
@@ -9,7 +9,7 @@ import { World } from './world.js';
 const STEPS = 60;
 const first = Number(process.env.OSTRAKA_SEED ?? 1);
 
-async function run(seed: number, ignores?: (condition: Condition) => boolean): Promise<World> {
+async function run(seed: number, ignores?: (condition: RevisionCondition) => boolean): Promise<World> {
   const world = new World(seed, ignores);
   await world.run(STEPS).catch((error: unknown) => {
     throw new Error(`seed ${seed}: ${String(error)}`, { cause: error });

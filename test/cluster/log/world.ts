@@ -5,15 +5,15 @@
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import { cipherFor } from '../../../src/base/crypto/message-cipher.js';
+import { createCipher } from '../../../src/base/crypto/message-cipher.js';
 import { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { asOperatingError, ignoreFailure } from '../../../src/base/errors.js';
-import { prefixEnd, type Condition, type KeyChange } from '../../../src/cluster/api/key-value.js';
+import { textPrefixEnd, type RevisionCondition, type WatchedChange } from '../../../src/cluster/api/key-value.js';
 import { leaderKey, ROLLBACK_KEY } from '../../../src/cluster/api/keys.js';
-import type { Leadership } from '../../../src/cluster/api/leadership.js';
+import type { PartitionLeadership } from '../../../src/cluster/api/leadership.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
-import { isComplete, keptRuns, readCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
+import { isCheckpointComplete, keptRuns, readCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
 import { openEtcdLog } from '../../../src/cluster/log/etcd-log.js';
 import { Follower } from '../../../src/cluster/log/follower.js';
 import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
@@ -22,9 +22,9 @@ import { batchPrefix, compareStored, decodeBatch, headKey, storedPoint } from '.
 import type { StoredPoint } from '../../../src/cluster/log/layout.js';
 import type { SeenPoint } from '../../../src/cluster/log/rollback-check.js';
 import type { Ciphers } from '../../../src/cluster/log/run-rows.js';
-import { encodeRecord } from '../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../src/cluster/registry/records.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
-import type { Member, Membership } from '../../../src/data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../../src/data/disk/identity/membership.js';
 import { decodeWrites } from '../../../src/metadata/index/kv/entry.js';
 import { WriteSet } from '../../../src/metadata/index/kv/write-set.js';
 import type { ObjectClient } from '../../../src/data/disk/object/object-client.js';
@@ -99,12 +99,12 @@ export class World {
   /** Set once etcd has been restored. `mayLead` is false if every new leader has the evidence of that. */
   #restored: { readonly mayLead: boolean } | undefined;
 
-  constructor(seed: number, ignores: (condition: Condition) => boolean = () => false) {
+  constructor(seed: number, ignores: (condition: RevisionCondition) => boolean = () => false) {
     const random = seededRandom(seed);
     this.#random = random;
     this.#keys = seed % 2 === 0 ? new PoolKeys(random.bytes(32)) : undefined;
     this.#upgradeMs = (seed % 3) * 20_000;
-    const members = [1, 2, 3].map((number): Member => ({
+    const members = [1, 2, 3].map((number): PoolMember => ({
       number,
       id: newUuid(random),
       role: 'data',
@@ -124,7 +124,7 @@ export class World {
       members,
     };
     const head = { poolId: this.#membership.poolId, point: storedPoint(originPoint), epoch: 0, logBytes: 0 };
-    this.#etcd.transact([], [{ put: headKey(0), value: encodeRecord(head) }]);
+    this.#etcd.transact([], [{ put: headKey(0), value: encodeRegistryRecord(head) }]);
     this.#etcd.ignores = ignores;
     this.#etcd.changed = (change) => this.#observe(change);
     for (let count = 0; count < 3; count++) {
@@ -254,7 +254,7 @@ export class World {
       kv: { transact: async (...request) => this.#etcd.transact(...request) },
       partition: 0,
     });
-    this.#require(isComplete(checkpoint), 'the runs of the checkpoint have a gap');
+    this.#require(isCheckpointComplete(checkpoint), 'the runs of the checkpoint have a gap');
     this.#require(this.#time.nowMs >= this.#upgradeMs || !checkpoint.incremental, 'an increment precedes the upgrade');
     for (const { name, stores, level } of keptRuns(checkpoint)) {
       this.counts.mergeLevels = Math.max(this.counts.mergeLevels, level);
@@ -269,7 +269,7 @@ export class World {
       this.#require(store.rewritten.size === 0, 'an object was written twice');
     }
     const kept = this.#etcd
-      .range(batchPrefix(0), prefixEnd(batchPrefix(0)))
+      .range(batchPrefix(0), textPrefixEnd(batchPrefix(0)))
       .reduce((sum, { value }) => sum + value.length, 0);
     this.#require(kept <= 2 * LOG_BYTES_MAX + 4000, 'the log in etcd is not bounded');
   }
@@ -305,7 +305,7 @@ export class World {
     }
   }
 
-  #observe(change: KeyChange): void {
+  #observe(change: WatchedChange): void {
     if (!change.key.startsWith(batchPrefix(0))) return;
     if (change.deleted) return void this.counts.trims++;
     this.#require(this.#restored?.mayLead !== false, 'a leader continued the older log');
@@ -343,7 +343,7 @@ export class World {
 
   #ciphers(): Ciphers {
     const source = { keys: this.#keys, random: this.#random };
-    return { log: cipherFor('log', source), export: cipherFor('export', source) };
+    return { log: createCipher('log', source), export: createCipher('export', source) };
   }
 
   #common(node: Node): {
@@ -473,7 +473,7 @@ export class World {
     }, ignoreFailure);
   }
 
-  async #request(log: QuorumLog, leadership: Leadership, store: ObjectClient): Promise<void> {
+  async #request(log: QuorumLog, leadership: PartitionLeadership, store: ObjectClient): Promise<void> {
     const random = this.#random;
     if (random.below(30) === 0) return this.#changeStore(log, store);
     if (random.below(40) === 0) return void log.external?.renewCheckpoint().catch(ignoreFailure);

@@ -1,6 +1,6 @@
 /** A node reports a cluster that has no leader at all. */
 import t from 'tap';
-import type { Receiver } from '../../../src/admin/monitoring/alerts/receivers.js';
+import type { AlertReceiver } from '../../../src/admin/monitoring/alerts/receivers.js';
 import { OUTAGE_ALERT_MS } from '../../../src/cluster/limits.js';
 import { OutageAlert } from '../../../src/cluster/node/outage-alert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
@@ -19,7 +19,7 @@ void t.test('each receiver hears once of a lasting outage, and of its end', asyn
       leaderOf: (partition) => (led.includes(partition) ? { name: 'b', host: 'b', port: 1 } : undefined),
       whyLeaderless: () => undefined,
     },
-    receivers: () => [{ id: 1 }, { id: 2 }] as Receiver[],
+    receivers: () => [{ id: 1 }, { id: 2 }] as AlertReceiver[],
     async send({ id }, { kind }) {
       if (id === unreachable) return 'it is down';
       heard.push(`${id} ${kind}`);

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { prefixEnd } from '../../../src/cluster/api/key-value.js';
+import { textPrefixEnd } from '../../../src/cluster/api/key-value.js';
 import { BUCKETS_PREFIX } from '../../../src/cluster/api/keys.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { KEY, until, USER } from '../../frontend/s3/server-rig.js';
@@ -23,7 +23,7 @@ function test(name: string, body: (t: Test, rig: RoutingRig) => Promise<void>, o
 }
 
 async function entries({ kv }: RoutingRig): Promise<string[]> {
-  const { values } = await kv.transact([], [{ get: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
+  const { values } = await kv.transact([], [{ get: BUCKETS_PREFIX, end: textPrefixEnd(BUCKETS_PREFIX) }]);
   return values.flat().map(({ key, value }) => `${key.slice(BUCKETS_PREFIX.length)}=${String(value)}`);
 }
 

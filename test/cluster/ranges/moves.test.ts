@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { prefixEnd } from '../../../src/cluster/api/key-value.js';
+import { textPrefixEnd } from '../../../src/cluster/api/key-value.js';
 import { BUCKETS_PREFIX } from '../../../src/cluster/api/keys.js';
 import { finishRestore } from '../../../src/engine/durability/recover/restore.js';
 import { isDirectory } from '../../../src/engine/namespace/api/modes.js';
@@ -262,7 +262,7 @@ test(
     await s3.putObject({ Bucket, Key: 'y', Body: pattern(600, 1), StorageClass: 'ARCHIVE' as never });
     await rig.pool(0).namespace.setQuota(rig.at(0).bucket.directory, { bytesMax: 1000 });
     await rig.split('secret', 1);
-    const { values } = await cluster.kv.transact([], [{ get: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
+    const { values } = await cluster.kv.transact([], [{ get: BUCKETS_PREFIX, end: textPrefixEnd(BUCKETS_PREFIX) }]);
     t.notMatch(String(values[0]?.[0]?.value), /secret|photos/);
     t.match((await s3.listObjectsV2({ Bucket })).Contents, [{ StorageClass: 'ARCHIVE' }]);
     await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });

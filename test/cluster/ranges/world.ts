@@ -6,11 +6,11 @@ import { strict as assert } from 'node:assert';
 import { deserialize, serialize } from 'node:v8';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import { wholeLayout, type Layout } from '../../../src/base/data/bucket-layout.js';
+import { wholeLayout, type BucketLayout } from '../../../src/base/data/bucket-layout.js';
 import { ignoreFailure, OperatingError, refuse } from '../../../src/base/errors.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
-import { BucketMap, partitionIn } from '../../../src/cluster/partitions/bucket-map.js';
+import { BucketMap, parsePrimaryPartition } from '../../../src/cluster/partitions/bucket-map.js';
 import { rebuiltMap } from '../../../src/cluster/partitions/rebuilt-map.js';
 import { BucketRanges } from '../../../src/cluster/ranges/bucket-ranges.js';
 import { Collector } from '../../../src/engine/durability/space/collector.js';
@@ -101,9 +101,9 @@ export class World {
     return this.#partition(number).leader ?? refuse('ENOTCONN', 'the partition has no leader');
   }
 
-  get #layout(): Layout {
+  get #layout(): BucketLayout {
     const entry = must(this.etcd.values.get(ENTRY), 'the bucket has an entry');
-    return this.#map.layoutIn(entry) ?? wholeLayout(NAME, partitionIn(entry));
+    return this.#map.layoutIn(entry) ?? wholeLayout(NAME, parsePrimaryPartition(entry));
   }
 
   #send<T>(clock: ProcessClock, deliver: () => Promise<T>): Promise<T> {

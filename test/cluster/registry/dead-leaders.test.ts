@@ -8,7 +8,7 @@ import { listenForPeers, type PeerListener } from '../../../src/cluster/peers/pe
 import { createConfig, registerNode } from '../../../src/cluster/registry/changes.js';
 import { endDeadLeaders, heartbeatMs, watchForDeadLeaders } from '../../../src/cluster/registry/dead-leaders.js';
 import { NodeSession } from '../../../src/cluster/registry/node-session.js';
-import { readRegistry, type Registry } from '../../../src/cluster/registry/registry.js';
+import { readRegistry, type ClusterRegistry } from '../../../src/cluster/registry/registry.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 
@@ -80,7 +80,7 @@ t.test('a node may pause for a third of its lease, even just before a heartbeat'
     nodes: new Map([['leader', { host: '127.0.0.1', port: listener.port }]]),
     alive: new Map(['leader', 'follower'].map((name) => [name, { lease: name, upToDate: [0] }])),
     leaders: new Map([[0, { node: 'leader' }]]),
-  } as unknown as Registry;
+  } as unknown as ClusterRegistry;
   const silenceMs = (): number => heartbeatMs(6) + clock.monotonicMs();
   const options = { kv: { leaseOf: () => lease }, view: { registry }, self: 'follower', log: () => undefined };
   t.teardown(watchForDeadLeaders({ ...options, clock, silenceMs }));

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { planLeaders } from '../../../src/cluster/registry/leader-plan.js';
-import type { Registry } from '../../../src/cluster/registry/registry.js';
+import type { ClusterRegistry } from '../../../src/cluster/registry/registry.js';
 
 interface Situation {
   /** The leader of each partition, or a dash. */
@@ -24,7 +24,7 @@ function plan({ leaders, running, behind = '', removed = '', preferred = {} }: S
       partitions.filter((number) => leaders[number] !== '-').map((number) => [number, { node: leaders[number] }]),
     ),
     preferred: new Map(Object.entries(preferred).map(([number, name]) => [Number(number), name])),
-  } as unknown as Registry;
+  } as unknown as ClusterRegistry;
   return planLeaders(registry)
     .map((name) => name ?? '-')
     .join('');

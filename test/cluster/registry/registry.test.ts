@@ -5,7 +5,7 @@ import { newUuid } from '../../../src/base/data/ids.js';
 import { CONFIG_KEY } from '../../../src/cluster/api/keys.js';
 import { createConfig, preferNode, registerNode, removeNode } from '../../../src/cluster/registry/changes.js';
 import { NodeSession, resign } from '../../../src/cluster/registry/node-session.js';
-import { encodeRecord } from '../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../src/cluster/registry/records.js';
 import { readRegistry } from '../../../src/cluster/registry/registry.js';
 import { watchCluster } from '../../../src/cluster/registry/watch-cluster.js';
 import { until } from '../../support/pool.js';
@@ -66,6 +66,6 @@ t.test('the registry', { skip: lacksEtcd() }, async (t) => {
   t.same([[...view.registry.nodes.keys()], view.registry.preferred.size], [['b'], 0]);
   t.notSame(view.secret, secret, 'a removed node no longer knows the secret');
 
-  await kv.transact([], [{ put: CONFIG_KEY, value: encodeRecord({ ...view.registry.config, version: 3 }) }]);
+  await kv.transact([], [{ put: CONFIG_KEY, value: encodeRegistryRecord({ ...view.registry.config, version: 3 }) }]);
   await t.rejects(readRegistry(kv), { code: 'ENOTSUP' });
 });

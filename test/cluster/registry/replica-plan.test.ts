@@ -5,7 +5,7 @@ import { seededRandom } from '../../../src/base/async/clock.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { FULL_NODE_REST_MS, NODE_GONE_MS } from '../../../src/cluster/limits.js';
 import { planLeaders } from '../../../src/cluster/registry/leader-plan.js';
-import type { Registry } from '../../../src/cluster/registry/registry.js';
+import type { ClusterRegistry } from '../../../src/cluster/registry/registry.js';
 import { ReplicaPlacer } from '../../../src/cluster/registry/replica-placer.js';
 import { isRelieved, lineOfSuccession, planReplicas } from '../../../src/cluster/registry/replica-plan.js';
 
@@ -26,7 +26,7 @@ interface Situation {
   readonly preferred?: string;
 }
 
-function registryOf(situation: Situation): Registry {
+function registryOf(situation: Situation): ClusterRegistry {
   const {
     nodes,
     holders,
@@ -53,7 +53,7 @@ function registryOf(situation: Situation): Registry {
     leaders: new Map(leaders.flatMap((node, partition) => (node === undefined ? [] : [[partition, { node }]]))),
     preferred: new Map(preferred === undefined ? [] : [[0, preferred]]),
     placement: { holders: holders.map((names) => names.split('')), revision: 1 },
-  } as unknown as Registry;
+  } as unknown as ClusterRegistry;
 }
 
 const plan = (situation: Situation): string[] =>

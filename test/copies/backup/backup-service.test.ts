@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import { formatKeep, parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { sentBases } from '../../../src/copies/backup/common/sent-bases.js';
-import { send } from '../../../src/copies/backup/streams.js';
+import { sendStream } from '../../../src/copies/backup/streams.js';
 import { Supervisor } from '../../../src/base/tasks/supervisor.js';
 import { SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
 import { BytePipe } from '../../../src/copies/backup/transfer/byte-pipe.js';
@@ -123,7 +123,7 @@ t.test('the snapshot schedule deletes neither the base of a backup nor that of a
       path: [],
       accounts: false,
     };
-    return nas.perform(undefined, (work) => send(nas.site, sending, new BytePipe(), work));
+    return nas.perform(undefined, (work) => sendStream(nas.site, sending, new BytePipe(), work));
   };
   const passHours = async (): Promise<void> => {
     for (let hour = 0; hour < 3; hour++) {

@@ -1,15 +1,15 @@
 /** Sets up a pool with a backup in a store in memory, damages either of them, and restores the backup. */
 import { must } from '../../../src/base/assert.js';
 import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
-import type { Settings } from '../../../src/copies/backup/backup-service.js';
-import { restore, type RestoreOptions } from '../../../src/copies/backup/restore/restore.js';
-import type { CheckResult, PointReport } from '../../../src/copies/backup/common/results.js';
+import type { BackupSettings } from '../../../src/copies/backup/backup-service.js';
+import { restoreBackup, type BackupRestoreOptions } from '../../../src/copies/backup/restore/restore.js';
+import type { BackupCheckResult, PointReport } from '../../../src/copies/backup/common/results.js';
 import { contentOf, ROOT, type Test, writeFile } from '../../engine/namespace/fixture.js';
 import { MemoryBucket } from './repository/memory-bucket.js';
 import { digestOf, noise, TestBackup } from './repository/support.js';
 import { type Machine, STORE, World, definerOf } from './machines.js';
 
-export async function withStore(t: Test, settings: Partial<Settings> = {}, bucket = new MemoryBucket()) {
+export async function withStore(t: Test, settings: Partial<BackupSettings> = {}, bucket = new MemoryBucket()) {
   const world = new World(t);
   world.store = await TestBackup.create(bucket);
   const nas = await world.start('nas');
@@ -39,7 +39,7 @@ export async function unreadably(
   return () => lost.clear();
 }
 
-export const check = (machine: Machine, how = {}): Promise<CheckResult> =>
+export const check = (machine: Machine, how = {}): Promise<BackupCheckResult> =>
   machine.perform(undefined, (work) => machine.check('b', { latest: false, quick: false, ...how }, work));
 
 export async function pointsOf(machine: Machine): Promise<PointReport[]> {
@@ -53,12 +53,17 @@ export const largestOf = (bucket: MemoryBucket): string =>
   must(bucket.keys().sort((a, b) => bucket.bytes(b) - bucket.bytes(a))[0], 'a key');
 
 /** Restores into the root of a new pool. `digest` gives undefined for a path that is absent or cannot be read. */
-export async function restored(world: World, options: Partial<RestoreOptions> = {}, address = STORE, into?: Machine) {
+export async function restored(
+  world: World,
+  options: Partial<BackupRestoreOptions> = {},
+  address = STORE,
+  into?: Machine,
+) {
   const machine = into ?? (await world.start('new'));
   const { namespace } = machine.pool;
   const { incomplete } = await machine.perform(undefined, (work) =>
     machine.readFrom({ address }, undefined, work, (target) =>
-      restore(
+      restoreBackup(
         machine.site,
         target,
         { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...options },

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { DAY_SECONDS } from '../../../src/base/limits.js';
-import { BackupService, type Settings } from '../../../src/copies/backup/backup-service.js';
+import { BackupService, type BackupSettings } from '../../../src/copies/backup/backup-service.js';
 import { newRepositoryKey } from '../../../src/copies/backup/repository/keys.js';
 import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { backupKey } from '../../../src/metadata/index/schema/pool-rows.js';
@@ -24,7 +24,7 @@ async function next(world: World, nas: Machine, periodMs: number): Promise<void>
 }
 
 /** Makes a backup whose last point is Wednesday's first. `writes` tells if the next period changes its record. */
-async function idlePool(t: Test, settings: Partial<Settings> = HOURLY, bucket = new MemoryBucket()) {
+async function idlePool(t: Test, settings: Partial<BackupSettings> = HOURLY, bucket = new MemoryBucket()) {
   const { world, nas } = await withStore(t, settings, bucket);
   await writeNoise(nas, 'file', 200_000);
   await nas.pool.namespace.packer.packAll();

@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
-import { type Layout, rangeOf, reassigned, wholeLayout } from '../../../src/base/data/bucket-layout.js';
+import { type BucketLayout, findKeyRange, reassigned, wholeLayout } from '../../../src/base/data/bucket-layout.js';
 import { BackupReader } from '../../../src/copies/backup/restore/browse/backup-reader.js';
 import { RepositoryDestination } from '../../../src/copies/backup/destinations/repository-destination.js';
 import { partAddress } from '../../../src/copies/backup/transfer/part-address.js';
-import { restoreCluster, type RestoreOptions } from '../../../src/copies/backup/restore/restore.js';
+import { restoreCluster, type BackupRestoreOptions } from '../../../src/copies/backup/restore/restore.js';
 import type { ReceiveResult } from '../../../src/copies/backup/common/results.js';
 import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { parseSshAddress } from '../../../src/copies/backup/ssh/address.js';
@@ -44,7 +44,7 @@ const KEYS = [
 ];
 const BOUNDARIES = ['a.', 'a/', 'a/b', 'a/b/', 'a/c', 'd/e/', 'd/e/g', 'k2', 'm/', 'z'];
 
-const layoutOf = (...starts: [string, number][]): Layout =>
+const layoutOf = (...starts: [string, number][]): BucketLayout =>
   starts.reduce(
     (layout, [start, partition]) => ({ ...layout, ranges: reassigned(layout, { start, end: '\u0100' }, partition) }),
     wholeLayout('box', 0),
@@ -95,7 +95,7 @@ class Cluster {
     return cluster;
   }
 
-  async copy(layout: Layout, partitions = [0, 1, 2]): Promise<void> {
+  async copy(layout: BucketLayout, partitions = [0, 1, 2]): Promise<void> {
     for (const partition of partitions) {
       const machine = must(this.machines[partition], 'it exists');
       machine.pool.namespace.metadataStore.splitBuckets.setLayout(
@@ -124,7 +124,7 @@ class Cluster {
     return new BackupReader(connect, STORE, 0);
   }
 
-  restore(machine: Machine, more: Partial<RestoreOptions> = {}): Promise<ReceiveResult> {
+  restore(machine: Machine, more: Partial<BackupRestoreOptions> = {}): Promise<ReceiveResult> {
     const options = { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...more };
     return machine.perform(undefined, (work) => {
       const open = async (partition: number) =>
@@ -162,9 +162,9 @@ const expected = (ownerOf: (key: string) => number): Record<string, string[]> =>
     ]),
   );
 const ownerIn =
-  (layout: Layout) =>
+  (layout: BucketLayout) =>
   (key: string): number =>
-    rangeOf(layout, toBytes(key)).partition;
+    findKeyRange(layout, toBytes(key)).partition;
 
 for (let seed = 1; seed <= 8; seed++) {
   void t.test(`each key comes from its owner (seed ${seed})`, async (t) => {

@@ -6,7 +6,7 @@ import { UNSEALED } from '../../../src/base/crypto/stored-secrets.js';
 import { uuid } from '../../../src/base/data/schemas.js';
 import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
 import type { BackupReport } from '../../../src/copies/backup/common/backup-report.js';
-import { BackupService, type Settings } from '../../../src/copies/backup/backup-service.js';
+import { BackupService, type BackupSettings } from '../../../src/copies/backup/backup-service.js';
 import type { DestinationAccess } from '../../../src/copies/backup/common/definitions.js';
 import type { Definer } from '../../../src/copies/backup/restore/restored-definitions.js';
 import type { RunResult } from '../../../src/copies/backup/common/results.js';
@@ -16,12 +16,12 @@ import {
   repositoryOptions,
   RepositoryDestination,
 } from '../../../src/copies/backup/destinations/repository-destination.js';
-import type { Destination, DestinationOptions } from '../../../src/copies/backup/destinations/destination.js';
+import type { BackupDestination, DestinationOptions } from '../../../src/copies/backup/destinations/destination.js';
 import { parseAccess } from '../../../src/copies/targets/access.js';
 import { TargetService } from '../../../src/copies/targets/target-service.js';
 import { BytePipe } from '../../../src/copies/backup/transfer/byte-pipe.js';
 import { parseSshAddress } from '../../../src/copies/backup/ssh/address.js';
-import type { Connection } from '../../../src/copies/backup/ssh/channel.js';
+import type { SshConnection } from '../../../src/copies/backup/ssh/channel.js';
 import { ManagedEntries } from '../../../src/pool/managed-entries.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import {
@@ -111,7 +111,7 @@ export class Machine extends BackupService {
     access: DestinationAccess,
     limit: number | undefined,
     work: Omit<DestinationOptions, 'random'>,
-    use: (target: Destination) => Promise<T>,
+    use: (target: BackupDestination) => Promise<T>,
   ) {
     if (access.address.startsWith('/')) return super.withDestination(access, limit, work, use);
     if (access.address === STORE) {
@@ -125,7 +125,7 @@ export class Machine extends BackupService {
     return use(target).finally(() => target.close());
   }
 
-  connect(): Connection {
+  connect(): SshConnection {
     const {
       isDown,
       breaksAfterBytes = Infinity,
@@ -166,7 +166,7 @@ export class Machine extends BackupService {
   }
 
   /** Defines or changes the backup "b". */
-  define(settings: Partial<Settings> = {}, address = 'ssh://vault/tank/copy'): Promise<BackupReport> {
+  define(settings: Partial<BackupSettings> = {}, address = 'ssh://vault/tank/copy'): Promise<BackupReport> {
     const all = { name: 'b', target: { address }, path: [], accounts: false, expiresOthers: false, ...settings };
     return this.perform(undefined, (work) => this.add(all, undefined, true, work));
   }
@@ -223,7 +223,7 @@ export class World {
 /** Returns a source with one file and a backup, and its target. */
 export async function pair(
   t: Test,
-  settings: Partial<Settings> = {},
+  settings: Partial<BackupSettings> = {},
 ): Promise<{ world: World; nas: Machine; vault: Machine }> {
   const world = new World(t);
   const nas = await world.start('nas');

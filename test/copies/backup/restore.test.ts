@@ -7,13 +7,13 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { refuse } from '../../../src/base/errors.js';
 import { storedName } from '../../../src/base/printable.js';
-import { ACCESS_ACL, encodeAcl } from '../../../src/engine/namespace/api/acl.js';
+import { ACCESS_ACL, encodePosixAcl } from '../../../src/engine/namespace/api/acl.js';
 import { isLifecycleHeld } from '../../../src/engine/namespace/api/lifecycle.js';
 import type { Bucket } from '../../../src/engine/namespace/api/object-store.js';
-import { rulesOf } from '../../../src/engine/namespace/api/outbox.js';
+import { readOutboxRules } from '../../../src/engine/namespace/api/outbox.js';
 import { barriersAbove } from '../../../src/engine/history/mirrors/tree-settings.js';
-import { definitionsFor, stateAt } from '../../../src/copies/backup/common/carried-definitions.js';
-import { restore, type RestoreOptions } from '../../../src/copies/backup/restore/restore.js';
+import { collectDefinitions, openSavedState } from '../../../src/copies/backup/common/carried-definitions.js';
+import { restoreBackup, type BackupRestoreOptions } from '../../../src/copies/backup/restore/restore.js';
 import type { ReceiveResult } from '../../../src/copies/backup/common/results.js';
 import type { LifecycleStep } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { LifecycleService, type DryRun } from '../../../src/pool/lifecycle/lifecycle-service.js';
@@ -33,7 +33,7 @@ const POLICY = JSON.stringify({
 });
 const HOOK = JSON.stringify({ kind: 'webhook', url: 'http://127.0.0.1:1/hush', token: 'hush' });
 
-function restoreTo(machine: Machine, into: string, more: Partial<RestoreOptions> = {}): Promise<ReceiveResult> {
+function restoreTo(machine: Machine, into: string, more: Partial<BackupRestoreOptions> = {}): Promise<ReceiveResult> {
   const options = {
     into: into.split('/').filter(Boolean),
     path: [],
@@ -44,7 +44,7 @@ function restoreTo(machine: Machine, into: string, more: Partial<RestoreOptions>
   };
   return machine.perform(undefined, (work) =>
     machine.withDestination({ address: 'ssh://vault/tank/copy' }, undefined, work, (target) =>
-      restore(machine.site, target, options, work),
+      restoreBackup(machine.site, target, options, work),
     ),
   );
 }
@@ -90,7 +90,7 @@ t.test('a copy is no more open than its original was or is', async (t) => {
   for (const [name, mode] of Object.entries({ closed: 0o700, listed: 0o755, open: 0o755 })) {
     await nas.write('pay', 10, await mkdir(nas, await mkdir(nas, ROOT, name, mode), 'docs'));
   }
-  const acl = encodeAcl(
+  const acl = encodePosixAcl(
     [0x01, 0x02, 0x04, 0x10, 0x20].map((tag) => ({ tag, permissions: tag === 0x02 ? 0 : 5, id: 1000 })),
   );
   await namespace.setxattr(await inoAt(nas.pool, 'listed'), ACCESS_ACL, acl, 0, root);
@@ -105,7 +105,7 @@ t.test('a copy is no more open than its original was or is', async (t) => {
     t.equal(await modeAt(other, name), mode, name);
     t.strictSame(
       await store.barriers(point, path),
-      await barriersAbove(stateAt(nas.site), path),
+      await barriersAbove(openSavedState(nas.site), path),
       'a store finds the same directories',
     );
   }
@@ -223,7 +223,7 @@ for (const into of ['', 'drill']) {
       return {
         buckets: objects.buckets
           .all()
-          .map((each) => [each.owner, isLifecycleHeld(each.settings), rulesOf(each).notification.length]),
+          .map((each) => [each.owner, isLifecycleHeld(each.settings), readOutboxRules(each).notification.length]),
         quotas: [
           ...metadataStore.quotas.all().map(([, { bytesMax }]) => bytesMax),
           ...metadataStore.ownerQuotas.rows.keys(),
@@ -283,7 +283,7 @@ t.test('names of users, classes and secrets that do not fit are reported', async
   }
   const backup = { ...(await nas.definitions.get('b')), accounts: false };
   const sent = String(
-    await definitionsFor(nas.site, backup, await nas.pool.namespace.snapshots.create('s'), new Set()),
+    await collectDefinitions(nas.site, backup, await nas.pool.namespace.snapshots.create('s'), new Set()),
   );
   t.same([sent.includes('hook'), sent.includes('hush')], [true, false], 'no secret travels unasked');
 });

@@ -5,7 +5,7 @@ import t from 'tap';
 import { DAY_SECONDS } from '../../../src/base/limits.js';
 import { newRepositoryKey } from '../../../src/copies/backup/repository/keys.js';
 import { expiredPoints, parseKeep } from '../../../src/copies/backup/common/retention.js';
-import { isDue } from '../../../src/copies/backup/common/schedule.js';
+import { isBackupDue } from '../../../src/copies/backup/common/schedule.js';
 import { DAY_MS, pair, World } from './machines.js';
 
 t.test('a daily run keeps its local time, and happens once when the clocks change', async (t) => {
@@ -15,7 +15,7 @@ t.test('a daily run keeps its local time, and happens once when the clocks chang
     const backup = { everySeconds: DAY_SECONDS, timeOfDay: '02:30', lastRunSeconds: start };
     const runs: string[] = [];
     for (let now = start; now < start + 3 * DAY_SECONDS; now += 600) {
-      if (!isDue(backup, now)) continue;
+      if (!isBackupDue(backup, now)) continue;
       backup.lastRunSeconds = now;
       runs.push(new Date(now * 1000).toISOString().slice(8, 16));
     }

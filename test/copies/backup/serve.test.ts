@@ -1,13 +1,13 @@
 /** Tests that a source which is confined by a forced command cannot harm the receiver's history or its other files. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { Transfer } from '../../../src/metadata/index/schema/mirror-rows.js';
-import { Meter } from '../../../src/copies/backup/common/meter.js';
+import type { TreeTransfer } from '../../../src/metadata/index/schema/mirror-rows.js';
+import { TransferMeter } from '../../../src/copies/backup/common/meter.js';
 import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { pump } from '../../../src/copies/backup/transfer/pump.js';
-import { Channel } from '../../../src/copies/backup/ssh/channel.js';
+import { SshChannel } from '../../../src/copies/backup/ssh/channel.js';
 import { replySchema } from '../../../src/copies/backup/ssh/protocol.js';
-import { Session } from '../../../src/copies/backup/ssh/session.js';
+import { SshSession } from '../../../src/copies/backup/ssh/session.js';
 import { dedup } from '../../engine/rewriting/dedup/fixture.js';
 import { ROOT, root, type Test } from '../../engine/namespace/fixture.js';
 import { DAY_MS, type Machine, pair } from './machines.js';
@@ -22,10 +22,10 @@ async function confined(t: Test, keep?: string): ReturnType<typeof pair> {
 async function inSession<T>(
   vault: Machine,
   path: readonly string[],
-  act: (session: Session) => Promise<T>,
+  act: (session: SshSession) => Promise<T>,
   pool = 'tank',
 ): Promise<T> {
-  const session = new Session(
+  const session = new SshSession(
     { user: undefined, host: 'vault', port: undefined, pool, path },
     vault.connect(),
     vault.site,
@@ -40,7 +40,7 @@ async function inSession<T>(
 async function forge(
   nas: Machine,
   vault: Machine,
-  state: Partial<Transfer['target']>,
+  state: Partial<TreeTransfer['target']>,
   adopt = false,
 ): Promise<unknown> {
   const { snapshots, mirrors } = nas.pool.namespace;
@@ -52,7 +52,11 @@ async function forge(
     path: [],
   });
   const transfer = { ...outgoing.transfer, target: { ...outgoing.transfer.target, ...state } };
-  const watch = { clock: nas.site.clock, gauge: new Meter(nas.site.clock), signal: new AbortController().signal };
+  const watch = {
+    clock: nas.site.clock,
+    gauge: new TransferMeter(nas.site.clock),
+    signal: new AbortController().signal,
+  };
   return inSession(vault, ['copy'], async (session) =>
     pump(
       outgoing,
@@ -89,7 +93,7 @@ t.test('it cannot delete, promote or force, nor take back a promoted directory',
   const before = vault.snapshots;
   for (const kind of ['delete', 'promote', 'expire']) {
     const connection = vault.connect();
-    const channel = new Channel(connection.input, connection.output, replySchema, vault.site.clock);
+    const channel = new SshChannel(connection.input, connection.output, replySchema, vault.site.clock);
     await channel.send({ kind, path: ['copy'] });
     t.match(await channel.read(), { kind: 'error', code: 'EPROTO' }, kind);
     await connection.close();

@@ -6,7 +6,7 @@ import t, { type Test } from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { sourceKeys } from '../../../src/copies/migration/listings.js';
 import { redirected } from '../../../src/copies/migration/redirects.js';
-import { Source } from '../../../src/copies/migration/source.js';
+import { MigrationSource } from '../../../src/copies/migration/source.js';
 
 function entry(kind: 'Version' | 'DeleteMarker', key: string, id: string, second: number, isLatest = false): string {
   const time = `<LastModified>2030-01-01T00:00:0${second}Z</LastModified>`;
@@ -31,7 +31,7 @@ async function listed(t: Test, answers: string[]): Promise<string[]> {
     server.close();
   });
   const from = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const source = await Source.open(
+  const source = await MigrationSource.open(
     { from, credentials: { accessKeyId: 'a', secretAccessKey: 'b' } },
     systemClock,
     abort.signal,

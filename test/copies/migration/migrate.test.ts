@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
-import { fractionOf } from '../../../src/copies/migration/progress.js';
+import { migrationFraction } from '../../../src/copies/migration/progress.js';
 import type { Migration } from '../../../src/copies/migration/reports.js';
 import { run as execute } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
@@ -305,7 +305,7 @@ await t.test('a run shows its progress while it copies', { skip: longOnly }, asy
   }
   release();
   t.match(shown, [{ state: 'copying', done_versions: 3, done_bytes: 15, total_versions: 4, total_bytes: 20 }]);
-  t.equal(fractionOf(shown), 0.75);
+  t.equal(migrationFraction(shown), 0.75);
   t.match(await ended, { code: 0, buckets: { slow: { done_versions: 4, done_bytes: 20 } } });
 });
 

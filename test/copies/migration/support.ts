@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { createServer, request, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import * as s3 from '@aws-sdk/client-s3';
-import type { Migration, Problem } from '../../../src/copies/migration/reports.js';
+import type { Migration, MigrationProblem } from '../../../src/copies/migration/reports.js';
 import type { Teardown, TestPool } from '../../support/pool.js';
 import type { Credentials } from '../../support/s3-pool.js';
 
@@ -123,7 +123,7 @@ export async function migrate(
   });
   if (stdout === '') throw new Error(stderr);
   const { buckets, refused } = JSON.parse(stdout) as {
-    buckets: (Migration & { problems: Problem[] })[];
+    buckets: (Migration & { problems: MigrationProblem[] })[];
     refused: Outcome['refused'];
   };
   return {

@@ -8,11 +8,11 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { MiB } from '../../../src/base/limits.js';
-import { refusalOf } from '../../../src/data/disk/s3/failures.js';
+import { describeStoreRefusal } from '../../../src/data/disk/s3/failures.js';
 import { passStep, START } from '../../../src/frontend/s3/lifecycle/pass.js';
 import type { ObjectReader } from '../../../src/engine/namespace/api/object-store.js';
 import type { ReplicationRule } from '../../../src/engine/namespace/api/outbox.js';
-import { Destination } from '../../../src/copies/targets/destination.js';
+import { ReplicationDestination } from '../../../src/copies/targets/destination.js';
 import { Replicator } from '../../../src/copies/targets/replicator.js';
 import { scanStep } from '../../../src/copies/targets/scan.js';
 import { FaultyProxy, s3Error } from '../../data/disk/s3/faulty-proxy.js';
@@ -198,7 +198,12 @@ t.test('a target that lacks the call for versioning passes its test as one witho
   const server = await ServerRig.open(t);
   const proxy = await FaultyProxy.start(t, server.server.url);
   const credentials = { accessKeyId: KEY.id, secretAccessKey: KEY.secret };
-  const destination = new Destination(`s3://photos?endpoint=${proxy.endpoint}`, undefined, credentials, systemClock);
+  const destination = new ReplicationDestination(
+    `s3://photos?endpoint=${proxy.endpoint}`,
+    undefined,
+    credentials,
+    systemClock,
+  );
   t.teardown(() => destination.close());
   proxy.next(
     () => s3Error(501, 'NotImplemented'),
@@ -373,7 +378,7 @@ t.test('a denied version fails only if the target accepts other requests', async
   for (const key of 'abc') await near.objects.put(key, key);
   let allowed = '';
   const answer = async (request: string): Promise<string> => {
-    if (request !== allowed) throw refusalOf(403, 'AccessDenied', '', 'far');
+    if (request !== allowed) throw describeStoreRefusal(403, 'AccessDenied', '', 'far');
     return 'id';
   };
   const destination = {

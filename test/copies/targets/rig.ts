@@ -4,7 +4,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { systemClock, systemRandom, type Clock } from '../../../src/base/async/clock.js';
 import { UNSEALED } from '../../../src/base/crypto/stored-secrets.js';
-import type { Access } from '../../../src/copies/targets/access.js';
+import type { TargetAccess } from '../../../src/copies/targets/access.js';
 import { TargetService, type TargetServiceOptions } from '../../../src/copies/targets/target-service.js';
 import type { Test } from '../../engine/namespace/fixture.js';
 import type { BucketRig } from '../../engine/objects/fixture.js';
@@ -29,7 +29,12 @@ export function serviceOf(
   return service;
 }
 
-export function addTarget(service: TargetService, name: string, access: Access, backlogMax = 100_000): Promise<void> {
+export function addTarget(
+  service: TargetService,
+  name: string,
+  access: TargetAccess,
+  backlogMax = 100_000,
+): Promise<void> {
   return service.add(name, access, { buckets: [], backlogMax }, true);
 }
 

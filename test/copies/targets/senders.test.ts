@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import t, { type Test } from 'tap';
-import { describeAccess, type Access } from '../../../src/copies/targets/access.js';
+import { describeAccess, type TargetAccess } from '../../../src/copies/targets/access.js';
 import { SILENCE_MS } from '../../../src/copies/targets/limits.js';
 import { WebhookSender } from '../../../src/copies/targets/webhook.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
@@ -17,7 +17,7 @@ import { BucketRig, md5 } from '../../engine/objects/fixture.js';
 import { everything } from '../../engine/objects/outbox/rig.js';
 import { addTarget, isDrained, natsServer, serviceOf } from './rig.js';
 
-async function open(t: Test, access: Access) {
+async function open(t: Test, access: TargetAccess) {
   const objects = await BucketRig.open(t);
   const service = serviceOf(t, objects);
   await addTarget(service, 'hook', access);

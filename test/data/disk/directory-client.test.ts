@@ -11,7 +11,7 @@ import type { NativeIo } from '../../../src/base/native/native-io.js';
 import { HeldDirectory } from '../../../src/data/disk/device/held-directory.js';
 import { DirectoryClient } from '../../../src/data/disk/directory-client.js';
 import { DirectoryListing } from '../../../src/data/disk/object/directory-listing.js';
-import type { ListOptions, ObjectClient } from '../../../src/data/disk/object/object-client.js';
+import type { StoreListOptions, ObjectClient } from '../../../src/data/disk/object/object-client.js';
 import { noise } from '../../copies/backup/repository/support.js';
 import { run } from '../../support/run.js';
 import { ManualClock } from './manual-clock.js';
@@ -37,7 +37,7 @@ async function setUp(t: Test, clock: Clock = systemClock) {
   return { root, address, client, other, inject };
 }
 
-async function listed(client: Pick<ObjectClient, 'list'>, options: ListOptions): Promise<string[]> {
+async function listed(client: Pick<ObjectClient, 'list'>, options: StoreListOptions): Promise<string[]> {
   const keys: string[] = [];
   let token: string | undefined;
   do {
@@ -154,7 +154,7 @@ t.test('a large directory is read once for all pages and prefixes', async (t) =>
     checkReadable: async () => undefined,
   };
   const listing = new DirectoryListing(held, systemClock);
-  const client = { list: (options: ListOptions) => listing.page(options) };
+  const client = { list: (options: StoreListOptions) => listing.page(options) };
   assert.deepEqual(await listed(client, { prefix: 'p/' }), names.map((name) => `p/${name}`).sort());
   for (const name of names.slice(0, 100)) {
     assert.deepEqual(await listed(client, { prefix: `p/${name}` }), [`p/${name}`]);

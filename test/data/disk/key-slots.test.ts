@@ -14,10 +14,10 @@ import { newRecoveryKey } from '../../../src/base/crypto/recovery-key.js';
 import { Secret } from '../../../src/base/crypto/secret.js';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { slotListsOf, unlock } from '../../../src/cli/keys/unlock.js';
+import { collectSlotLists, openKeySlots } from '../../../src/cli/keys/unlock.js';
 import { findPools } from '../../../src/data/disk/identity/find-pools.js';
 import { initialiseDisks } from '../../../src/data/disk/identity/initialise-disks.js';
-import type { Member, Membership } from '../../../src/data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../../src/data/disk/identity/membership.js';
 import { addFeatures, readSuperblock, writeKeySlots } from '../../../src/data/disk/identity/superblock-file.js';
 import { decodeSlot, encodeSlot } from '../../../src/data/disk/identity/superblock.js';
 import { PoolKeySlots } from '../../../src/data/disk/pool-key-slots.js';
@@ -33,7 +33,7 @@ const secrets = { old: new Secret(seededRandom(1).bytes(256)), new: new Secret(s
 interface Opened extends Awaited<ReturnType<typeof openOn>> {
   readonly slots: PoolKeySlots;
   /** Makes `next` the only slot. */
-  replace(next: KeySlot): Promise<Member[]>;
+  replace(next: KeySlot): Promise<PoolMember[]>;
 }
 
 /** Five voters whose only key is the old one. */
@@ -77,7 +77,7 @@ class Disks {
     this.#epoch++;
     const leader = { epoch: this.#epoch, writable: true };
     const slots = await PoolKeySlots.open({ diskSet: pool.set, keys, leader, readOnly, log: () => undefined });
-    const replace = (next: KeySlot): Promise<Member[]> => {
+    const replace = (next: KeySlot): Promise<PoolMember[]> => {
       const base = slots.list.mac;
       const content = { lastNumber: next.number, slots: [next] };
       return slots.change({ base, ...content, proof: proveChange(keys, base, content) });
@@ -86,7 +86,7 @@ class Disks {
   }
 
   async lists(directories = DISKS): Promise<KeySlotList[]> {
-    return slotListsOf(
+    return collectSlotLists(
       (await findPools(simulatedOpener(this.machine), directories)).pools.flatMap(({ superblocks }) => superblocks),
     );
   }
@@ -97,7 +97,7 @@ class Disks {
     const lists = await this.lists(directories);
     const names: string[] = [];
     for (const [name, secret] of Object.entries(secrets)) {
-      const unlocked = await unlock(pool, lists, secret).catch(ignoreFailure);
+      const unlocked = await openKeySlots(pool, lists, secret).catch(ignoreFailure);
       if (unlocked) names.push(name);
     }
     return names.join();
@@ -129,9 +129,9 @@ void t.test('a stored superblock opens with its passphrase, its key file and its
   t.same(superblock.features, ['encryption']);
   t.same(superblock.keySlots?.slots[0]?.argon2id, { memoryKiB: 65_536, passes: 3, lanes: 4 });
   for (const { kind, secret } of given) {
-    const unlocked = await unlock(
+    const unlocked = await openKeySlots(
       { name: 'photos', poolId: superblock.membership.poolId },
-      slotListsOf([superblock]),
+      collectSlotLists([superblock]),
       secret,
     );
     t.same([unlocked.slot.kind, unlocked.keys.exportMaster()], [kind, keys.exportMaster()]);
@@ -149,7 +149,7 @@ void t.test('a change without two disks holds against them, and reaches them and
   machine.mount('/d4', fourth);
   t.equal(await disks.unlockedBy(['/d4']), 'old', 'the stale disk alone still has the slot');
   t.equal(await disks.unlockedBy(['/d4', '/d1']), 'new');
-  t.match(await failure(unlock({ name: 'p', ...disks.membership }, await disks.lists(), secrets.old)), {
+  t.match(await failure(openKeySlots({ name: 'p', ...disks.membership }, await disks.lists(), secrets.old)), {
     message: /was removed/,
   });
 
@@ -228,7 +228,7 @@ void t.test('an altered list locks no key out, and is reported and repaired like
   await writeKeySlots(must(first.set.disk(2), 'online'), outdated);
   await first.set.close();
   t.equal(await disks.unlockedBy(), 'new');
-  t.match(await failure(unlock({ name: 'p', ...disks.membership }, await disks.lists(['/d1']), secrets.old)), {
+  t.match(await failure(openKeySlots({ name: 'p', ...disks.membership }, await disks.lists(['/d1']), secrets.old)), {
     code: 'EBADMSG',
   });
   const { set, slots } = await disks.open(t, true);

@@ -10,7 +10,7 @@ import { seededRandom, type Clock, type Random } from '../../../src/base/async/c
 import { OperatingError } from '../../../src/base/errors.js';
 import { newUuid, type BlobId, type DiskNumber, type Uuid } from '../../../src/base/data/ids.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
-import { type Location, contentBytesOf } from '../../../src/base/data/location.js';
+import { type Location, blobContentBytes } from '../../../src/base/data/location.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
 import { openNativeDisk } from '../../../src/data/disk/device/identified-disk.js';
 import type { DiskChange, DiskSet, DiskState, SetMember } from '../../../src/data/disk/disk-set.js';
@@ -279,7 +279,7 @@ export class Rig {
     return location;
   }
 
-  async get(location: Location, offset = 0, bytes = contentBytesOf(location) - offset): Promise<Buffer> {
+  async get(location: Location, offset = 0, bytes = blobContentBytes(location) - offset): Promise<Buffer> {
     const out = Buffer.alloc(bytes, 0xee);
     await this.storage.read(location, offset, out);
     return out;

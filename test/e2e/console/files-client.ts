@@ -10,7 +10,7 @@ import type {
   EntryReport,
   ListingReport,
   RemovalReport,
-  UploadReport,
+  StartedUploadReport,
 } from '../../../src/frontend/console/files/messages.js';
 import type { TestPool } from '../../support/pool.js';
 
@@ -69,7 +69,7 @@ export class FilesClient {
   }
 
   async begin(path: string, size: number, overwrite = false): Promise<string> {
-    return (await this.call<UploadReport>('POST', 'upload', { path, size, overwrite })).id;
+    return (await this.call<StartedUploadReport>('POST', 'upload', { path, size, overwrite })).id;
   }
 
   async upload(path: string, content: Uint8Array | string, overwrite = false): Promise<void> {

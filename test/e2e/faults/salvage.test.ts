@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { nativeEnvironment } from '../../../src/pool/environment.js';
-import { foldersOf } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../../src/pool/config/folders.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { openPool } from '../../../src/pool/open-pool.js';
 import { recordVerdict } from '../../../src/engine/durability/survey/parity.js';
@@ -16,7 +16,7 @@ const quiet = (): void => undefined;
 
 /** Records every blob as a scrub does that cannot identify the wrong shards. */
 async function markInconsistent({ env, name }: TestPool): Promise<void> {
-  const folders = foldersOf(env, 0);
+  const folders = resolveUserFolders(env, 0);
   const definition = await readDefinition(folders, name);
   const environment = nativeEnvironment(folders, definition, quiet);
   const pool = await openPool({

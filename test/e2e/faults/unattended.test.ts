@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { DoctorReport, Point } from '../../../src/admin/doctor/report.js';
+import type { DoctorReport, DoctorCheck } from '../../../src/admin/doctor/report.js';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
@@ -20,7 +20,7 @@ async function pull(pool: TestPool, number: number): Promise<void> {
   await rename(diskOf(pool, number), `${diskOf(pool, number)}.away`);
 }
 
-async function rebuildPoint(pool: TestPool): Promise<Point | undefined> {
+async function rebuildPoint(pool: TestPool): Promise<DoctorCheck | undefined> {
   const { stdout } = await pool.ostraka(['doctor', pool.name, '--json'], { mayFail: true });
   return (JSON.parse(stdout) as DoctorReport).points.find(({ id }) => id === 'rebuild');
 }

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { waitForExit } from '../../../src/admin/client/pool-status.js';
 import type { DoctorReport } from '../../../src/admin/doctor/report.js';
-import { mountsAt } from '../../../src/frontend/fuse/mount-table.js';
+import { listMountsAtPath } from '../../../src/frontend/fuse/mount-table.js';
 import { findStrayFolders } from '../../../src/frontend/fuse/stray-files.js';
 import { mainProgram, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -51,7 +51,7 @@ async function writeThroughout(t: Test, pool: TestPool, disturb: () => Promise<v
 
 async function expectBareAfterUnmount(t: Test, pool: TestPool): Promise<void> {
   await pool.unmount();
-  t.same(await mountsAt(pool.mountpoint), []);
+  t.same(await listMountsAtPath(pool.mountpoint), []);
   t.same(await findStrayFolders(pool.mountpoint), []);
   await t.resolves(rmdir(pool.mountpoint), 'the directory is empty and not locked');
 }
@@ -74,7 +74,7 @@ t.test('a daemon crashes, and its keeper starts the next', async (t) => {
   const pool = await TestPool.create(t, { disks: 1 });
   await pool.mount();
   await writeThroughout(t, pool, async () => pool.killPid(await pool.pid()));
-  t.equal((await mountsAt(pool.mountpoint)).length, 1);
+  t.equal((await listMountsAtPath(pool.mountpoint)).length, 1);
   await expectBareAfterUnmount(t, pool);
 });
 
@@ -87,7 +87,7 @@ for (const options of [[], ['--binding', 'fuse-native']]) {
       await pool.ostraka(['check', pool.name]);
       await pool.mount(...options);
     });
-    t.equal((await mountsAt(pool.mountpoint)).length, 1);
+    t.equal((await listMountsAtPath(pool.mountpoint)).length, 1);
     await expectBareAfterUnmount(t, pool);
   });
 }
@@ -101,7 +101,7 @@ t.test('a daemon that may not lock the directory keeps one dead mount below its 
   await writeThroughout(t, pool, async () => {
     for (let crashes = 0; crashes < 2; crashes++) await pool.kill9().then(mount);
   });
-  t.equal((await mountsAt(pool.mountpoint)).length, 2);
+  t.equal((await listMountsAtPath(pool.mountpoint)).length, 2);
   await pool.ostraka(['restart', pool.name]);
   await expectBareAfterUnmount(t, pool);
 });

@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { foldersOf } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../../src/pool/config/folders.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { sharedPath } from '../../../src/pool/config/shared-files.js';
 import { shell } from '../../support/place.js';
@@ -45,7 +45,7 @@ for (const [index, [name, fault]] of Object.entries(faults).entries()) {
       t.equal((await pool.status()).state, 'read-only');
     }
     t.equal(await readFile(pool.at('private-name'), 'utf8'), 'private-content');
-    const folders = foldersOf(pool.env, 0);
+    const folders = resolveUserFolders(pool.env, 0);
     const replica = await sharedPath(folders, await readDefinition(folders, pool.name), 'working');
     if (index < 2) {
       t.equal((await shell('grep -rq private- "$1"', [replica], { mayFail: true })).code, encrypt ? 1 : 0, 'I13');

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
-import { mountsAt, parseMountTable } from '../../../src/frontend/fuse/mount-table.js';
+import { listMountsAtPath, parseMountTable } from '../../../src/frontend/fuse/mount-table.js';
 import { outlasting } from '../../../src/frontend/fuse/other-mounts.js';
 import { detachOtherMounts } from '../../support/mount-namespace.js';
 import { TestPool } from '../../support/pool.js';
@@ -39,7 +39,7 @@ t.test('a pool that is in use elsewhere', async (t) => {
   await run('umount', [other]);
   await pool.mount('-o', 'noexec');
   await writeFile(pool.at('file'), 'content');
-  const flags = async (): Promise<string[]> => (await mountsAt(pool.mountpoint)).map((mount) => mount.flags);
+  const flags = async (): Promise<string[]> => (await listMountsAtPath(pool.mountpoint)).map((mount) => mount.flags);
   const before = await flags();
   const refused = async (stderr: RegExp): Promise<void> => {
     t.match(await pool.ostraka(['unmount', pool.name], { mayFail: true }), { code: exitCodes.refused.code, stderr });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import type { ApplyReport } from '../../../src/cli/commands/apply/apply-config.js';
-import { foldersOf, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
 import { extract } from '../../support/golden.js';
 import { TestServer } from './rig.js';
 
@@ -48,7 +48,7 @@ await t.test('what was revoked under release 0.5 stays so, and its file still ch
 
   // Release 0.5 asks for this fact before it creates the key "leaked-key" with the secret of SHOP.
   const facts = [LEAKED_KEY_FACT];
-  const socket = await ControlClient.connect(poolPaths(foldersOf(server.env, ownUid()), 'main').socket);
+  const socket = await ControlClient.connect(poolPaths(resolveUserFolders(server.env, ownUid()), 'main').socket);
   t.match(await socket?.request({ verb: 'apply-record', facts }), { known: facts }, 'the old record stays');
   socket?.close();
 });

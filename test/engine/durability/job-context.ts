@@ -9,11 +9,11 @@ import { newUuid } from '../../../src/base/data/ids.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
 import { JobEnded, type JobContext, type JobOptions } from '../../../src/engine/durability/jobs/job.js';
-import { Progress } from '../../../src/engine/durability/jobs/progress.js';
+import { JobCounters } from '../../../src/engine/durability/jobs/progress.js';
 import type { Disks } from '../../../src/engine/durability/survey/survey.js';
 
 export class TestContext implements JobContext {
-  readonly progress: Progress;
+  readonly progress: JobCounters;
   readonly saved: unknown[] = [];
   checkpoints = 0;
   /** Ends at this checkpoint. */
@@ -24,7 +24,7 @@ export class TestContext implements JobContext {
     readonly options: JobOptions = {},
     clock: Clock = systemClock,
   ) {
-    this.progress = new Progress(clock);
+    this.progress = new JobCounters(clock);
   }
 
   async checkpoint(): Promise<void> {

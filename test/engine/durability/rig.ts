@@ -12,7 +12,7 @@ import type { MemberState } from '../../../src/data/disk/identity/membership.js'
 import { Collector } from '../../../src/engine/durability/space/collector.js';
 import { Heal } from '../../../src/engine/durability/repair/heal.js';
 import { surveyBlobs } from '../../../src/engine/durability/survey/survey.js';
-import type { Usage } from '../../../src/engine/durability/jobs/pace.js';
+import type { ForegroundActivity } from '../../../src/engine/durability/jobs/pace.js';
 import type { IndexStore } from '../../../src/metadata/index/api/index-store.js';
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { createNamespace } from '../../../src/engine/filesystem/served-namespace.js';
@@ -37,7 +37,7 @@ function openNamespace({ storage, epoch }: Rig, index: IndexStore): Promise<Pool
 export class DurabilityRig<Disks extends Backend = SimulatedBackend> {
   readonly warnings: string[] = [];
   readonly files = new Map<string, Buffer>();
-  usage: Usage = unused;
+  usage: ForegroundActivity = unused;
 
   private constructor(
     readonly pool: Rig & { readonly backend: Disks },

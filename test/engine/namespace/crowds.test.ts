@@ -6,7 +6,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock, type Random } from '../../../src/base/async/clock.js';
-import type { Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino } from '../../../src/engine/namespace/api/namespace.js';
 import { lateIndex } from '../../metadata/index/late-index.js';
 import { checkRows } from './check.js';
 import {
@@ -31,7 +31,7 @@ class Program {
   readonly #pool: Pool;
   readonly #folders: readonly Ino[];
   readonly #random: Random;
-  readonly #open: [Ino, Handle][] = [];
+  readonly #open: [Ino, OpenHandle][] = [];
   /** The inodes that the kernel knows, once for each lookup. */
   readonly #known: Ino[] = [];
 

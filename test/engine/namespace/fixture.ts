@@ -7,15 +7,15 @@ import { OperatingError } from '../../../src/base/errors.js';
 import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
 import { createIndexStore } from '../../../src/metadata/index/log-index.js';
-import type { IndexStore, Range, Row } from '../../../src/metadata/index/api/index-store.js';
-import type { Caller, Ino, Namespace } from '../../../src/engine/namespace/api/namespace.js';
+import type { IndexStore, IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
+import type { FileCaller, Ino, Namespace } from '../../../src/engine/namespace/api/namespace.js';
 import type { NamespaceOptions } from '../../../src/engine/filesystem/options.js';
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { createNamespace } from '../../../src/engine/filesystem/served-namespace.js';
 import { FakeLog } from '../../metadata/index/fake-log.js';
 import { MemoryStorage } from './memory-storage.js';
 
-export const root: Caller = { uid: 0, gid: 0, pid: 1 };
+export const root: FileCaller = { uid: 0, gid: 0, pid: 1 };
 export const ROOT = 1;
 export const O_RDONLY = 0;
 export const O_WRONLY = 1;
@@ -215,7 +215,10 @@ export function pattern(bytes: number, seed: number): Buffer {
 }
 
 /** Makes the first row of a range unreadable, and returns its key and a function that restores it. */
-export async function damageRow(index: IndexStore, range: Range): Promise<{ key: Buffer; mend: () => Promise<void> }> {
+export async function damageRow(
+  index: IndexStore,
+  range: IndexRange,
+): Promise<{ key: Buffer; mend: () => Promise<void> }> {
   const [row] = await index.scan({ ...range, limit: 1 });
   const { key, value } = must(row, 'a row to damage');
   const put = async (bytes: Buffer): Promise<void> => {

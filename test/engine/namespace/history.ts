@@ -6,14 +6,14 @@ import { strict as assert } from 'node:assert';
 import { createHash } from 'node:crypto';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import type { Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino } from '../../../src/engine/namespace/api/namespace.js';
 import { codeOf, O_RDWR, O_TRUNC, pattern, readAll, root, ROOT, type Pool } from './fixture.js';
 
 interface ModelFile {
   readonly ino: Ino;
   content: Buffer;
   links: number;
-  readonly handles: Handle[];
+  readonly handles: OpenHandle[];
   readonly versions: Set<string>;
   /** Closed as of this log position, until something changed. */
   closed: { position: number; digest: string } | undefined;

@@ -8,7 +8,7 @@ import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import { COLUMNS, SlotTable } from '../../../src/base/data/slot-table.js';
 import type { AllocateMode } from '../../../src/engine/namespace/api/namespace.js';
-import { unsavedIn } from '../../../src/engine/namespace/inodes/unsaved-records.js';
+import { decodeUnsavedFiles } from '../../../src/engine/namespace/inodes/unsaved-records.js';
 import { codeOf, contentOf, O_RDWR, openPool, pattern, readAll, root, ROOT, type Pool } from './fixture.js';
 
 const SEEDS = Number(process.env.OSTRAKA_SEEDS ?? 15);
@@ -206,7 +206,7 @@ async function goOn({ pool, ino, handle, unnamed }: History, moment: Moment): Pr
   const inherited = {
     files: [{ ino, handle, writes: true, linkable: unnamed }],
     lastHandle: handle,
-    unsaved: unsavedIn(unsaved, notes),
+    unsaved: decodeUnsavedFiles(unsaved, notes),
     ghosts: [],
   };
   const entries = pool.log.entries.slice(0, moment.entries);
@@ -250,7 +250,9 @@ t.test(`${SEEDS} histories, each cut off at some moments`, async (t) => {
       if (failure === undefined) continue;
       const { unsaved, written, request } = moment;
       const notes = [unsaved, written].map((words) => new SlotTable(words, false)) as [SlotTable, SlotTable];
-      t.fail(`seed ${seed}, ${request?.name ?? 'nothing asked'}: ${failure}; ${JSON.stringify(unsavedIn(...notes))}`);
+      t.fail(
+        `seed ${seed}, ${request?.name ?? 'nothing asked'}: ${failure}; ${JSON.stringify(decodeUnsavedFiles(...notes))}`,
+      );
     }
     await past.pool.namespace.release(past.ino, past.handle);
   }

@@ -8,7 +8,7 @@ import { OperatingError, type ErrnoName } from '../../../src/base/errors.js';
 import { makeBlobId, makeSegmentId, segmentEpoch, type BlobId, type SegmentId } from '../../../src/base/data/ids.js';
 import type { Location, ShardPlace } from '../../../src/base/data/location.js';
 import { ClassLayouts } from '../../../src/data/storage/disks/class-layouts.js';
-import type { Protection } from '../../../src/data/storage/api/protection.js';
+import type { BlobSurvival } from '../../../src/data/storage/api/protection.js';
 import type {
   BlobProfile,
   ClassLayout,
@@ -238,13 +238,13 @@ export class MemoryStorage implements Storage {
   readonly unavailableDisks = [];
 
   /** Every shard that has a place is online. */
-  protectionOf({ k, m, shards }: Location, bad: readonly number[]): Protection {
+  protectionOf({ k, m, shards }: Location, bad: readonly number[]): BlobSurvival {
     const onlineShards = shards.flatMap(({ disk }, shard) => (disk === 0 || bad.includes(shard) ? [] : [shard]));
     const spare = onlineShards.length - k;
     return { m, spare, onlineSpare: spare, zoneExcess: 0, onlineShards, offlineDisks: [] };
   }
 
-  protectionOfNewBlob(storageClass: number): Protection {
+  protectionOfNewBlob(storageClass: number): BlobSurvival {
     const { m } = this.profileOf(storageClass);
     const spare = this.lacking ? m - this.missing.length : m;
     return { m, spare, onlineSpare: spare, zoneExcess: 0, onlineShards: [], offlineDisks: [] };

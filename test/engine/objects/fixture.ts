@@ -4,12 +4,12 @@ import { must } from '../../../src/base/assert.js';
 import {
   ObjectError,
   type Bucket,
-  type ListOptions,
+  type ObjectListOptions,
   type ObjectReader,
   type ObjectStore,
   type Part,
   type PutOptions,
-  type Upload,
+  type MultipartUpload,
 } from '../../../src/engine/namespace/api/object-store.js';
 import { openPool, type Pool, type PoolSettings, type Test } from '../namespace/fixture.js';
 
@@ -49,7 +49,7 @@ export class BucketRig {
     }
   }
 
-  createUpload(key: string): Promise<Upload> {
+  createUpload(key: string): Promise<MultipartUpload> {
     return this.store.uploads.create(this.bucket, {
       key,
       initiator: 'main',
@@ -60,7 +60,12 @@ export class BucketRig {
   }
 
   /** @param meanwhile runs while the part is arriving */
-  async putPart(upload: Upload, number: number, data: Uint8Array, meanwhile?: () => Promise<unknown>): Promise<Part> {
+  async putPart(
+    upload: MultipartUpload,
+    number: number,
+    data: Uint8Array,
+    meanwhile?: () => Promise<unknown>,
+  ): Promise<Part> {
     const draft = await this.store.draft(this.bucket, upload.key, data.length, undefined, {
       upload: upload.id,
       number,
@@ -84,7 +89,7 @@ export class BucketRig {
   }
 
   /** Returns all pages of a listing as one sorted list. */
-  async list(options: Partial<ListOptions> = {}): Promise<string[]> {
+  async list(options: Partial<ObjectListOptions> = {}): Promise<string[]> {
     const found: string[] = [];
     for (let after: string | undefined = options.after ?? ''; after !== undefined;) {
       const page = await this.store.list(this.bucket, { prefix: '', delimiter: '', limit: 1000, ...options, after });

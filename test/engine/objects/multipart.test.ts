@@ -1,7 +1,7 @@
 /** Tests multipart uploads of the object store, with a restart after every log entry. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { Part, Upload } from '../../../src/engine/namespace/api/object-store.js';
+import type { Part, MultipartUpload } from '../../../src/engine/namespace/api/object-store.js';
 import { collect, pattern, rowsByTable } from '../namespace/fixture.js';
 import { BucketRig, md5, owner, reasonOf } from './fixture.js';
 
@@ -9,7 +9,7 @@ const contents = [pattern(300_000, 1), pattern(200_001, 2), pattern(900, 3)];
 const whole = Buffer.concat(contents);
 const options = { owner, etag: `${'0'.repeat(32)}-3` };
 
-function create({ store, bucket }: BucketRig, key = 'd/k'): Promise<Upload> {
+function create({ store, bucket }: BucketRig, key = 'd/k'): Promise<MultipartUpload> {
   return store.uploads.create(bucket, {
     key,
     initiator: 'main',
@@ -19,7 +19,12 @@ function create({ store, bucket }: BucketRig, key = 'd/k'): Promise<Upload> {
   });
 }
 
-async function putPart({ store, bucket }: BucketRig, upload: Upload, number: number, data: Buffer): Promise<Part> {
+async function putPart(
+  { store, bucket }: BucketRig,
+  upload: MultipartUpload,
+  number: number,
+  data: Buffer,
+): Promise<Part> {
   const draft = await store.draft(bucket, upload.key, data.length);
   try {
     await draft.write(data);
@@ -29,7 +34,7 @@ async function putPart({ store, bucket }: BucketRig, upload: Upload, number: num
   }
 }
 
-async function upload(rig: BucketRig): Promise<{ name: Upload; parts: Part[] }> {
+async function upload(rig: BucketRig): Promise<{ name: MultipartUpload; parts: Part[] }> {
   const name = await create(rig);
   await putPart(rig, name, 2, pattern(100_000, 9));
   await Promise.all([...contents.entries()].reverse().map(([at, data]) => putPart(rig, name, at + 1, data)));

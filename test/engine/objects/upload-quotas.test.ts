@@ -6,9 +6,9 @@ import { changedInode } from '../../../src/metadata/index/schema/inode-row.js';
 import { decodeQuota } from '../../../src/metadata/index/schema/quota-row.js';
 import { quotaKey } from '../../../src/metadata/index/schema/tables.js';
 import { toMs } from '../../../src/engine/namespace/api/locks.js';
-import type { Part, Upload } from '../../../src/engine/namespace/api/object-store.js';
+import type { Part, MultipartUpload } from '../../../src/engine/namespace/api/object-store.js';
 import { EXACT_ROWS_MAX } from '../../../src/engine/objects/upload-census.js';
-import { usageOf, type Usage } from '../../../src/engine/namespace/transactions/quotas.js';
+import { countedUsage, type QuotaCount } from '../../../src/engine/namespace/transactions/quotas.js';
 import type { QuotaLimits } from '../../../src/engine/namespace/tree/quota-keeper.js';
 import { checkRows } from '../namespace/check.js';
 import { codeOf, countScanned, pattern, ROOT } from '../namespace/fixture.js';
@@ -17,7 +17,7 @@ import { BucketRig, owner } from './fixture.js';
 const PART = pattern(10_000, 1);
 
 interface Started {
-  readonly upload: Upload;
+  readonly upload: MultipartUpload;
   readonly parts: Part[];
 }
 
@@ -39,8 +39,8 @@ async function limit(
   await namespace.quotas.settled();
 }
 
-const usage = ({ pool, bucket }: BucketRig, ino = bucket.directory): Usage =>
-  usageOf(must(pool.namespace.metadataStore.quotas.get(ino), 'it has a quota'));
+const usage = ({ pool, bucket }: BucketRig, ino = bucket.directory): QuotaCount =>
+  countedUsage(must(pool.namespace.metadataStore.quotas.get(ino), 'it has a quota'));
 
 async function restart(t: Test, { pool }: BucketRig, entries = pool.log.entries.length): Promise<BucketRig> {
   const next = await BucketRig.open(t, {

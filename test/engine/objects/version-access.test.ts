@@ -1,7 +1,13 @@
 /** Tests that a version which becomes current again is not open to users whom its directories kept out. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { ACCESS_ACL, CAPABILITY, decodeAcl, encodeAcl, modeWithAcl } from '../../../src/engine/namespace/api/acl.js';
+import {
+  ACCESS_ACL,
+  CAPABILITY,
+  decodePosixAcl,
+  encodePosixAcl,
+  modeWithAcl,
+} from '../../../src/engine/namespace/api/acl.js';
 import { ACL_ENTRY } from '../../../src/engine/namespace/api/object-store.js';
 import { checkRows } from '../namespace/check.js';
 import { root, type Test } from '../namespace/fixture.js';
@@ -9,7 +15,7 @@ import { VersionRig } from './version-fixture.js';
 
 const KEY = 'ann/notes/diary';
 /** The mode 755, but user 7 has no access. */
-const WITHOUT_ONE = encodeAcl(
+const WITHOUT_ONE = encodePosixAcl(
   [
     [0x01, 7],
     [0x02, 0],
@@ -85,7 +91,7 @@ void t.test('a locked version with an ACL loses its permissions too', async (tes
   await store.delete(bucket, KEY, { version: marker });
   test.equal(await modes(rig), '755 755 700');
   test.equal(
-    modeWithAcl(0, decodeAcl(must(await namespace.getxattr(await rig.s3.existing(KEY), ACCESS_ACL), 'the ACL'))),
+    modeWithAcl(0, decodePosixAcl(must(await namespace.getxattr(await rig.s3.existing(KEY), ACCESS_ACL), 'the ACL'))),
     0o700,
   );
   test.equal(await rig.read(KEY), 'second');

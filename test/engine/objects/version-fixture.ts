@@ -3,7 +3,11 @@
  */
 import { must } from '../../../src/base/assert.js';
 import { S_IFDIR } from '../../../src/engine/namespace/api/modes.js';
-import type { ListedVersion, ListOptions, VersioningChange } from '../../../src/engine/namespace/api/object-store.js';
+import type {
+  ListedVersion,
+  ObjectListOptions,
+  VersioningChange,
+} from '../../../src/engine/namespace/api/object-store.js';
 import { O_TRUNC, O_WRONLY, root, type Pool, type PoolSettings, type Test } from '../namespace/fixture.js';
 import { BucketRig, contentOfReader } from './fixture.js';
 
@@ -112,7 +116,7 @@ export class VersionRig {
 
   /** Returns all pages of a listing. `onPage` runs between them. */
   async list(
-    options: Partial<ListOptions> = {},
+    options: Partial<ObjectListOptions> = {},
     onPage?: (versions: readonly ListedVersion[]) => Promise<void>,
   ): Promise<{ versions: ListedVersion[]; prefixes: string[] }> {
     const all = { versions: [] as ListedVersion[], prefixes: [] as string[] };

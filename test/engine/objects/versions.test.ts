@@ -2,7 +2,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { pathsOf } from '../../../src/pool/jobs/inode-paths.js';
+import { findInodePaths } from '../../../src/pool/jobs/inode-paths.js';
 import { changedInode } from '../../../src/metadata/index/schema/inode-row.js';
 import { versionIdText } from '../../../src/engine/namespace/api/version-ids.js';
 import { checkRows } from '../namespace/check.js';
@@ -102,7 +102,7 @@ t.test('reports name an older version by its path and id', async (t) => {
   const ino = await rig.s3.existing('d/k');
   const [id = 0] = await rig.ids('d/k');
   await rig.store.delete(rig.bucket, 'd/k');
-  t.same(await pathsOf(rig.s3.pool.index, systemClock, [ino]), [`photos/d/k (version ${versionIdText(id)})`]);
+  t.same(await findInodePaths(rig.s3.pool.index, systemClock, [ino]), [`photos/d/k (version ${versionIdText(id)})`]);
 });
 
 t.test('older versions count in a quota, also in one that is set later', async (t) => {

@@ -10,12 +10,12 @@ import { OpenFiles } from '../../../src/frontend/fuse-native/open-files.js';
 import { Paths } from '../../../src/frontend/fuse-native/paths.js';
 import { modifiedMs } from '../../../src/frontend/fuse-native/record.js';
 import {
-  lengthOf,
-  nameOf,
+  joinLength,
+  toStoredName,
   statfsNumbers,
   statNumbers,
-  textOf,
-  timeOf,
+  toPackageText,
+  bigintMsToTime,
 } from '../../../src/frontend/fuse-native/values.js';
 import { isStaleMount } from '../../../src/frontend/fuse/stale-mount.js';
 import type { Namespace } from '../../../src/engine/namespace/api/namespace.js';
@@ -36,8 +36,8 @@ t.test('values', async (t) => {
     seconds,
     nanoseconds,
   });
-  t.same(timeOf(1500n), time(1, 500_000_000));
-  t.same(timeOf(-1n), time(-1, 999_000_000), 'before 1970');
+  t.same(bigintMsToTime(1500n), time(1, 500_000_000));
+  t.same(bigintMsToTime(-1n), time(-1, 999_000_000), 'before 1970');
   const numbers = statNumbers({
     ino: 2 ** 32 + 5,
     mode: 0o100644,
@@ -64,11 +64,11 @@ t.test('values', async (t) => {
     filesFree: 1,
   });
   t.same([...large.subarray(0, 5)], [16384, 16384, 2 ** 31, 2 ** 29, 2 ** 28], '32 TiB in blocks that can be counted');
-  t.equal(nameOf('ä'), '\xc3\xa4');
-  t.equal(textOf('\xc3\xa4'), 'ä');
-  t.throws(() => nameOf('x'.repeat(256)), { code: 'ENAMETOOLONG' });
-  t.throws(() => nameOf('\uFFFD'.repeat(100)), { code: 'EILSEQ' });
-  t.throws(() => lengthOf(0, 2 ** 31), { code: 'EFBIG' });
+  t.equal(toStoredName('ä'), '\xc3\xa4');
+  t.equal(toPackageText('\xc3\xa4'), 'ä');
+  t.throws(() => toStoredName('x'.repeat(256)), { code: 'ENAMETOOLONG' });
+  t.throws(() => toStoredName('\uFFFD'.repeat(100)), { code: 'EILSEQ' });
+  t.throws(() => joinLength(0, 2 ** 31), { code: 'EFBIG' });
 });
 
 t.test('the modification time is taken from the record, or nothing is set', async (t) => {

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import * as fs from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import t from 'tap';
-import { mountNumber, mountsAt } from '../../../src/frontend/fuse/mount-table.js';
+import { mountNumber, listMountsAtPath } from '../../../src/frontend/fuse/mount-table.js';
 import { cleanStaleMount, isStaleMount } from '../../../src/frontend/fuse/stale-mount.js';
 import { until, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -231,7 +231,7 @@ t.test(
     await fs.writeFile(daemon.at('f'), '');
     const { ino } = await fs.stat(daemon.at('f'));
     await daemon.ask(`invalidate ${ino}`);
-    const number = (await mountsAt(daemon.mountpoint)).map(mountNumber).at(-1) ?? 0;
+    const number = (await listMountsAtPath(daemon.mountpoint)).map(mountNumber).at(-1) ?? 0;
     const waiters = (await run('pgrep', ['-f', `ostraka-waiter notify ${number}$`])).stdout
       .trim()
       .split('\n')

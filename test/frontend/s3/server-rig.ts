@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { S3Client } from '@aws-sdk/client-s3';
 import { systemRandom, type Random, type Time } from '../../../src/base/async/clock.js';
 import { onBug } from '../../../src/base/bugs.js';
-import type { Handler } from '../../../src/frontend/s3/api/exchange.js';
+import type { S3Handler } from '../../../src/frontend/s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../../src/frontend/s3/api/server.js';
 import { Hasher } from '../../../src/frontend/s3/hashing/hasher.js';
 import { listen } from '../../../src/frontend/s3/http/listener.js';
@@ -127,7 +127,7 @@ export class ServerRig {
   ) {}
 
   /** @param handler replaces the operations */
-  static async open(t: Test, settings: Partial<S3ServerOptions> = {}, handler?: Handler): Promise<ServerRig> {
+  static async open(t: Test, settings: Partial<S3ServerOptions> = {}, handler?: S3Handler): Promise<ServerRig> {
     const objects = await BucketRig.open(t);
     await objects.store.accounts.addKey(USER, KEY);
     onBug((bug) => {

@@ -14,7 +14,7 @@ import { nativeEnvironment } from '../../../src/pool/environment.js';
 import { openPool } from '../../../src/pool/open-pool.js';
 import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js';
 import { whereIs } from '../../../src/admin/files/where.js';
-import type { Job } from '../../../src/engine/durability/jobs/progress.js';
+import type { JobStatus } from '../../../src/engine/durability/jobs/progress.js';
 import { forgetJournals } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { readFile, writeFile } from '../../pool/pool-rig.js';
@@ -57,7 +57,7 @@ const status = (): Promise<StatusReport> => reportPool({ pool, name: 'p', mountp
 const blobsOf = async (ino: number): Promise<string[]> =>
   (await whereIs(pool, ino, 0)).blobs.map((blob) => `${blob.class} ${blob.code} on ${blob.shards.toSorted().join()}`);
 
-async function ended(kind: string): Promise<Job> {
+async function ended(kind: string): Promise<JobStatus> {
   await until(`the end of ${kind}`, async () => !pool.jobs.isActive(kind));
   return pool.jobs.status(kind);
 }

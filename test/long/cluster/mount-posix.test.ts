@@ -5,7 +5,7 @@
 import { chmod } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { mountsAt } from '../../../src/frontend/fuse/mount-table.js';
+import { listMountsAtPath } from '../../../src/frontend/fuse/mount-table.js';
 import { FAMILIES } from '../../posix/cases/index.js';
 import { nodeExceptions } from '../../posix/node-exceptions.js';
 import { runSuite } from '../../posix/suite.js';
@@ -28,7 +28,7 @@ void t.test('a forwarding mount', { skip: await cannotRun() }, async (t) => {
     limitMs: 1_800_000,
     mayFail: true,
   });
-  const mounted = until('it is mounted', async () => (await mountsAt(mountpoint)).length > 0, 200_000);
+  const mounted = until('it is mounted', async () => (await listMountsAtPath(mountpoint)).length > 0, 200_000);
   t.equal(await Promise.race([mounted, serving]), undefined);
   for (const folder of [pool.root, mountpoint]) await chmod(folder, 0o755);
   await runSuite(t, { name: 'a node', directory: mountpoint, agent, exceptions: nodeExceptions, every: 40 }, families);

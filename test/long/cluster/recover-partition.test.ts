@@ -3,7 +3,7 @@ import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { must } from '../../../src/base/assert.js';
 import { findRegistry } from '../../../src/cluster/registry/registry.js';
-import type { CheckResult } from '../../../src/pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../../src/pool/jobs/check-job.js';
 import {
   planClusterRecovery,
   recoverCluster,
@@ -89,7 +89,7 @@ t.test("a node's newer replica loses nothing, and an interrupted recovery is rep
   t.match(await recoverCluster(plans), { partitions: [{ lostBlobCount: 0, unknownBlobs: 0 }] });
   const pool = await partition.lead('b');
   t.ok((await getObject(pool, 'newer'))?.equals(large));
-  t.match(await runJob<CheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
+  t.match(await runJob<PoolCheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
 });
 
 t.test('a recovery refuses to make up an index', { skip }, async (t) => {

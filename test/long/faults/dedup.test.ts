@@ -9,7 +9,7 @@ import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import type { JobOptions } from '../../../src/engine/durability/jobs/job.js';
-import type { Job } from '../../../src/engine/durability/jobs/progress.js';
+import type { JobStatus } from '../../../src/engine/durability/jobs/progress.js';
 import type { JobAction } from '../../../src/pool/jobs/jobs.js';
 import { SEGMENT_DIRECTORY } from '../../../src/data/storage/format/segment-format.js';
 import { TestPool, until } from '../../support/pool.js';
@@ -25,7 +25,7 @@ const CRASHES = 4;
 const WAITING_RATE = 1;
 const WORKING_RATE = 4 * MiB;
 
-async function dedup({ root, name }: TestPool, action: JobAction, options: JobOptions = {}): Promise<Job> {
+async function dedup({ root, name }: TestPool, action: JobAction, options: JobOptions = {}): Promise<JobStatus> {
   const client = must(await ControlClient.connect(join(root, 'run', `${name}.sock`)), 'the daemon runs');
   return (await client.request({ verb: 'job', kind: 'dedup', action, options }).finally(() => client.close())).job;
 }

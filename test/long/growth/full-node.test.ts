@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { ROLLBACK_KEY } from '../../../src/cluster/api/keys.js';
-import { encodeRecord } from '../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../src/cluster/registry/records.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
@@ -51,7 +51,7 @@ t.test('nodes that can no longer hold a replica', { skip: lacksEtcd(), timeout: 
   });
 
   await t.test('a node that leaves a halted cluster keeps its replicas', async (t) => {
-    const value = encodeRecord({ partition: 0, source: 'the test', position: 1e6, epoch: 1 });
+    const value = encodeRegistryRecord({ partition: 0, source: 'the test', position: 1e6, epoch: 1 });
     await (await etcd.connect(CLUSTER)).transact([], [{ put: ROLLBACK_KEY, value }]);
     t.match(await second.ostraka(['cluster', 'leave', CLUSTER], true), { code: 0, stderr: /halted/ });
     t.equal((await last.report()).nodes.length, 3);

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { shellWord } from '../../../src/base/printable.js';
+import { shellWordForMessage } from '../../../src/base/printable.js';
 import type { Guest } from '../../support/guest/guest.js';
 
 /** native/setup.sh unpacks Debian's packages here. */
@@ -18,11 +18,11 @@ export function lacksNfsServer(): string | false {
 /** Installs the server's and the client's programs in the guest, and starts the helpers. */
 export async function installNfs(guest: Guest, exportLine: string): Promise<void> {
   await guest.shell(`
-    tar -c -C ${shellWord(PACKAGES)} --exclude ./usr/share . | tar -x -C / --keep-directory-symlink
+    tar -c -C ${shellWordForMessage(PACKAGES)} --exclude ./usr/share . | tar -x -C / --keep-directory-symlink
     id _rpc || useradd --system --badname _rpc
     printf '[exports]\\nrootdir=${SERVER_ROOT}\\n' >/etc/nfs.conf
     rm -rf /etc/nfs.conf.d /etc/exports.d
-    echo ${shellWord(exportLine.trim())} >/etc/exports
+    echo ${shellWordForMessage(exportLine.trim())} >/etc/exports
     modprobe -a nfsd nfsv3 nfsv4
     mkdir -p /run/rpcbind /var/lib/nfs/rpc_pipefs
     mount -t nfsd nfsd /proc/fs/nfsd

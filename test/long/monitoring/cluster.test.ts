@@ -12,7 +12,7 @@ import { mainProgram, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { COMMAND_AS_LEADER } from '../../../src/cluster/registry/node-session.js';
-import { encodeRecord } from '../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../src/cluster/registry/records.js';
 
 const SECOND = `${CLUSTER}.1`;
 const WAIT_MS = 240_000;
@@ -128,7 +128,7 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     t.match(await all('status', CLUSTER, '--check'), { code: 7, stdout: /"node2" is offline.*degraded/s });
     // A command that holds the partition keeps every node from leading it.
     const kv = await etcd.connect(CLUSTER);
-    const held = { put: leaderKey(1), value: encodeRecord({ node: COMMAND_AS_LEADER, pid: null }) };
+    const held = { put: leaderKey(1), value: encodeRegistryRecord({ node: COMMAND_AS_LEADER, pid: null }) };
     do await kv.transact([], [{ delete: held.put }]);
     while (!(await kv.transact([{ key: held.put, createRevision: 0 }], [held])).succeeded);
     await alerted('node-offline', 1);

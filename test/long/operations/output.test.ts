@@ -6,7 +6,7 @@ import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { shellWord } from '../../../src/base/printable.js';
+import { shellWordForMessage } from '../../../src/base/printable.js';
 import { snakeCase } from '../../../src/base/values/snake-case.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { mainProgram, TestPool } from '../../support/pool.js';
@@ -34,7 +34,7 @@ function faultsOf(value: unknown): string[] {
  * Runs the command on a terminal of 80 columns, and returns what it showed, without the sequences that redraw a bar.
  */
 async function onTerminal(pool: TestPool, args: readonly string[]): Promise<string> {
-  const command = `stty cols 80; ${[process.execPath, mainProgram, ...args].map(shellWord).join(' ')}`;
+  const command = `stty cols 80; ${[process.execPath, mainProgram, ...args].map(shellWordForMessage).join(' ')}`;
   const { stdout } = await run('script', ['-qec', command, '/dev/null'], {
     env: { ...pool.env, SHELL: '/bin/bash' },
     mayFail: true,

@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import type { Load } from '../../../src/frontend/s3/api/load.js';
+import type { ServerLoad } from '../../../src/frontend/s3/api/load.js';
 import { FLOOD_SIZE, Flood } from '../../support/flood/flood.js';
 import { Legitimate, noTimings } from '../../support/flood/legitimate.js';
 import { until } from '../../support/pool.js';
@@ -16,12 +16,12 @@ const cases = [
   {
     name: 'with the default limits',
     s3Arguments: [],
-    enough: ({ refusals }: Load) => refusals.timeout + refusals.connections >= 1000,
+    enough: ({ refusals }: ServerLoad) => refusals.timeout + refusals.connections >= 1000,
   },
   {
     name: 'with fewer connections than the flood wants',
     s3Arguments: ['--limit', 'connections=2000'],
-    enough: ({ refusals }: Load) => refusals.connections + refusals.address_connections >= 2 * FLOOD_SIZE.slow,
+    enough: ({ refusals }: ServerLoad) => refusals.connections + refusals.address_connections >= 2 * FLOOD_SIZE.slow,
   },
 ];
 

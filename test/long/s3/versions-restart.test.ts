@@ -6,7 +6,7 @@ import { mkdir, stat, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { reachDaemon } from '../../../src/admin/socket/control-client.js';
-import { foldersOf } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../../src/pool/config/folders.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { sleep, TestPool } from '../../support/pool.js';
 import type { VersionReport } from '../../../src/admin/versions/operations.js';
@@ -15,7 +15,7 @@ t.test('a version that is deleted during a restart leaves the mount', async (t) 
   const pool = await TestPool.create(t);
   await pool.mount();
   await pool.ostraka(['bucket', 'create', pool.name, 'docs', '--versioning']);
-  const folders = foldersOf(pool.env, 0);
+  const folders = resolveUserFolders(pool.env, 0);
   const definition = await readDefinition(folders, pool.name);
   // The command would start too slowly to meet the moment in which the mount is away.
   const deleted = async ({ key, id }: VersionReport): Promise<boolean> => {

@@ -3,7 +3,7 @@ import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { sourceKeys, withCurrentLast } from '../../../src/copies/migration/listings.js';
-import { Source } from '../../../src/copies/migration/source.js';
+import { MigrationSource } from '../../../src/copies/migration/source.js';
 import { migrate } from '../../copies/migration/support.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
@@ -67,7 +67,7 @@ t.test('SeaweedFS', { skip: lacksS3Program('weed'), timeout: 900_000 }, async (t
       }
       await client.send(new s3.PutObjectCommand({ Bucket, Key, Body: Buffer.alloc(at + 1) }));
     }
-    const source = await Source.open({ from: endpoint, credentials }, systemClock, abort.signal);
+    const source = await MigrationSource.open({ from: endpoint, credentials }, systemClock, abort.signal);
     const from = { source, name: Bucket, isVersioned: true };
     const expected = [...new Set(keys)].map(
       (key) => `${key}: ${keys.flatMap((each, at) => (each === key ? at + 1 : [])).join()}`,

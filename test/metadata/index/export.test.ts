@@ -10,13 +10,13 @@ import { packageRoot } from '../../../src/base/package-root.js';
 import { exportRows, ExportReader } from '../../../src/metadata/index/export.js';
 import {
   encodeChunk,
-  encodeHeader,
-  encodeTrailer,
+  encodeExportHeader,
+  encodeExportTrailer,
   chain,
   type ExportAbout,
 } from '../../../src/metadata/index/export-format.js';
-import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
-import { compareKeys, keyOf } from '../../../src/metadata/index/kv/keys.js';
+import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
+import { compareKeys, startKey } from '../../../src/metadata/index/kv/keys.js';
 
 const about: ExportAbout = {
   poolId: '00112233445566778899aabbccddeeff',
@@ -33,7 +33,7 @@ async function* pieces(bytes: Buffer, size = 1000): AsyncGenerator<Buffer> {
 
 /** A view of plain rows. */
 const viewOf = (rows: readonly Row[]) => ({
-  scan: async ({ start, end, limit }: Range): Promise<Row[]> =>
+  scan: async ({ start, end, limit }: IndexRange): Promise<Row[]> =>
     rows.filter(({ key }) => compareKeys(key, start) >= 0 && compareKeys(key, end) < 0).slice(0, limit),
 });
 
@@ -53,7 +53,7 @@ async function imported(bytes: Buffer, size?: number): Promise<{ about: ExportAb
 function randomRows(count: number): Row[] {
   const random = seededRandom(5);
   return Array.from({ length: count }, (_, index) => ({
-    key: keyOf(index < count / 2 ? 9 : 10)
+    key: startKey(index < count / 2 ? 9 : 10)
       .number(index)
       .end(),
     value: Buffer.alloc(random.below(40) === 0 ? random.below(60_000) : random.below(90), Buffer.from(random.bytes(7))),
@@ -78,7 +78,7 @@ t.test('back and forth, over many chunks', async (t) => {
 t.test('large rows are compressed a few at a time: the event loop waits for it', async (t) => {
   const random = seededRandom(6);
   const rows = Array.from({ length: 100 }, (_, index) => ({
-    key: keyOf(9).number(index).end(),
+    key: startKey(9).number(index).end(),
     value: Buffer.from(random.bytes(60_000)),
   }));
   let most = 0;
@@ -95,7 +95,12 @@ t.test('golden export', async (t) => {
   const first = encodeChunk(rows.slice(0, 2), false);
   const second = encodeChunk(rows.slice(2), false);
   const chained = chain(chain(Buffer.alloc(16), first.checksum), second.checksum);
-  const bytes = Buffer.concat([encodeHeader(about), first.bytes, second.bytes, encodeTrailer(2, 3, chained)]);
+  const bytes = Buffer.concat([
+    encodeExportHeader(about),
+    first.bytes,
+    second.bytes,
+    encodeExportTrailer(2, 3, chained),
+  ]);
   const golden = readFileSync(join(packageRoot, 'test/golden/index-export.hex'), 'utf8').replace(/\s/g, '');
   t.equal(bytes.toString('hex'), golden);
   t.same((await imported(Buffer.from(golden, 'hex'))).rows, rows);
@@ -117,7 +122,7 @@ t.test('damage is found wherever it is', async (t) => {
   await t.rejects(imported(Buffer.concat([bytes, Buffer.from([0])])), bad, 'something follows');
   // Whole chunks, each good for itself.
   const all = await exported(randomRows(3000));
-  const header = encodeHeader(about).length;
+  const header = encodeExportHeader(about).length;
   const chunk = 32 + all.readUInt32LE(header + 12);
   await t.rejects(
     imported(Buffer.concat([all.subarray(0, header), all.subarray(header + chunk)])),

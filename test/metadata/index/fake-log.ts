@@ -9,7 +9,7 @@ import { createIndexStore } from '../../../src/metadata/index/log-index.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
 import { emptyPoint } from '../../../src/metadata/index/kv/point.js';
 import type { QuorumLog, VoterStatus } from '../../../src/metadata/quorum/api/quorum-log.js';
-import { encodeRecord } from '../../../src/metadata/quorum/format/record.js';
+import { encodeLogRecord } from '../../../src/metadata/quorum/format/record.js';
 import type { EntryKind, LogEntry, LogPoint, WorkingReplica } from '../../../src/metadata/quorum/api/state-machine.js';
 
 /** The entry that follows `before`. Copies the payload. */
@@ -19,7 +19,7 @@ export function nextEntry(
   epoch = Math.max(1, before.epoch),
   kind: EntryKind = 'data',
 ): LogEntry {
-  return encodeRecord(before, epoch, kind, kind === 'data' ? 0 : before.position, payload);
+  return encodeLogRecord(before, epoch, kind, kind === 'data' ? 0 : before.position, payload);
 }
 
 export class FakeLog implements QuorumLog {

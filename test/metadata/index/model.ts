@@ -4,7 +4,7 @@
 import type { Random } from '../../../src/base/async/clock.js';
 import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
 import { decodeWrites } from '../../../src/metadata/index/kv/entry.js';
-import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
 
 export class Model {
   readonly rows = new Map<string, Buffer>();
@@ -19,7 +19,7 @@ export class Model {
     return this.rows.get(Buffer.from(key).toString('hex'));
   }
 
-  scan({ start, end, limit, reverse }: Range): Row[] {
+  scan({ start, end, limit, reverse }: IndexRange): Row[] {
     const found = [...this.rows]
       .map(([name, value]) => ({ key: Buffer.from(name, 'hex'), value }))
       .filter(({ key }) => Buffer.compare(key, start) >= 0 && Buffer.compare(key, end) < 0)
@@ -42,7 +42,7 @@ export class Model {
 }
 
 /** Everything there is. */
-export const everything: Range = { start: Buffer.alloc(0), end: Buffer.alloc(8, 0xff), limit: 16_384 };
+export const everything: IndexRange = { start: Buffer.alloc(0), end: Buffer.alloc(8, 0xff), limit: 16_384 };
 
 /** Rows in a form that a failing test can show. */
 export function shown(rows: readonly Row[]): string[] {
@@ -65,7 +65,7 @@ export function randomValue(random: Random): Buffer {
   return Buffer.alloc(bytes, Buffer.from(random.bytes(7)));
 }
 
-export function randomRange(random: Random): Range {
+export function randomRange(random: Random): IndexRange {
   const [start, end] = [randomKey(random), randomKey(random)].sort((a, b) => Buffer.compare(a, b));
   return {
     start: start ?? Buffer.alloc(0),

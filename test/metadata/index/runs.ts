@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.js';
 import type { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
 import { emptyPoint } from '../../../src/metadata/index/kv/point.js';
-import { encodeRecord } from '../../../src/metadata/quorum/format/record.js';
+import { encodeLogRecord } from '../../../src/metadata/quorum/format/record.js';
 import type { DurableReplica, LogEntry, LogPoint, LogRun } from '../../../src/metadata/quorum/api/state-machine.js';
 import { BLOCK_BYTES } from '../../../src/metadata/quorum/format/voter-format.js';
 
@@ -24,7 +24,7 @@ export function writtenRun(disk: Disk, from: LogPoint, entries: readonly LogEntr
   let writes = 0;
   let inWrite = 0;
   for (const [index, { point, kind, payload }] of entries.entries()) {
-    const record = encodeRecord(at, point.epoch, kind, kind === 'data' ? 0 : at.position, payload, cipher);
+    const record = encodeLogRecord(at, point.epoch, kind, kind === 'data' ? 0 : at.position, payload, cipher);
     at = record.point;
     parts.push(record.bytes);
     bytes += record.bytes.length;

@@ -9,10 +9,10 @@ import { must } from '../../../src/base/assert.js';
 import type { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
 import { checksum } from '../../../src/base/native/checksums.js';
 import { packageRoot } from '../../../src/base/package-root.js';
-import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
 import { chain } from '../../../src/metadata/index/export-format.js';
 import { exportRows, ExportReader } from '../../../src/metadata/index/export.js';
-import { compareKeys, keyOf } from '../../../src/metadata/index/kv/keys.js';
+import { compareKeys, startKey } from '../../../src/metadata/index/kv/keys.js';
 import { otherKeys, testCipher, testKeys } from '../../base/crypto/ciphers.js';
 
 const about = {
@@ -25,13 +25,13 @@ const about = {
 };
 /** Each of them fills a chunk. */
 const LARGE = [1, 2, 3].map((number) => ({
-  key: keyOf(9).number(number).end(),
+  key: startKey(9).number(number).end(),
   value: Buffer.alloc(70_000, 'secret'),
 }));
 
 /** Returns the header, the chunks and the trailer. */
 async function exported(rows: readonly Row[], cipher: MessageCipher | undefined): Promise<Buffer[]> {
-  const scan = ({ start }: Range): Row[] => rows.filter(({ key }) => compareKeys(key, start) >= 0);
+  const scan = ({ start }: IndexRange): Row[] => rows.filter(({ key }) => compareKeys(key, start) >= 0);
   const parts: Buffer[] = [];
   for await (const part of exportRows({ scan }, about, () => Promise.resolve(), cipher)) parts.push(part);
   return parts;

@@ -1,6 +1,6 @@
 /** Generates a history that is the same in every process, because each entry depends only on its position. */
 import { seededRandom } from '../../../src/base/async/clock.js';
-import { keyOf } from '../../../src/metadata/index/kv/keys.js';
+import { startKey } from '../../../src/metadata/index/kv/keys.js';
 import type { LogEntry, LogPoint } from '../../../src/metadata/quorum/api/state-machine.js';
 import { nextEntry } from './fake-log.js';
 import { payloadOf, type Write } from './payload.js';
@@ -13,7 +13,7 @@ export function seededEntry(before: LogPoint): LogEntry {
     const number = random.below(5000);
     const bytes = random.below(30) === 0 ? random.below(20_000) : random.below(150);
     const value = random.below(4) === 0 ? undefined : Buffer.alloc(bytes, Buffer.from(random.bytes(5)));
-    writes.set(number, { key: keyOf(1).number(number).end(), value });
+    writes.set(number, { key: startKey(1).number(number).end(), value });
   }
   const sorted = [...writes].sort(([a], [b]) => a - b).map(([, write]) => write);
   return nextEntry(before, payloadOf(sorted));

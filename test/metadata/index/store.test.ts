@@ -6,10 +6,10 @@ import { OperatingError } from '../../../src/base/errors.js';
 import { LOG_ENTRY_BYTES_MAX } from '../../../src/base/limits.js';
 import type { Transaction } from '../../../src/metadata/index/api/index-store.js';
 import { decodeWrites } from '../../../src/metadata/index/kv/entry.js';
-import { keyOf } from '../../../src/metadata/index/kv/keys.js';
+import { startKey } from '../../../src/metadata/index/kv/keys.js';
 import { createFakeIndex } from './fake-log.js';
 
-const key = (number: number): Buffer => keyOf(1).number(number).end();
+const key = (number: number): Buffer => startKey(1).number(number).end();
 const text = (value: Buffer | undefined): string | undefined => value?.toString();
 
 t.test('a transaction is one log entry; one that only reads is none', async (t) => {

@@ -2,11 +2,11 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { acknowledgementsFor } from '../../../src/data/disk/identity/voters.js';
+import { acknowledgementsNeeded } from '../../../src/data/disk/identity/voters.js';
 import { journalMemory, memoryJournal } from '../../../src/metadata/quorum/files/journal.js';
 import { initialiseVoters } from '../../../src/metadata/quorum/open.js';
 import type { QuorumLog } from '../../../src/metadata/quorum/api/quorum-log.js';
-import { readRecords, readVoter } from '../../../src/metadata/quorum/files/voter-reader.js';
+import { readLogRecords, readVoter } from '../../../src/metadata/quorum/files/voter-reader.js';
 import { RECOVERY_ATTEMPTS_MAX, VOTER_RETRY_MS } from '../../../src/metadata/quorum/limits.js';
 import { MemoryWorking } from './memory-machine.js';
 import { poolId, put, quiet, settle, World } from './world.js';
@@ -234,7 +234,7 @@ void t.test(
       if (number % 100 === 99) await log.durable(log.head.position);
     }
     const { table } = await image(world, 1);
-    const records = await readRecords(world.openDisk(1), table, from, table.lastPosition, Infinity);
+    const records = await readLogRecords(world.openDisk(1), table, from, table.lastPosition, Infinity);
     t.same(
       records.filter(({ kind }) => kind === 'data').map(({ payload }) => Buffer.from(payload).toString()),
       texts,
@@ -450,12 +450,12 @@ void t.test('a directory of another pool or voter is not taken for the own', asy
 });
 
 void t.test('how many must acknowledge', (t) => {
-  t.equal(acknowledgementsFor(1, 0), 1);
-  t.equal(acknowledgementsFor(2, 1), 2);
-  t.equal(acknowledgementsFor(3, 1), 2);
-  t.equal(acknowledgementsFor(3, 2), 3);
-  t.equal(acknowledgementsFor(3, 4), 3);
-  t.equal(acknowledgementsFor(4, 1), 3);
-  t.equal(acknowledgementsFor(5, 2), 3);
+  t.equal(acknowledgementsNeeded(1, 0), 1);
+  t.equal(acknowledgementsNeeded(2, 1), 2);
+  t.equal(acknowledgementsNeeded(3, 1), 2);
+  t.equal(acknowledgementsNeeded(3, 2), 3);
+  t.equal(acknowledgementsNeeded(3, 4), 3);
+  t.equal(acknowledgementsNeeded(4, 1), 3);
+  t.equal(acknowledgementsNeeded(5, 2), 3);
   t.end();
 });

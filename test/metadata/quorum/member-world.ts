@@ -4,12 +4,12 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
-import { isNewer, type Member, type Membership } from '../../../src/data/disk/identity/membership.js';
+import { isNewer, type PoolMember, type Membership } from '../../../src/data/disk/identity/membership.js';
 import type { Fence, MembershipWriter } from '../../../src/data/disk/identity/membership-writer.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';
 import { createSuperblock, readSuperblock, updateSuperblock } from '../../../src/data/disk/identity/superblock-file.js';
 import { decodeSlot, SUPERBLOCK_FILE } from '../../../src/data/disk/identity/superblock.js';
-import { votersOf } from '../../../src/metadata/quorum/change-membership.js';
+import { describeVoters } from '../../../src/metadata/quorum/change-membership.js';
 import { initialiseVoters } from '../../../src/metadata/quorum/open.js';
 import type { OpenedLog } from '../../../src/metadata/quorum/api/quorum-log.js';
 import { intact, type Variant } from './mutants.js';
@@ -49,7 +49,7 @@ export class MemberWorld extends World {
   /** @param voters of the disks 1 … `count`, at first */
   static async make(count: number, voters: readonly number[]): Promise<MemberWorld> {
     const world = new MemberWorld(count);
-    const members = world.voters.map((number): Member => ({
+    const members = world.voters.map((number): PoolMember => ({
       number,
       id: world.medium(number).id,
       role: 'data',
@@ -104,7 +104,7 @@ export class MemberWorld extends World {
     for (const disk of there.values()) await updateSuperblock(disk, membership).catch(() => undefined);
     this.disks = new OpenDisks(membership, there, this.variant);
     for (const disk of there.values()) this.disks.writer.saw((await readSuperblock(disk)).membership);
-    const { voters, acknowledgements } = votersOf(membership);
+    const { voters, acknowledgements } = describeVoters(membership);
     const options = {
       voters: voters.map((number) => ({ number, disk: there.get(number) })),
       acknowledgements,

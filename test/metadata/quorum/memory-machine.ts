@@ -5,7 +5,7 @@
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
-import { readRun } from '../../../src/metadata/quorum/files/log-run.js';
+import { readLogRun } from '../../../src/metadata/quorum/files/log-run.js';
 import type {
   DurableReplica,
   LogEntry,
@@ -96,7 +96,7 @@ export class MemoryDurable implements DurableReplica {
 
   async apply(run: LogRun): Promise<void> {
     assert(!this.closed, 'closed');
-    const entries = await readRun(run);
+    const entries = await readLogRun(run);
     await this.store.held;
     if (entries.length > this.store.batchEntriesMax) {
       throw new OperatingError('ENOSPC', 'injected: no room for the journal');

@@ -10,7 +10,7 @@ import type { SimulatedDisk, SimulatedOperation } from '../../support/simulated/
 import type { Survival } from '../../support/simulated/file.js';
 import { SimulatedMachine } from '../../support/simulated/machine.js';
 import type { SimulatedMedium } from '../../support/simulated/medium.js';
-import { acknowledgementsFor } from '../../../src/data/disk/identity/voters.js';
+import { acknowledgementsNeeded } from '../../../src/data/disk/identity/voters.js';
 import { journalMemory, memoryJournal } from '../../../src/metadata/quorum/files/journal.js';
 import { initialiseVoters } from '../../../src/metadata/quorum/open.js';
 import type { OpenedLog, QuorumLog, QuorumOptions } from '../../../src/metadata/quorum/api/quorum-log.js';
@@ -148,7 +148,7 @@ export class World {
         number,
         disk: missing.includes(number) ? undefined : this.openDisk(number),
       })),
-      acknowledgements: acknowledgementsFor(this.voterCount, this.losses),
+      acknowledgements: acknowledgementsNeeded(this.voterCount, this.losses),
       working: this.working,
       replicas: this.replicas,
       journal: memoryJournal(this.journal, { poolId, bootId: String(this.boot) }),

@@ -5,7 +5,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { shellWord } from '../../../src/base/printable.js';
+import { shellWordForMessage } from '../../../src/base/printable.js';
 import { TestPool, until } from '../../support/pool.js';
 import { freePort } from '../../support/ports.js';
 import { claim, HANG_MS } from '../claims.js';
@@ -103,7 +103,7 @@ export class FarServer {
     const folders = ['CONFIG', 'STATE', 'RUN'].map((kind) => `OSTRAKA_${kind}_DIR`);
     const variables = folders.map((name) => `${name}=${this.pool.env[name]}`);
     const command = words`env ${variables} ${process.execPath} ${this.world.program} backup serve far`;
-    const script = `#!/bin/sh\nexec ${command.map(shellWord).join(' ')}\n`;
+    const script = `#!/bin/sh\nexec ${command.map(shellWordForMessage).join(' ')}\n`;
     await mkdir(this.world.programs);
     await writeFile(join(this.world.programs, 'ssh'), script, { mode: 0o755 });
   }

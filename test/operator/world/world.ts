@@ -1,12 +1,12 @@
 /** A mounted pool with its servers, clients and surroundings. Actions prepare and observe it through its socket. */
 import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename } from 'node:path';
-import type { Fields } from '../../../src/admin/api/operation.js';
+import type { RequestFields } from '../../../src/admin/api/operation.js';
 import { operations, type AnswerOf, type InputOf, type Verb } from '../../../src/admin/operations.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { scopeNames } from '../../../src/admin/tokens/scope.js';
 import { must } from '../../../src/base/assert.js';
-import { foldersOf, ownUid, poolPaths, type Folders } from '../../../src/pool/config/folders.js';
+import { resolveUserFolders, ownUid, poolPaths, type Folders } from '../../../src/pool/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../../src/pool/config/pool-definition.js';
 import { certificate } from '../../base/net/rig.js';
 import { expect } from '../../simulation/violation.js';
@@ -67,7 +67,7 @@ export class World implements Machine {
     private readonly seed: number,
     readonly log: (line: string) => void,
   ) {
-    this.folders = foldersOf(pool.env, ownUid());
+    this.folders = resolveUserFolders(pool.env, ownUid());
     this.programs = pool.scratch('bin');
     this.clients = new Clients(this, new Dice(`clients ${seed}`));
     this.documents = new Documents(pool.at('docs'));
@@ -174,7 +174,7 @@ export class World implements Machine {
     this.#socket ??= ControlClient.connect(poolPaths(this.folders, this.pool.name).socket);
     const socket = await this.#socket;
     expect(socket?.isOpen === true, 'progress', 'the daemon is gone');
-    const { operation, request } = operations.parse({ verb, ...(fields as Fields) });
+    const { operation, request } = operations.parse({ verb, ...(fields as RequestFields) });
     const { steps } = operation;
     let total = await socket.forward(request);
     let next = steps?.next(total, request);

@@ -1,7 +1,7 @@
 /** Tests the choice of code and voters for each number of disks. */
 import t from 'tap';
 import { formatCode, parseCode } from '../../../src/base/values/code.js';
-import { checkCode, defaultCode, planVoters } from '../../../src/pool/config/code.js';
+import { checkCodeFitsDisks, defaultCode, planVoters } from '../../../src/pool/config/code.js';
 
 const none = (count: number): undefined[] => Array.from({ length: count }, () => undefined);
 
@@ -23,18 +23,18 @@ t.test('parsing', async (t) => {
 
 t.test('too few disks', async (t) => {
   t.throws(() => {
-    checkCode({ k: 4, m: 2 }, none(5));
+    checkCodeFitsDisks({ k: 4, m: 2 }, none(5));
   }, /needs 6 disks, and 5 are given/);
-  checkCode({ k: 4, m: 2 }, none(6));
+  checkCodeFitsDisks({ k: 4, m: 2 }, none(6));
 });
 
 t.test('zones', async (t) => {
-  checkCode({ k: 4, m: 2 }, ['a', 'a', 'b', 'b', 'c', 'c']);
+  checkCodeFitsDisks({ k: 4, m: 2 }, ['a', 'a', 'b', 'b', 'c', 'c']);
   t.throws(() => {
-    checkCode({ k: 4, m: 2 }, ['a', 'a', 'a', 'b', 'b', 'b']);
+    checkCodeFitsDisks({ k: 4, m: 2 }, ['a', 'a', 'a', 'b', 'b', 'b']);
   }, /room for 4 of the 6 shards/);
-  checkCode({ k: 4, m: 2 }, ['a', 'a', 'a', undefined, undefined, undefined, undefined]);
-  checkCode({ k: 2, m: 0 }, ['a', 'a']);
+  checkCodeFitsDisks({ k: 4, m: 2 }, ['a', 'a', 'a', undefined, undefined, undefined, undefined]);
+  checkCodeFitsDisks({ k: 2, m: 0 }, ['a', 'a']);
 });
 
 t.test('voters', async (t) => {

@@ -6,7 +6,7 @@ import t, { type Test } from 'tap';
 import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
-import { createPool, type Created } from '../../../src/pool/offline/create-pool.js';
+import { createPool, type CreatedPool } from '../../../src/pool/offline/create-pool.js';
 import { importPool } from '../../../src/admin/offline/import-pool.js';
 import { inspectDisk } from '../../../src/pool/members/inspect.js';
 import { definedPools, readDefinition, writeDefinition } from '../../../src/pool/config/pool-definition.js';
@@ -45,7 +45,7 @@ function failSync(t: Test, more: Partial<typeof fs> = {}, code = 'EIO'): void {
 }
 
 /** A second pool, on a new folder. */
-async function makeAnother({ root, folders }: PoolRig, folder: string): Promise<Created> {
+async function makeAnother({ root, folders }: PoolRig, folder: string): Promise<CreatedPool> {
   const disk = join(root, folder);
   await fs.mkdir(disk);
   return createPool({ folders, name: 'another', disks: [disk], code: undefined, witnesses: [], zones: [] });

@@ -1,9 +1,9 @@
 /** Tests which values the settings accept, and how they are displayed. */
 import t from 'tap';
-import { defaultSettings, effectiveSettings, settingKey, settingKeys } from '../../../src/pool/config/settings.js';
+import { defaultSettings, effectiveSettings, findSetting, settingKeys } from '../../../src/pool/config/settings.js';
 
 t.test('values', async (t) => {
-  const parse = (key: string, text: string) => settingKey(key).parse(text);
+  const parse = (key: string, text: string) => findSetting(key).parse(text);
   t.same(parse('durability', 'close'), { durability: 'close' });
   t.same(parse('commit-interval', '500ms'), { commitIntervalMs: 500 });
   t.same(parse('commit-interval', '2'), { commitIntervalMs: 2000 });
@@ -22,18 +22,18 @@ t.test('values', async (t) => {
   ] as const) {
     t.throws(() => parse(key, text), { code: 'EINVAL' }, `${key}=${text}`);
   }
-  t.throws(() => settingKey('colour'), { code: 'EINVAL' });
+  t.throws(() => findSetting('colour'), { code: 'EINVAL' });
 });
 
 t.test('shown as it can be given', async (t) => {
   for (const key of settingKeys) {
     t.equal(key.parse(key.format(defaultSettings))[key.field], defaultSettings[key.field], key.key);
   }
-  t.equal(settingKey('read-cache').format(effectiveSettings({ readCacheBytes: 5 * 1024 ** 2 })), '5MiB');
+  t.equal(findSetting('read-cache').format(effectiveSettings({ readCacheBytes: 5 * 1024 ** 2 })), '5MiB');
 });
 
 t.test('rebuild-after takes ordinary spellings, and prints what it reads again', async (t) => {
-  const key = settingKey('rebuild-after');
+  const key = findSetting('rebuild-after');
   const shown = (text: string): string => key.format(effectiveSettings(key.parse(text)));
   t.same(['1 Hour', '1h30m', '2w', '90', '1.5s', 'OFF', 'never'].map(shown), [
     '1h',

@@ -3,11 +3,11 @@ import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { CheckResult } from '../../../src/pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import type { FullScrubResult } from '../../../src/engine/durability/metadata/full-scrub.js';
 import type { MetadataReport } from '../../../src/engine/durability/metadata/report.js';
-import type { Job } from '../../../src/engine/durability/jobs/progress.js';
+import type { JobStatus } from '../../../src/engine/durability/jobs/progress.js';
 import { REPLICA_CHECK_BYTES_MAX } from '../../../src/metadata/index/limits.js';
 import { until } from '../../support/pool.js';
 import { caller, PoolRig } from '../pool-rig.js';
@@ -83,7 +83,7 @@ export class Scene {
     );
   }
 
-  async run(kind: string, options = {}): Promise<Job> {
+  async run(kind: string, options = {}): Promise<JobStatus> {
     const { jobs } = this.pool;
     await jobs.start(kind, options);
     await until(`${kind} ends`, () => Promise.resolve(!jobs.isActive(kind)), LIMIT_MS, 20);
@@ -95,8 +95,8 @@ export class Scene {
     return { state, ...must((result as FullScrubResult).metadata, 'it is reported') };
   }
 
-  async check(repair = false): Promise<CheckResult> {
-    return (await this.run('check', { repair })).result as CheckResult;
+  async check(repair = false): Promise<PoolCheckResult> {
+    return (await this.run('check', { repair })).result as PoolCheckResult;
   }
 }
 

@@ -7,7 +7,7 @@ import { Supervisor } from '../../../src/base/tasks/supervisor.js';
 import { DEFAULT_BUDGET, NO_BUDGET } from '../../../src/pool/jobs/snapshot-budget.js';
 import { NO_SCHEDULE, timeName } from '../../../src/pool/jobs/snapshot-schedule.js';
 import { type InheritedSchedule, scheduleKey, SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
-import { decodeSetting, encodeSetting, settingKey } from '../../../src/metadata/index/schema/pool-rows.js';
+import { decodeSetting, encodeSetting, settingRowKey } from '../../../src/metadata/index/schema/pool-rows.js';
 import type { Snapshot } from '../../../src/engine/namespace/api/snapshots.js';
 import { indexAfter } from '../../engine/namespace/fixture.js';
 
@@ -186,7 +186,7 @@ t.test('a schedule that cannot be read deletes nothing, and can be turned off', 
   const scene = await started({ hourly: 2 });
   await scene.advance(HOUR);
   await scene.index.transact(async (tx) => {
-    tx.put(settingKey('snapshot-schedule'), encodeSetting('hourly=1 fortnightly=4'));
+    tx.put(settingRowKey('snapshot-schedule'), encodeSetting('hourly=1 fortnightly=4'));
   });
   await scene.advance(HOUR);
   t.match([scene.names.length, scene.scheduler.task.failure?.message], [2, /damaged/]);
@@ -228,7 +228,7 @@ t.test('a new schedule gets a budget, in a row of its own', async (t) => {
 t.test('a budget that cannot be read is replaced only as a whole', async (t) => {
   const { scheduler, index } = await started({ daily: 5 });
   await index.transact(async (tx) => {
-    tx.put(settingKey('snapshot-budget'), encodeSetting('max-history=half'));
+    tx.put(settingRowKey('snapshot-budget'), encodeSetting('max-history=half'));
   });
   await scheduler.change({ daily: 6 });
   await t.rejects(scheduler.change({}, { min_free: '5%' }), /damaged/);

@@ -3,7 +3,7 @@ import t from 'tap';
 import { DAY_SECONDS as DAY, MiB } from '../../../src/base/limits.js';
 import {
   DEFAULT_BUDGET,
-  excessOf,
+  budgetExcess,
   formatBudget,
   isNearBudget,
   NO_BUDGET,
@@ -48,7 +48,7 @@ t.test('history is near the budget before it exceeds it', async (t) => {
     historyBytes: historyMiB * MiB,
     freeBytes: freeMiB * MiB,
   });
-  t.same(excessOf(DEFAULT_BUDGET, use(60, 20)), { overLimitBytes: 10 * MiB, underFloorBytes: -5 * MiB });
+  t.same(budgetExcess(DEFAULT_BUDGET, use(60, 20)), { overLimitBytes: 10 * MiB, underFloorBytes: -5 * MiB });
   const near = [use(39, 21), use(41, 50), use(1, 19)].map((each) => isNearBudget(DEFAULT_BUDGET, each));
   t.same(near, [false, true, true]);
   t.notOk(isNearBudget(NO_BUDGET, use(100, 0)));

@@ -4,7 +4,7 @@ import { DAY_MS } from '../../../src/base/limits.js';
 import { must } from '../../../src/base/assert.js';
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { ruleOf, type RuleArguments } from '../../../src/cli/commands/s3/lifecycle-options.js';
+import { buildRule, type RuleArguments } from '../../../src/cli/commands/s3/lifecycle-options.js';
 import type { LifecycleAction } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { DOUBT_MS } from '../../../src/engine/namespace/transactions/clock-watch.js';
 import { LifecycleService, RETRY_MS } from '../../../src/pool/lifecycle/lifecycle-service.js';
@@ -67,7 +67,7 @@ class Rig {
       {
         verb: 'lifecycle-set',
         bucket: 'photos',
-        document: JSON.stringify({ Rules: [ruleOf(id, options)] }),
+        document: JSON.stringify({ Rules: [buildRule(id, options)] }),
         merge: true,
       },
     );
@@ -156,8 +156,8 @@ t.test('an old file stays while the mount is writing it', async (t) => {
 });
 
 t.test('options that would delete more than they say are refused', async (t) => {
-  t.throws(() => ruleOf('cold', { transitionNoncurrent: ['30d:ARCHIVE'], keepNoncurrent: '3' }), /would remove/);
-  t.throws(() => ruleOf('unset', { prefix: '', expire: '30d' }), /not a valid value for --prefix/);
+  t.throws(() => buildRule('cold', { transitionNoncurrent: ['30d:ARCHIVE'], keepNoncurrent: '3' }), /would remove/);
+  t.throws(() => buildRule('unset', { prefix: '', expire: '30d' }), /not a valid value for --prefix/);
 });
 
 t.test('noncurrent versions age from their replacement, and markers go last', async (t) => {
@@ -257,7 +257,7 @@ t.test('uploads are aborted, and a dry run changes nothing', async (t) => {
   }
   await rig.objects.put('up/file');
   const position = rig.objects.pool.index.headPosition;
-  const document = JSON.stringify({ Rules: [ruleOf('new', { expire: '1d' })] });
+  const document = JSON.stringify({ Rules: [buildRule('new', { expire: '1d' })] });
   const dryRun = { document, atMs: START_MS + 2 * DAY_MS };
   t.match((await askHost({ lifecycle: service }, { verb: 'lifecycle-run', bucket: 'photos', dryRun })).actions, [
     { action: 'expire', key: 'up/file', rule: 'new' },

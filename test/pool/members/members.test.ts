@@ -25,7 +25,7 @@ import { inspectDisk } from '../../../src/pool/members/inspect.js';
 import { nextVoterStep } from '../../../src/pool/members/voter-placement.js';
 import { openPool } from '../../../src/pool/open-pool.js';
 import { measureDisks } from '../../../src/engine/durability/survey/survey.js';
-import type { Member, Membership } from '../../../src/data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../../src/data/disk/identity/membership.js';
 import { openNativeDirectory } from '../../../src/data/disk/device/native-disk.js';
 import { promiseName, voterPath } from '../../../src/metadata/quorum/format/voter-format.js';
 import { forgetJournals } from '../../support/janitor.js';
@@ -370,7 +370,7 @@ t.test('what a process that died left is finished by the next one', async (t) =>
   let { pool } = await rig.open();
   // As after a crash between the change that gives a disk up and the move of its vote.
   const { membership } = pool.diskSet;
-  const failed = membership.members.map((member): Member =>
+  const failed = membership.members.map((member): PoolMember =>
     member.number === 3 ? { ...member, state: 'failed' } : member,
   );
   await pool.diskSet.changeMembership({ ...membership, epoch: pool.log.epoch, members: failed }, () =>
@@ -390,9 +390,9 @@ t.test('what a process that died left is finished by the next one', async (t) =>
 });
 
 t.test('which disk votes next', async (t) => {
-  const member = (number: number, more: Partial<Member> = {}): Member => ({
+  const member = (number: number, more: Partial<PoolMember> = {}): PoolMember => ({
     number,
-    id: String(number).padStart(32, '0') as Member['id'],
+    id: String(number).padStart(32, '0') as PoolMember['id'],
     role: 'data',
     state: 'active',
     voter: true,
@@ -400,7 +400,7 @@ t.test('which disk votes next', async (t) => {
     directory: `/d${number}`,
     ...more,
   });
-  const pool = (m: number, members: readonly Member[]): Membership => ({
+  const pool = (m: number, members: readonly PoolMember[]): Membership => ({
     epoch: 1,
     version: 1,
     poolId: member(1).id,

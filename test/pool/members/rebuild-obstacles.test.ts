@@ -1,13 +1,13 @@
 /** Tests the room that the rebuild of a dead disk needs in a pool with several classes (I19). */
 import t from 'tap';
-import type { Member } from '../../../src/data/disk/identity/membership.js';
+import type { PoolMember } from '../../../src/data/disk/identity/membership.js';
 import { rebuildObstacles, withOtherPools } from '../../../src/pool/members/rebuild-obstacles.js';
 
 const CLASSES = [
   { name: 'STANDARD', k: 2, m: 1, group: '' },
   { name: 'WIDE', k: 3, m: 1, group: '' },
 ];
-const members = [1, 2, 3, 4, 5].map((number) => ({ number, role: 'data', state: 'active' }) as Member);
+const members = [1, 2, 3, 4, 5].map((number) => ({ number, role: 'data', state: 'active' }) as PoolMember);
 const byDisk = (bytes: readonly number[]): Map<number, number> => new Map(bytes.map((each, at) => [at + 1, each]));
 
 /** Returns the classes that lack room if disk 1 dies. Disk 5 is twice as large as the others. */

@@ -9,7 +9,7 @@ import { seededRandom } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { followMembership } from '../../../src/pool/config/pool-definition.js';
-import type { Member, Membership } from '../../../src/data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../../src/data/disk/identity/membership.js';
 import { reportClasses } from '../../../src/admin/monitoring/status/class-status.js';
 import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js';
 import { SYSTEM_DISK } from '../../../src/admin/monitoring/status/pool-survival.js';
@@ -31,7 +31,7 @@ const votersOf = ({ members }: Membership): number[] => members.flatMap(({ voter
 /** The first three disks vote. @param zones a letter for each disk, or a dot */
 function membershipOf(zones: string): Membership {
   const id = newUuid(seededRandom(1));
-  const members = zones.split('').map((zone, at): Member => {
+  const members = zones.split('').map((zone, at): PoolMember => {
     return {
       number: at + 1,
       id,

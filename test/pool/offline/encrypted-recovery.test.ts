@@ -9,7 +9,7 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { aboutView, writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import type { JobOptions } from '../../../src/engine/durability/jobs/job.js';
-import { Recovery, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
+import { PoolRecovery, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
 import { exportRows } from '../../../src/metadata/index/export.js';
 import { flipBit } from '../../metadata/index/rot.js';
 import { otherKeys } from '../../base/crypto/ciphers.js';
@@ -23,7 +23,7 @@ const plain = join(rig.root, 'plain');
 
 async function recover(source: RecoverySource): Promise<void> {
   const definition = await readDefinition(rig.folders, 'p');
-  const recovery = new Recovery({
+  const recovery = new PoolRecovery({
     folders: rig.folders,
     definition,
     keys: rig.keys,

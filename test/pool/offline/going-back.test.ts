@@ -10,7 +10,7 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import type { BackupResult } from '../../../src/pool/jobs/index-backup-job.js';
-import { discardUnknownData, Recovery, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
+import { discardUnknownData, PoolRecovery, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js';
 import type { JobOptions } from '../../../src/engine/durability/jobs/job.js';
@@ -55,7 +55,7 @@ async function loseVoters(rig: PoolRig, count = 3): Promise<void> {
 }
 
 async function recover(rig: PoolRig, source: RecoverySource): Promise<object> {
-  const recovery = new Recovery({
+  const recovery = new PoolRecovery({
     ...rig,
     definition: await readDefinition(rig.folders, 'p'),
     source,
@@ -337,7 +337,7 @@ t.test(
 
     const definition = await readDefinition(rig.folders, 'p');
     const plan = (source: RecoverySource): Promise<object> =>
-      new Recovery({ ...rig, definition, source, log: quiet, progress: quiet }).plan();
+      new PoolRecovery({ ...rig, definition, source, log: quiet, progress: quiet }).plan();
     t.match(await plan({ kind: 'survivor' }), { from: misdated });
     t.match(await plan({ kind: 'latest' }), { from: misdated, warnings: { length: 0 } });
     t.match(await plan({ kind: 'file', path: join(holders[0] ?? '', old) }), {

@@ -12,14 +12,14 @@ import type { Pool } from '../../../src/pool/pool.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import {
   discardUnknownData,
-  Recovery,
+  PoolRecovery,
   type RecoveryReport,
   type RecoverySource,
 } from '../../../src/pool/offline/recover-pool.js';
 import { aboutView, writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import { backupName } from '../../../src/engine/durability/recover/index-backups.js';
 import { freeStranded, type StrandedReport } from '../../../src/engine/durability/space/orphans.js';
-import { Rebuilder } from '../../../src/engine/durability/repair/rebuild.js';
+import { BlobRebuilder } from '../../../src/engine/durability/repair/rebuild.js';
 import { surveyBlobs } from '../../../src/engine/durability/survey/survey.js';
 import { exportRows } from '../../../src/metadata/index/export.js';
 import { tableRange, TABLES } from '../../../src/metadata/index/schema/tables.js';
@@ -44,7 +44,7 @@ async function recover(
   const progress = (step: string): void => {
     if (planned && cut(step)) throw CUT;
   };
-  const recovery = new Recovery({ folders: rig.folders, definition, source, log: () => undefined, progress });
+  const recovery = new PoolRecovery({ folders: rig.folders, definition, source, log: () => undefined, progress });
   await recovery.plan();
   planned = true;
   const report = await recovery.carryOut();
@@ -60,7 +60,7 @@ const before =
 /** The operator looks, and does not agree. */
 async function look(rig: PoolRig): Promise<string> {
   const definition = await readDefinition(rig.folders, 'p');
-  const recovery = new Recovery({
+  const recovery = new PoolRecovery({
     folders: rig.folders,
     definition,
     source: { kind: 'survivor' },
@@ -220,7 +220,7 @@ t.test(
     const path = join(rig.root, 'export');
     await exportTo(pool, path);
     // As compaction does.
-    const rebuilder = new Rebuilder({ ...pool, clock: systemClock });
+    const rebuilder = new BlobRebuilder({ ...pool, clock: systemClock });
     for await (const { blobs } of surveyBlobs(pool.index, systemClock)) {
       for (const { location } of blobs) await rebuilder.rebuild(location, [0, 1, 2, 3, 4, 5]);
     }
@@ -321,7 +321,7 @@ t.test(
     for (const disk of away) await rename(join(disk, 'quorum'), join(disk, 'away'));
     const definition = await readDefinition(rig.folders, 'p');
     const silent = (): void => undefined;
-    const recovery = new Recovery({
+    const recovery = new PoolRecovery({
       folders: rig.folders,
       definition,
       source: { kind: 'survivor' },
@@ -418,7 +418,7 @@ t.test(
 
     const definition = await readDefinition(rig.folders, 'p');
     const said: string[] = [];
-    const recovery = new Recovery({
+    const recovery = new PoolRecovery({
       folders: rig.folders,
       definition,
       source: { kind: 'latest' },

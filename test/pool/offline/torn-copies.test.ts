@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
-import { Recovery } from '../../../src/pool/offline/recover-pool.js';
+import { PoolRecovery } from '../../../src/pool/offline/recover-pool.js';
 import { aboutView, writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import { freeStranded, type StrandedOptions } from '../../../src/engine/durability/space/orphans.js';
 import { surveyBlobs } from '../../../src/engine/durability/survey/survey.js';
@@ -33,7 +33,7 @@ async function exportTo(rig: PoolRig, pool: Pool): Promise<void> {
 async function importAgain(rig: PoolRig): Promise<void> {
   const definition = await readDefinition(rig.folders, 'p');
   const source = { kind: 'import', path: join(rig.root, 'export') } as const;
-  const recovery = new Recovery({
+  const recovery = new PoolRecovery({
     folders: rig.folders,
     definition,
     source,

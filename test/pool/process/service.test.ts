@@ -12,7 +12,7 @@ import { nativeIo } from '../../../src/base/native/native-io.js';
 import { SERVICE_STATUS_CHARACTERS_MAX, SERVICE_STATUS_INTERVAL_MS } from '../../../src/pool/process/limits.js';
 import { startWatchdog } from '../../../src/pool/process/liveness.js';
 import { journalLine } from '../../../src/pool/process/logger.js';
-import { serviceManagerOf } from '../../../src/pool/process/service-manager.js';
+import { findServiceManager } from '../../../src/pool/process/service-manager.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import { TestPool, exists, mainProgram, sleep, until, type Teardown } from '../../support/pool.js';
 import { byTier, longOnly } from '../../support/tier.js';
@@ -162,7 +162,7 @@ t.test('signs of life', async (t) => {
 t.test('messages', async (t) => {
   const sent: string[] = [];
   let full = 2;
-  const manager = serviceManagerOf(
+  const manager = findServiceManager(
     { NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '7' },
     7,
     (socket, text) => {
@@ -193,11 +193,11 @@ t.test('messages', async (t) => {
     '/run/n STATUS=long step\nEXTEND_TIMEOUT_USEC=1000000',
   ]);
   t.equal(
-    serviceManagerOf({ NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '8' }, 7)?.watchdogMs,
+    findServiceManager({ NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '8' }, 7)?.watchdogMs,
     undefined,
   );
   for (const socket of [undefined, '', '@', 'relative']) {
-    t.equal(serviceManagerOf({ NOTIFY_SOCKET: socket }, 7), undefined);
+    t.equal(findServiceManager({ NOTIFY_SOCKET: socket }, 7), undefined);
   }
   const io = nativeIo();
   t.equal(io.sendDatagram('/nowhere/at/all', 'x', -1), -errnoNumber('ENOENT'));

@@ -5,9 +5,9 @@
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import { locationIn } from '../../../src/engine/durability/survey/rows.js';
+import { tryDecodeLocation } from '../../../src/engine/durability/survey/rows.js';
 import type { Row } from '../../../src/metadata/index/api/index-store.js';
-import { classOf } from '../../../src/metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../src/metadata/index/schema/class-rows.js';
 import { decodeExtent } from '../../../src/metadata/index/schema/extent-row.js';
 import { decodeInode, hasName, ROOT_INO } from '../../../src/metadata/index/schema/inode-row.js';
 import { parseExtentKey, parseNumberKey, TABLES } from '../../../src/metadata/index/schema/tables.js';
@@ -71,10 +71,10 @@ export function unconvertedExtent({ namespace }: Pool, rows: Rows, checksDisks: 
       k,
       m,
       shards,
-    } = must(locationIn(must(blobs.get(extent.blob), 'a blob')), 'an intact row');
+    } = must(tryDecodeLocation(must(blobs.get(extent.blob), 'a blob')), 'an intact row');
     const inode = inodes.get(ino);
     const row = inode && decodeInode(ino, inode);
-    const wanted = defined.get(row !== undefined && row.links > 0 ? classOf(row) : storageClass);
+    const wanted = defined.get(row !== undefined && row.links > 0 ? inodeStorageClass(row) : storageClass);
     const isOutside =
       checksDisks &&
       wanted.group !== '' &&

@@ -18,7 +18,7 @@ import {
   TABLES,
   xattrRange,
 } from '../../../src/metadata/index/schema/tables.js';
-import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
 import { isRegular } from '../../../src/engine/namespace/api/modes.js';
 import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
 import type { Rows } from '../world/replicas.js';
@@ -37,7 +37,7 @@ export type CommittedTree = ReadonlyMap<Ino, CommittedFile>;
 export function committedTree(rows: Rows, blobs: ReadonlyMap<BlobId, Buffer>): CommittedTree {
   const hex = (key: Uint8Array): string => Buffer.from(key).toString('hex');
   const sorted = [...rows];
-  const scan = (range: Range): Row[] => {
+  const scan = (range: IndexRange): Row[] => {
     const start = hex(range.start);
     const end = hex(range.end);
     return sorted.flatMap(([key, value]) => (key >= start && key < end ? { key: Buffer.from(key, 'hex'), value } : []));

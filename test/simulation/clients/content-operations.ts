@@ -2,7 +2,7 @@
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { Handle } from '../../../src/engine/namespace/api/namespace.js';
+import type { OpenHandle } from '../../../src/engine/namespace/api/namespace.js';
 import { firstDifference, ModelFile } from './model.js';
 import { expect } from '../violation.js';
 import { COMMON_SIZES } from '../world/duplicates.js';
@@ -130,7 +130,11 @@ export class ContentOperations extends NameOperations {
     );
   }
 
-  protected async flushed(file: ModelFile, durable: boolean, make: (handle: Handle) => Awaitable<void>): Promise<void> {
+  protected async flushed(
+    file: ModelFile,
+    durable: boolean,
+    make: (handle: OpenHandle) => Awaitable<void>,
+  ): Promise<void> {
     const { version } = file;
     const handle = must(file.handles[0], 'it is open');
     const { error } = await this.call(() => make(handle));

@@ -1,7 +1,13 @@
 /** Runs a pass of lifecycle rules for the S3 clients. */
 import type { Bucket, ObjectStore } from '../../../src/engine/namespace/api/object-store.js';
 import type { Configuration } from '../../../src/frontend/s3/lifecycle/configuration.js';
-import { passStep, START, type Action, type Cursor, type Step } from '../../../src/frontend/s3/lifecycle/pass.js';
+import {
+  passStep,
+  START,
+  type DueLifecycleAction,
+  type LifecycleCursor,
+  type LifecyclePassStep,
+} from '../../../src/frontend/s3/lifecycle/pass.js';
 import type { World } from '../world/world.js';
 
 /**
@@ -19,12 +25,12 @@ export async function applyRule(
   world: World,
   { store, bucket, prefix }: { readonly store: ObjectStore; readonly bucket: Bucket; readonly prefix: string },
   rule: Partial<Configuration['Rules'][number]>,
-): Promise<Action[]> {
+): Promise<DueLifecycleAction[]> {
   const configuration = { Rules: [{ ID: 'rule', Status: 'Enabled' as const, Filter: { Prefix: prefix }, ...rule }] };
   const pass = { store, bucket, configuration, uploadExpiryDays: 0, nowMs: FAR_FUTURE_MS, dryRun: false };
-  const done: Action[] = [];
-  for (let cursor: Cursor | undefined = START; cursor !== undefined;) {
-    const { actions, next }: Step = await passStep(pass, cursor);
+  const done: DueLifecycleAction[] = [];
+  for (let cursor: LifecycleCursor | undefined = START; cursor !== undefined;) {
+    const { actions, next }: LifecyclePassStep = await passStep(pass, cursor);
     for (const action of actions) {
       const { error, due } = action;
       if (error === undefined) done.push(action);

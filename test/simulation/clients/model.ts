@@ -9,7 +9,7 @@
  * - Whatever was acknowledged as durable must survive, wherever the log ends.
  */
 import { must } from '../../../src/base/assert.js';
-import type { Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino } from '../../../src/engine/namespace/api/namespace.js';
 import { expect, type Rule } from '../violation.js';
 
 /** What made a version of the one before it. */
@@ -57,7 +57,7 @@ function isVersion({ content, mtime }: Version, found: Found): boolean {
 }
 
 export class ModelFile {
-  readonly handles: Handle[] = [];
+  readonly handles: OpenHandle[] = [];
   /** What was written was seen to be lost; its handles have to tell when they are flushed. */
   owesError = false;
   /** Made without a name, and may be given one. */

@@ -5,10 +5,16 @@
 import { createHash } from 'node:crypto';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { Purpose, ServedStore, Terms } from '../../../src/frontend/s3/api/store.js';
-import { conditionOf } from '../../../src/frontend/s3/calls/condition.js';
+import type { ReaderPurpose, ServedStore, Terms } from '../../../src/frontend/s3/api/store.js';
+import { createWriteCondition } from '../../../src/frontend/s3/calls/condition.js';
 import { S3Error } from '../../../src/frontend/s3/protocol/errors.js';
-import type { Bucket, Draft, ObjectStore, PartName, Upload } from '../../../src/engine/namespace/api/object-store.js';
+import type {
+  Bucket,
+  Draft,
+  ObjectStore,
+  PartName,
+  MultipartUpload,
+} from '../../../src/engine/namespace/api/object-store.js';
 import { expect } from '../violation.js';
 import { WorkerKilled } from './front-end.js';
 import { applyRule } from './lifecycle-pass.js';
@@ -27,7 +33,7 @@ type Work<T, Store = ObjectStore> = (store: Store, bucket: Bucket) => Promise<T>
 
 /** A multipart upload whose creation was acknowledged. */
 interface OpenUpload {
-  readonly name: Upload;
+  readonly name: MultipartUpload;
   /** The acknowledged parts, by number. */
   readonly parts: Map<number, Buffer>;
   /** True once a completion or an abort was tried. */
@@ -110,7 +116,7 @@ export class ObjectClient extends Session {
       owner,
       etag: md5(data),
       metadata: new Map([['meta.a', 'b']]),
-      precondition: terms && conditionOf(terms),
+      precondition: terms && createWriteCondition(terms),
     };
     const bytes = this.frontEnd.choose(undefined, data.length, data.length);
     return this.#request((store, bucket) =>
@@ -288,7 +294,7 @@ export class ObjectClient extends Session {
 
   /** Returns the call that computes the MD5 of a key, as a GET or a copy reads it. A HEAD may come first. */
   #reading(key: string): Work<string, ServedStore> {
-    const purpose = this.frontEnd.choose<Purpose | undefined>(undefined, 'read', 'read');
+    const purpose = this.frontEnd.choose<ReaderPurpose | undefined>(undefined, 'read', 'read');
     const describes = this.frontEnd.choose(false, true);
     return async (store, bucket) => {
       const described = describes ? await store.open(bucket, key, undefined, 'describe') : undefined;

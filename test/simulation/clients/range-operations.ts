@@ -4,7 +4,7 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { AllocateMode, Handle, OpenPlace } from '../../../src/engine/namespace/api/namespace.js';
+import type { AllocateMode, OpenHandle, OpenFileOffset } from '../../../src/engine/namespace/api/namespace.js';
 import { ContentOperations, FILE_BYTES_MAX } from './content-operations.js';
 import type { ModelFile } from './model.js';
 import { expect } from '../violation.js';
@@ -57,7 +57,7 @@ export class RangeOperations extends ContentOperations {
     if (data.length === 0 || to + data.length > FILE_BYTES_MAX) return;
     this.touched(target);
     target.change(this.written(to, data), this.head);
-    const at = ({ ino, handles }: ModelFile, offset: number): OpenPlace => ({
+    const at = ({ ino, handles }: ModelFile, offset: number): OpenFileOffset => ({
       ino,
       handle: must(handles[0], 'it is open'),
       offset,
@@ -130,7 +130,7 @@ export class RangeOperations extends ContentOperations {
   }
 
   /** Or the end of the file. */
-  protected async nextData({ ino, content }: ModelFile, handle: Handle, at: number): Promise<number> {
+  protected async nextData({ ino, content }: ModelFile, handle: OpenHandle, at: number): Promise<number> {
     const { value, error } = await this.call(() => this.namespace.seek(ino, handle, at, 'data'));
     expect(
       error === undefined || error.code === 'ENXIO',

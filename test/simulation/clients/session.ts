@@ -6,7 +6,7 @@ import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import type { Caller, Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { FileCaller, OpenHandle, Ino } from '../../../src/engine/namespace/api/namespace.js';
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { FrontEnd, WorkerKilled } from './front-end.js';
 import type { ContentChange, Found, ModelFile } from './model.js';
@@ -14,7 +14,7 @@ import { ModelNames, Tree } from './model.js';
 import { expect, Violation } from '../violation.js';
 import type { World } from '../world/world.js';
 
-export const caller: Caller = { uid: 0, gid: 0, pid: 1 };
+export const caller: FileCaller = { uid: 0, gid: 0, pid: 1 };
 const ROOT: Ino = 1;
 const NAMES = ['a', 'b', 'c', 'd', 'e'];
 /** The extended attribute that files get. */
@@ -40,7 +40,7 @@ export class Session {
   protected life = 0;
   protected directory: Ino = 0;
   /** In every other pair of histories as the kernel is with its write-back cache. */
-  protected readonly caller: Caller;
+  protected readonly caller: FileCaller;
 
   constructor(
     readonly world: World,
@@ -209,7 +209,7 @@ export class Session {
     return { content: Buffer.concat(parts), mtime: mtime.seconds };
   }
 
-  protected async range(ino: Ino, handle: Handle, offset: number, bytes: number): Promise<Buffer> {
+  protected async range(ino: Ino, handle: OpenHandle, offset: number, bytes: number): Promise<Buffer> {
     const read = await this.must(() => this.namespace.read(ino, handle, offset, bytes));
     const out = Buffer.concat(read.pieces);
     read.release();

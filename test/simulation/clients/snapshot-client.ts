@@ -12,7 +12,7 @@ import { tableRange, TABLES } from '../../../src/metadata/index/schema/tables.js
 import { isDirectory, isRegular } from '../../../src/engine/namespace/api/modes.js';
 import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
 import type { Snapshot, SnapshotTree } from '../../../src/engine/namespace/api/snapshots.js';
-import { attributesOf } from '../../../src/engine/namespace/inodes/active-inode.js';
+import { statAttributes } from '../../../src/engine/namespace/inodes/active-inode.js';
 import { SavedState } from '../../../src/engine/history/snapshots/saved-state.js';
 import { expect, Violation } from '../violation.js';
 import type { World } from '../world/world.js';
@@ -274,7 +274,7 @@ async function differenceIn(
   { row, content, xattrs, entries }: CommittedFile,
 ): Promise<string | undefined> {
   const { ino } = row;
-  if (!isDeepStrictEqual(await tree.getattr(ino), attributesOf(row))) return 'has other attributes';
+  if (!isDeepStrictEqual(await tree.getattr(ino), statAttributes(row))) return 'has other attributes';
   const found = new Map<string, string | undefined>();
   for (const name of await tree.listxattr(ino)) found.set(name, (await tree.getxattr(ino, name))?.toString());
   if (!isDeepStrictEqual(found, xattrs)) return 'has other extended attributes';

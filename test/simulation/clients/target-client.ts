@@ -14,7 +14,7 @@ import type { Bucket, ObjectReader } from '../../../src/engine/namespace/api/obj
 import type { EventRow, TargetRow } from '../../../src/engine/namespace/api/outbox.js';
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { Replicator } from '../../../src/copies/targets/replicator.js';
-import type { Sender } from '../../../src/copies/targets/sender.js';
+import type { EventSender } from '../../../src/copies/targets/sender.js';
 import { TargetService } from '../../../src/copies/targets/target-service.js';
 import { expect, Violation } from '../violation.js';
 import type { PoolProcess } from '../world/pool-process.js';
@@ -120,7 +120,7 @@ export class TargetClient extends Session {
     if (this.#running?.process === this.world.process) await this.#running?.service.stop();
   }
 
-  #senderFor(process: PoolProcess, target: TargetRow): Sender {
+  #senderFor(process: PoolProcess, target: TargetRow): EventSender {
     const request = async (execute: () => void): Promise<string> => {
       await process.clock.sleep(this.#network.below(40));
       // A cluster ends a leader before the next one starts.

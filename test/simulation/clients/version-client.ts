@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import { isErrno } from '../../../src/base/errors.js';
 import type { Retention } from '../../../src/engine/namespace/api/locks.js';
-import type { Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino } from '../../../src/engine/namespace/api/namespace.js';
 import type { VersioningChange } from '../../../src/engine/namespace/api/object-store.js';
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { expect } from '../violation.js';
@@ -53,7 +53,7 @@ const NO_FLAGS = { noReplace: false, exchange: false };
 interface OpenFile {
   readonly key: string;
   readonly ino: Ino;
-  readonly handle: Handle;
+  readonly handle: OpenHandle;
 }
 
 export class VersionClient extends VersionSession {

@@ -8,7 +8,7 @@ import { KeptBlobs } from '../../../src/engine/namespace/content/kept-blobs.js';
 import { Chunker } from '../../../src/engine/rewriting/dedup/chunker.js';
 import { Matcher } from '../../../src/engine/rewriting/dedup/matcher.js';
 import { BlobRewriter, type Moved, type RewriterOptions } from '../../../src/engine/namespace/packing/blob-rewriter.js';
-import { blobUserOf } from '../../../src/engine/namespace/packing/blob-users.js';
+import { tryDecodeBlobUser } from '../../../src/engine/namespace/packing/blob-users.js';
 import type { Mutation } from './mutation.js';
 import { replacing } from './version-mutations.js';
 
@@ -58,7 +58,7 @@ const movesChangedExtents = replacing(
       const present: Moved[] = [];
       for (const { user, extents } of moved) {
         const value = await index.get(user.key);
-        const changed = value && blobUserOf(optionsOf(this).metadataStore, { key: user.key, value });
+        const changed = value && tryDecodeBlobUser(optionsOf(this).metadataStore, { key: user.key, value });
         if (changed !== undefined) present.push({ user: changed, extents });
       }
       return move.call(this, present, ...rest);

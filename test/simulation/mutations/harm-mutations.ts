@@ -1,12 +1,12 @@
 /** The mutations that remove a defence of I21. outages.test.ts runs them. */
 import { ignoreFailure } from '../../../src/base/errors.js';
-import type { Protection } from '../../../src/data/storage/api/protection.js';
+import type { BlobSurvival } from '../../../src/data/storage/api/protection.js';
 import { UnreadableData } from '../../../src/engine/namespace/read/unreadable-data.js';
 import { over } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 import { replacing } from './version-mutations.js';
 
-const asComplete = (protection: Protection): Protection => ({
+const asComplete = (protection: BlobSurvival): BlobSurvival => ({
   ...protection,
   spare: protection.m,
   onlineSpare: protection.m,

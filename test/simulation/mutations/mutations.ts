@@ -20,7 +20,7 @@ import type { ReplicaStore } from '../../../src/metadata/quorum/api/state-machin
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import type { StorageOptions } from '../../../src/data/storage/create-storage.js';
 import type { Storage } from '../../../src/data/storage/api/storage.js';
-import { encodePrefix, geometryOf, recordSeed } from '../../../src/data/storage/format/record.js';
+import { encodePrefix, stripeGeometry, recordSeed } from '../../../src/data/storage/format/record.js';
 import { SEGMENT_DIRECTORY, segmentPath } from '../../../src/data/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
 import { mutant } from '../../metadata/quorum/mutants.js';
@@ -127,7 +127,7 @@ function repairInPlace(storage: Storage, { diskSet, stripeIo, poolId }: StorageO
         if (file === undefined) continue;
         const seed = recordSeed(poolId, location.blob, shard);
         const record = { shard, file, offset: place.offset, prefix: encodePrefix(poolId, location, shard), seed };
-        await stripeIo.store(geometryOf(location), data, [record]);
+        await stripeIo.store(stripeGeometry(location), data, [record]);
         await file.close();
       }
       return { location, missing: [] };

@@ -2,7 +2,7 @@
 import { INODE_HIDDEN } from '../../../src/metadata/index/schema/inode-row.js';
 import { LockedFiles } from '../../../src/engine/namespace/files/locked-files.js';
 import { ActiveInode } from '../../../src/engine/namespace/inodes/active-inode.js';
-import { History } from '../../../src/engine/objects/history.js';
+import { VersionHistory } from '../../../src/engine/objects/history.js';
 import { MountVersions } from '../../../src/engine/objects/mount-versions.js';
 import { ObjectChanges } from '../../../src/engine/objects/object-changes.js';
 import type { MetadataTransaction } from '../../../src/engine/namespace/transactions/metadata-transaction.js';
@@ -29,10 +29,10 @@ export function replacing<T extends object, K extends keyof T>(
 /** A permanent removal judges the lock by a wrong time. It does that before its first await. */
 function removingWithClockError(errorMs: number): Mutation {
   return replacing(
-    History.prototype,
+    VersionHistory.prototype,
     'destroy',
     (destroy) =>
-      function (this: History, at, row, bypass) {
+      function (this: VersionHistory, at, row, bypass) {
         const { clockWatch } = at.change;
         Object.defineProperty(clockWatch, 'trustedMs', { value: clockWatch.trustedMs + errorMs, configurable: true });
         const removal = destroy.call(this, at, row, bypass);
@@ -65,10 +65,10 @@ const changesHidden = ({ inodes }: MetadataTransaction): boolean =>
 
 export const versionMutations = {
   'keep a version at a PUT': replacing(
-    History.prototype,
+    VersionHistory.prototype,
     'retire',
     (retire) =>
-      function (this: History, at, row) {
+      function (this: VersionHistory, at, row) {
         return retire.call(
           this,
           { ...at, bucket: over(at.bucket, { versioning: 'suspended' }) },
@@ -86,7 +86,7 @@ export const versionMutations = {
   'begin a version at each open': replacing(ActiveInode.prototype, 'endVersion', () => () => undefined),
   'show an id when it is durable': replacing(MountVersions.prototype, 'settled', () => async () => undefined),
   'answer when a version is durable': replacing(ObjectChanges.prototype, 'settled', () => async () => undefined),
-  'free a deleted version': replacing(History.prototype, 'destroy', () => async () => undefined),
+  'free a deleted version': replacing(VersionHistory.prototype, 'destroy', () => async () => undefined),
   'guard locks in each transaction': {
     namespace: (namespace) => {
       namespace.metadataStore.hooks.guardLocks = () => undefined;
@@ -96,10 +96,10 @@ export const versionMutations = {
   // The guard would stop the removal too, except under a default retention of the mount.
   'check the lock before a permanent removal': removingWithClockError(Infinity),
   'require the bypass for governance mode': replacing(
-    History.prototype,
+    VersionHistory.prototype,
     'destroy',
     (destroy) =>
-      function (this: History, at, row) {
+      function (this: VersionHistory, at, row) {
         return destroy.call(this, at, row, true);
       },
   ),

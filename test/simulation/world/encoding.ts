@@ -7,7 +7,7 @@ import { Secret } from '../../../src/base/crypto/secret.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
 import type { CreationEnvironment } from '../../../src/pool/environment.js';
 import type { Storage } from '../../../src/data/storage/api/storage.js';
-import { isCompressed, isEncrypted } from '../../../src/data/storage/codec/layout.js';
+import { isCompressed, isEncryptedBlob } from '../../../src/data/storage/codec/layout.js';
 import { expect } from '../violation.js';
 
 /** This is no multiple of a chunk's size, so some chunks compress, some do not, and some do in part. */
@@ -55,11 +55,14 @@ export function observeBlobs(storage: Storage, world: Observer): void {
     const { location } = stored;
     if (copy !== undefined) world.storedBlobs?.set(location.blob, copy);
     expect(
-      isEncrypted(location) === (world.keys !== undefined),
+      isEncryptedBlob(location) === (world.keys !== undefined),
       'rows',
       `blob ${location.blob} has the codec ${location.codec}`,
     );
-    const traits = [isEncrypted(location) ? 'encrypted' : 'clear', ...(isCompressed(location) ? ['compressed'] : [])];
+    const traits = [
+      isEncryptedBlob(location) ? 'encrypted' : 'clear',
+      ...(isCompressed(location) ? ['compressed'] : []),
+    ];
     world.count(`blobs: ${traits.join(' and ')}${location.storageClass === undefined ? '' : ' in another class'}`);
     return stored;
   };

@@ -8,17 +8,17 @@ import { OperatingError } from '../../../src/base/errors.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
 import { visitWrites } from '../../../src/metadata/index/kv/entry.js';
-import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
 import { emptyPoint, follows } from '../../../src/metadata/index/kv/point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from '../../../src/metadata/index/kv/readable-replica.js';
 import { SortedRows } from '../../../src/metadata/index/kv/sorted-rows.js';
-import { readRun } from '../../../src/metadata/quorum/files/log-run.js';
+import { readLogRun } from '../../../src/metadata/quorum/files/log-run.js';
 import type {
   DurableReplica,
   LogEntry,
   LogPoint,
   LogRun,
-  Pause,
+  VerificationPause,
   PreparedCopy,
   ReplicaSource,
   ReplicaStore,
@@ -136,7 +136,7 @@ class SimulatedReplica implements DurableReplica {
     throw new OperatingError('EIO', 'the replica to copy is damaged', { disk: this.disk.directory });
   }
 
-  async verify(pause: Pause): Promise<string | undefined> {
+  async verify(pause: VerificationPause): Promise<string | undefined> {
     await this.disk.submit('read', `${this.directory}/index`, () => undefined);
     await pause(0);
     const state = this.states.get(this.disk.id);
@@ -177,7 +177,7 @@ class SimulatedReplica implements DurableReplica {
   }
 
   async apply(run: LogRun): Promise<void> {
-    const entries = await readRun(run);
+    const entries = await readLogRun(run);
     await this.#change(() => {
       let { point } = this.state;
       const rows = new Map(this.state.rows);
@@ -232,7 +232,7 @@ export class SimulatedWorking implements ReadableReplica {
     return this.#rows.get(key);
   }
 
-  scan(range: Range): Row[] {
+  scan(range: IndexRange): Row[] {
     return scanRows(this.#rows, range);
   }
 
@@ -306,7 +306,7 @@ export class SimulatedWorking implements ReadableReplica {
   }
 }
 
-function scanRows(rows: SortedRows<Buffer>, range: Range): Row[] {
+function scanRows(rows: SortedRows<Buffer>, range: IndexRange): Row[] {
   checkRange(range);
   const { start, end, limit, reverse } = range;
   const found: Row[] = [];

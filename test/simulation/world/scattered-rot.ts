@@ -5,7 +5,7 @@
 import type { Random } from '../../../src/base/async/clock.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
 import { FRAME_BYTES } from '../../../src/base/limits.js';
-import { geometryOf } from '../../../src/data/storage/format/record.js';
+import { stripeGeometry } from '../../../src/data/storage/format/record.js';
 import { segmentPath } from '../../../src/data/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
 import { SECTOR_BYTES } from '../../support/simulated/file.js';
@@ -22,7 +22,7 @@ export function scatterRot(world: World, random: Random): Set<DiskNumber> {
   // Recovery keeps a change that is not yet durable only if k of its records are entirely intact.
   if (pool === undefined || working === undefined || pool.storage.unsyncedBytes > 0) return damaged;
   const candidates = locationsIn(working.rows(), 'b').filter(
-    (location) => geometryOf(location).shardBytes > FRAME_BYTES && location.shards.every(({ disk }) => disk !== 0),
+    (location) => stripeGeometry(location).shardBytes > FRAME_BYTES && location.shards.every(({ disk }) => disk !== 0),
   );
   for (const { m, shards } of candidates.slice(0, BLOBS_MAX)) {
     const first = random.below(shards.length);

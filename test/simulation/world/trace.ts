@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { assert, must } from '../../../src/base/assert.js';
 import type { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
 import type { Journal } from '../../../src/metadata/quorum/api/quorum-log.js';
-import { decodeRecord } from '../../../src/metadata/quorum/format/record.js';
+import { decodeLogRecord } from '../../../src/metadata/quorum/format/record.js';
 import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
 import { applyTo, type Rows } from './replicas.js';
 
@@ -69,7 +69,7 @@ export class Trace {
       freeBytes: () => inner.freeBytes(),
       append: (record) => {
         inner.append(record);
-        noted(must(decodeRecord(Buffer.from(record), cipher), 'the log appends records'));
+        noted(must(decodeLogRecord(Buffer.from(record), cipher), 'the log appends records'));
       },
       trim: (position) => {
         inner.trim(position);

@@ -5,7 +5,7 @@
  */
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import { cipherFor } from '../../../src/base/crypto/message-cipher.js';
+import { createCipher } from '../../../src/base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { newUuid, type DiskNumber, type BlobId } from '../../../src/base/data/ids.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
@@ -415,7 +415,7 @@ export class World {
       },
       openJournal: async () => {
         const journal = memoryJournal(process.journal, { poolId: this.membership.poolId, bootId: process.bootId });
-        return this.trace.journal(journal, cipherFor('log', this), (entry) => {
+        return this.trace.journal(journal, createCipher('log', this), (entry) => {
           if (process.fenced) return;
           this.trace.append(entry);
           this.contentChanges.appended(entry);

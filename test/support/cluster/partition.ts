@@ -16,9 +16,9 @@ import type { Log } from '../../../src/base/log.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
-import { readCheckpoint, type Checkpoint } from '../../../src/cluster/log/checkpoint-record.js';
+import { readCheckpoint, type LogCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
 import type { Follower } from '../../../src/cluster/log/follower.js';
-import { readLog, type LogState } from '../../../src/cluster/log/layout.js';
+import { readLog, type PartitionLogState } from '../../../src/cluster/log/layout.js';
 import type { Folders } from '../../../src/pool/config/folders.js';
 import type { PoolDefinition } from '../../../src/pool/config/pool-definition.js';
 import { createPartition, newEncryption } from '../../../src/cluster/node/partition/create-partition.js';
@@ -110,11 +110,11 @@ export class TestPartition {
     return this.stores.at(this.definition.members.find((member) => member.number === number)?.directory ?? '');
   }
 
-  state(): Promise<LogState> {
+  state(): Promise<PartitionLogState> {
     return readLog({ kv: this.kv, partition: 0, poolId: this.definition.poolId });
   }
 
-  checkpoint(): Promise<Checkpoint> {
+  checkpoint(): Promise<LogCheckpoint> {
     return readCheckpoint({ kv: this.kv, partition: 0 });
   }
 

@@ -16,7 +16,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GiB } from '../../../src/base/limits.js';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { shellWord } from '../../../src/base/printable.js';
+import { shellWordForMessage } from '../../../src/base/printable.js';
 import { leaveNothing } from '../janitor.js';
 import type { Teardown } from '../pool.js';
 import { run, type RunOptions, type RunResult } from '../run.js';
@@ -177,7 +177,7 @@ export class Guest {
     const job = String(this.#jobs);
     const file = (ending: string): string => this.#at(`jobs/${job}.${ending}`);
     const output = (ending: string): Promise<string> => readFile(file(ending), 'utf8').catch(() => '');
-    await writeFile(file('sh'), `exec ${words.map(shellWord).join(' ')}\n`);
+    await writeFile(file('sh'), `exec ${words.map(shellWordForMessage).join(' ')}\n`);
 
     const what = [command, ...args].join(' ');
     const ended = this.#awaitLine(job, what, limitMs);

@@ -2,7 +2,7 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MiB } from '../../../src/base/limits.js';
-import { shellWord } from '../../../src/base/printable.js';
+import { shellWordForMessage } from '../../../src/base/printable.js';
 import { unbundledProgram, TestPool, type Teardown } from '../pool.js';
 import { run, type RunResult } from '../run.js';
 import { escapeRegExp } from './shape.js';
@@ -97,7 +97,7 @@ export class Machine {
    * is /root at first, the functions and the exported variables last until the next script.
    */
   async shell(script: string, { mayFail = false } = {}): Promise<RunResult> {
-    const session = shellWord(join(this.pool.root, 'session'));
+    const session = shellWordForMessage(join(this.pool.root, 'session'));
     const lines = [
       'exec 2>&1',
       'inherited=$(export -p)',
@@ -124,7 +124,7 @@ export class Machine {
   }
 
   async #installCommand(): Promise<void> {
-    const command = commandWithoutProgress.map(shellWord).join(' ');
+    const command = commandWithoutProgress.map(shellWordForMessage).join(' ');
     const folder = join(this.pool.root, 'bin');
     await mkdir(folder, { recursive: true });
     await writeFile(join(folder, 'ostraka'), `#!/bin/sh\nexec ${command} "$@"\n`, { mode: 0o755 });

@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../../src/base/errors.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
-import type { Identify } from '../../../src/data/disk/identity/disk-opener.js';
+import type { IdentifyDisk } from '../../../src/data/disk/identity/disk-opener.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from '../../../src/data/disk/device/disk.js';
 import { BLOCK_BYTES, type SimulatedFile, type Survival } from './file.js';
 import type { SimulatedMedium, OperationKind } from './medium.js';
@@ -74,7 +74,7 @@ export class SimulatedDisk implements Disk {
   #silent = false;
   #locked = false;
   #id: Uuid;
-  #identify: Identify | undefined;
+  #identify: IdentifyDisk | undefined;
 
   /** Only SimulatedMachine.open may call this. */
   constructor(
@@ -107,7 +107,7 @@ export class SimulatedDisk implements Disk {
   }
 
   /** Makes `probe` also call `identify` from now on, as on a real disk. */
-  identifiedAs(id: Uuid, identify: Identify): void {
+  identifiedAs(id: Uuid, identify: IdentifyDisk): void {
     this.#id = id;
     this.#identify = identify;
   }

@@ -5,7 +5,7 @@
 import type { Clock } from '../../../src/base/async/clock.js';
 import { OwnCounts } from '../../../src/base/data/counts.js';
 import type { OtherPartitions } from '../../../src/frontend/s3/api/partition.js';
-import { Channel } from '../../../src/frontend/s3/remote/channel.js';
+import { WorkerChannel } from '../../../src/frontend/s3/remote/channel.js';
 import { CALLS_PER_TICK, SLAB_BYTES } from '../../../src/frontend/s3/remote/limits.js';
 import type { StoreCalls, StoreNotices } from '../../../src/frontend/s3/remote/protocol.js';
 import { RemoteStore } from '../../../src/frontend/s3/remote/remote-store.js';
@@ -29,7 +29,7 @@ export class LinkedStore {
   /** Is set by `kill`. */
   killed: Promise<void> | undefined;
   /** The worker's end. */
-  readonly channel: Channel<StoreCalls>;
+  readonly channel: WorkerChannel<StoreCalls>;
   readonly #watches: readonly (() => void)[];
 
   constructor(store: ObjectStore, clock: Clock, others?: OtherPartitions) {
@@ -41,7 +41,7 @@ export class LinkedStore {
     const toWorker = (message: Buffer): void => {
       if (this.killed === undefined) this.channel.receive(message);
     };
-    const owner = new Channel<StoreNotices>({
+    const owner = new WorkerChannel<StoreNotices>({
       send: (message) => (this.held === undefined ? toWorker(message) : this.held.push(message)),
       clock,
       callsPerTick: CALLS_PER_TICK,
@@ -49,7 +49,7 @@ export class LinkedStore {
     const toOwner = (message: Buffer): void => {
       if (this.killed === undefined && this.beforeMessage?.() !== false) owner.receive(message);
     };
-    const channel = new Channel<StoreCalls>({ send: toOwner, clock });
+    const channel = new WorkerChannel<StoreCalls>({ send: toOwner, clock });
     this.channel = channel;
     let changes = 0;
     let commits = 0;

@@ -8,7 +8,7 @@ import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
-import { readRun } from '../../../src/metadata/quorum/files/log-run.js';
+import { readLogRun } from '../../../src/metadata/quorum/files/log-run.js';
 import type {
   DurableReplica,
   LogEntry,
@@ -20,7 +20,7 @@ import type {
   WorkingCopy,
 } from '../../../src/metadata/quorum/api/state-machine.js';
 import { visitWrites } from '../../../src/metadata/index/kv/entry.js';
-import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
 import { emptyPoint, follows } from '../../../src/metadata/index/kv/point.js';
 import type { ReadableReplica, ReplicaView } from '../../../src/metadata/index/kv/readable-replica.js';
 import { checkRange } from '../../../src/metadata/index/kv/readable-replica.js';
@@ -51,7 +51,7 @@ class MemoryRows {
   }
 }
 
-function scanRows({ rows }: MemoryRows, range: Range): Row[] {
+function scanRows({ rows }: MemoryRows, range: IndexRange): Row[] {
   checkRange(range);
   const { start, end, limit, reverse } = range;
   const found: Row[] = [];
@@ -120,7 +120,7 @@ export class MemoryWorkingReplica implements ReadableReplica {
     return this.#state.rows.get(key);
   }
 
-  scan(range: Range): Row[] {
+  scan(range: IndexRange): Row[] {
     return scanRows(this.#state, range);
   }
 
@@ -183,7 +183,7 @@ class MemoryDurableReplica implements DurableReplica {
 
   async apply(run: LogRun): Promise<void> {
     assert(!this.#closed, 'replica is closed');
-    const entries = await readRun(run);
+    const entries = await readLogRun(run);
     for (const entry of entries) this.state.apply(entry);
   }
 

@@ -1,5 +1,5 @@
 /** A `DiskOpener` for simulated disks. It opens them in the same steps as real ones. */
-import type { DiskOpener, Identify, OpenDirectory } from '../../../src/data/disk/identity/disk-opener.js';
+import type { DiskOpener, IdentifyDisk, OpenDirectory } from '../../../src/data/disk/identity/disk-opener.js';
 import type { SimulatedMachine } from './machine.js';
 
 /** Returns an opener for a simulated machine. It assumes that the superblock's id is the medium's. */
@@ -20,7 +20,7 @@ export function simulatedOpener(machine: Pick<SimulatedMachine, 'open'>): DiskOp
         close: () => disk.close(),
       };
     },
-    async openDisk(path, identify: Identify, forReading) {
+    async openDisk(path, identify: IdentifyDisk, forReading) {
       const disk = machine.open(path, false);
       try {
         disk.identifiedAs(await identify(disk), identify);

@@ -10,7 +10,7 @@ import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../sr
 import { crc32c, encodeShard, reconstructShard } from './reference-codec.js';
 import type { DiskFile } from '../../../src/data/disk/device/disk.js';
 import {
-  type Comparison,
+  type ShardComparison,
   type DigestRequest,
   frameSeed,
   frameTable,
@@ -21,7 +21,7 @@ import {
   type ScannedRange,
   type ShardFailure,
   type ShardRecord,
-  type StoreWatch,
+  type StripeStoreObserver,
   type StripeGeometry,
   type StripeIo,
   TooFewShards,
@@ -222,7 +222,7 @@ export class SimulatedStripeIo implements StripeIo {
     geometry: StripeGeometry,
     data: Uint8Array,
     records: readonly ShardRecord[],
-    watch?: StoreWatch,
+    watch?: StripeStoreObserver,
     _streamed?: boolean,
     digests?: DigestRequest,
   ): Promise<ShardFailure[]> {
@@ -401,7 +401,7 @@ export class SimulatedStripeIo implements StripeIo {
     geometry: StripeGeometry,
     records: readonly ShardRecord[],
     seeds: readonly number[],
-  ): Promise<Comparison | undefined> {
+  ): Promise<ShardComparison | undefined> {
     check(geometry, records);
     const { k, shardBytes } = geometry;
     const read = await Promise.all(

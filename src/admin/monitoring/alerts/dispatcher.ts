@@ -14,21 +14,21 @@ import type { Folders, PoolIdentity } from '../../../pool/config/folders.js';
 import type { DeliveryReport, EventReport } from '../api/event-report.js';
 import { isAtLeast, type EventState, type EventStore } from '../events/event-store.js';
 import { BACKOFF, FAILURES_SHOWN_MIN, GIVE_UP_SECONDS } from './limits.js';
-import { readReceivers, shownTarget, type Receiver } from './receivers.js';
-import { send } from './send.js';
+import { readReceivers, shownTarget, type AlertReceiver } from './receivers.js';
+import { sendAlert } from './send.js';
 
 type Delivery = EventState['deliveries'][string];
 
 const SHARED_KEY = 'cluster-';
 
 /** The id alone could recur after the file of receivers was removed. */
-const keyOf = ({ id, addedAt, shared }: Receiver): string => `${shared ? SHARED_KEY : ''}${id}-${addedAt}`;
-const nameOf = ({ id, shared }: Receiver): string => `receiver ${id}${shared ? ' of the cluster' : ''}`;
-const wants = ({ level }: Receiver, { severity, resolves }: EventReport): boolean =>
+const keyOf = ({ id, addedAt, shared }: AlertReceiver): string => `${shared ? SHARED_KEY : ''}${id}-${addedAt}`;
+const nameOf = ({ id, shared }: AlertReceiver): string => `receiver ${id}${shared ? ' of the cluster' : ''}`;
+const wants = ({ level }: AlertReceiver, { severity, resolves }: EventReport): boolean =>
   isAtLeast(resolves?.severity ?? severity, level);
 
 /** Returns how far a receiver has got. A new one starts after the events from before its time. */
-function deliveryOf(state: EventState, receiver: Receiver): Delivery {
+function deliveryOf(state: EventState, receiver: AlertReceiver): Delivery {
   const start = (): number => state.events.findLast(({ time }) => time < receiver.addedAt)?.id ?? 0;
   return (
     state.deliveries[keyOf(receiver)] ?? { after: start(), failures: 0, error: null, deliveredAt: null, dropped: 0 }
@@ -36,26 +36,28 @@ function deliveryOf(state: EventState, receiver: Receiver): Delivery {
 }
 
 /** Returns the events that wait for a receiver. The end of a trouble goes to those who were told of it. */
-export function pendingFor(state: EventState, receiver: Receiver): EventReport[] {
+export function listPendingEvents(state: EventState, receiver: AlertReceiver): EventReport[] {
   const { after } = deliveryOf(state, receiver);
   return state.events.filter((event) => event.id > after && wants(receiver, event));
 }
 
-export function deliveryReport(state: EventState, receiver: Receiver): DeliveryReport {
+export function deliveryReport(state: EventState, receiver: AlertReceiver): DeliveryReport {
   const { failures, error, deliveredAt, dropped } = deliveryOf(state, receiver);
-  return { pending: pendingFor(state, receiver).length, failures, error, delivered_at: deliveredAt, dropped };
+  return { pending: listPendingEvents(state, receiver).length, failures, error, delivered_at: deliveredAt, dropped };
 }
 
 /** Records the outcome of a test. While events wait for the receiver, their deliveries say whether it fails. */
-export function recordTest(state: EventState, receiver: Receiver, error: string | null, nowSeconds: number): void {
+export function recordTest(state: EventState, receiver: AlertReceiver, error: string | null, nowSeconds: number): void {
   const delivery = deliveryOf(state, receiver);
   state.deliveries[keyOf(receiver)] = delivery;
   if (error === null) delivery.deliveredAt = nowSeconds;
-  if (pendingFor(state, receiver).length === 0) Object.assign(delivery, { failures: error === null ? 0 : 1, error });
+  if (listPendingEvents(state, receiver).length === 0) {
+    Object.assign(delivery, { failures: error === null ? 0 : 1, error });
+  }
 }
 
 /** Returns a sentence for the status about each receiver that keeps failing. */
-export function failureNotes(state: EventState, receivers: readonly Receiver[]): string[] {
+export function failureNotes(state: EventState, receivers: readonly AlertReceiver[]): string[] {
   return receivers.flatMap((receiver) => {
     const { failures, error } = deliveryOf(state, receiver);
     return failures < FAILURES_SHOWN_MIN
@@ -74,12 +76,12 @@ export interface DispatcherOptions {
    * Returns the receivers of the pool's cluster. Without it, their positions are left as they are.
    * @throws OperatingError
    */
-  readonly shared?: (() => readonly Receiver[]) | undefined;
+  readonly shared?: (() => readonly AlertReceiver[]) | undefined;
 }
 
-export class Dispatcher {
+export class AlertDispatcher {
   /** The receivers as they were last read. They stay in use if their file becomes unreadable. */
-  receivers: readonly Receiver[] = [];
+  receivers: readonly AlertReceiver[] = [];
   failure: OperatingError | undefined;
   readonly #options: DispatcherOptions;
   readonly #working = new Map<string, { readonly ended: Promise<void>; readonly abort: AbortController }>();
@@ -116,7 +118,9 @@ export class Dispatcher {
     }
     for (const receiver of this.receivers) {
       const key = keyOf(receiver);
-      if (this.#working.has(key) || this.#retryAtMs.has(key) || pendingFor(state, receiver).length === 0) continue;
+      if (this.#working.has(key) || this.#retryAtMs.has(key) || listPendingEvents(state, receiver).length === 0) {
+        continue;
+      }
       const abort = new AbortController();
       this.#working.set(key, {
         abort,
@@ -131,8 +135,8 @@ export class Dispatcher {
     let failure: OperatingError | undefined;
     const read = async (
       isShared: true | undefined,
-      list: () => Promise<readonly Receiver[]>,
-    ): Promise<readonly Receiver[]> => {
+      list: () => Promise<readonly AlertReceiver[]>,
+    ): Promise<readonly AlertReceiver[]> => {
       try {
         return await retryOnShortage(clock, list);
       } catch (thrown) {
@@ -151,7 +155,7 @@ export class Dispatcher {
   }
 
   /** Tells whether a receiver of this node takes an event to the same place as one of the cluster would. */
-  #isDuplicate({ shared, target }: Receiver, event: EventReport): boolean {
+  #isDuplicate({ shared, target }: AlertReceiver, event: EventReport): boolean {
     return (
       shared === true &&
       this.receivers.some(
@@ -161,12 +165,12 @@ export class Dispatcher {
   }
 
   /** Sends a receiver its events, until none is left or one fails. */
-  async #deliver(receiver: Receiver, signal: AbortSignal): Promise<void> {
+  async #deliver(receiver: AlertReceiver, signal: AbortSignal): Promise<void> {
     const { pool, store, clock, log } = this.#options;
     const delivery = deliveryOf(store.state, receiver);
     for (;;) {
       // An event is stored before it is sent, or a crash could give its id to another one.
-      const [event] = pendingFor(store.state, receiver);
+      const [event] = listPendingEvents(store.state, receiver);
       if (event === undefined) return;
       if (this.#isDuplicate(receiver, event)) {
         delivery.after = event.id;
@@ -174,7 +178,7 @@ export class Dispatcher {
         continue;
       }
       await store.save();
-      const error = await send(receiver, pool, event, signal);
+      const error = await sendAlert(receiver, pool, event, signal);
       if (error !== null && signal.aborted) return;
       const now = clock.now().seconds;
       if (error === null) {

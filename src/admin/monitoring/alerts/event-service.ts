@@ -8,7 +8,7 @@ import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
-import type { Member } from '../../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../../data/disk/identity/membership.js';
 import type { Folders, PoolIdentity } from '../../../pool/config/folders.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { AlertTest, DeliveryReport, EventReport, ReceiverReport } from '../api/event-report.js';
@@ -27,20 +27,20 @@ import {
 } from '../events/event-store.js';
 import { withFilling } from '../events/filling.js';
 import { HardwareWatch } from '../events/hardware-watch.js';
-import { hardwareOf, withHardware } from '../events/hardware.js';
+import { describeHardware, withHardware } from '../events/hardware.js';
 import { skipEarlierJobs } from '../events/job-events.js';
 import { SETTLE_MS, STATUS_INTERVAL_MS, WATCH_INTERVAL_MS } from '../events/limits.js';
 import { readSmartTypes, storeSmartType } from '../events/smart-types.js';
 import { DAEMON_TROUBLE, EventTracker, type DamageCounts } from '../events/tracker.js';
-import { deliveryReport, Dispatcher, failureNotes, recordTest } from './dispatcher.js';
+import { deliveryReport, AlertDispatcher, failureNotes, recordTest } from './dispatcher.js';
 import { STOP_GRACE_MS } from './limits.js';
-import { chooseReceivers, readReceivers, receiverReport, type Receiver } from './receivers.js';
+import { chooseReceivers, readReceivers, receiverReport, type AlertReceiver } from './receivers.js';
 import { sendTest } from './send.js';
 
 /** What the daemon of a partition knows of its cluster. */
 export interface ClusterAlerts {
   /** @throws OperatingError */
-  readonly receivers: () => readonly Receiver[];
+  readonly receivers: () => readonly AlertReceiver[];
   readonly outages: () => ClusterOutages;
   /** Looks at the machines again. */
   readonly problems: () => Promise<readonly ClusterProblem[]>;
@@ -61,7 +61,7 @@ interface Components {
   readonly store: EventStore;
   readonly tracker: EventTracker;
   readonly hardware: HardwareWatch;
-  readonly dispatcher: Dispatcher;
+  readonly dispatcher: AlertDispatcher;
 }
 
 const UNCLEAN_STOP =
@@ -123,7 +123,7 @@ export class EventService {
       types,
       signal: this.#stopping.signal,
     });
-    const dispatcher = new Dispatcher({
+    const dispatcher = new AlertDispatcher({
       folders,
       pool: definition,
       store,
@@ -221,7 +221,7 @@ export class EventService {
   }
 
   /** Stores a disk's device type, and resolves with what the device answers with it. @throws OperatingError */
-  async setSmartType({ id, number }: Member, type: string | undefined): Promise<DiskHardware | null> {
+  async setSmartType({ id, number }: PoolMember, type: string | undefined): Promise<DiskHardware | null> {
     const { index, diskSet } = this.#options.pool;
     const memberIds = diskSet.members().map(({ member }) => member.id);
     const types = await storeSmartType(index, memberIds, id, type);
@@ -230,7 +230,7 @@ export class EventService {
     const { hardware, store } = this.#parts;
     await hardware.useTypes(types, id);
     await store.save();
-    return hardwareOf(store.state.hardware[id], diskSet.disk(number) !== undefined);
+    return describeHardware(store.state.hardware[id], diskSet.disk(number) !== undefined);
   }
 
   async #state(): Promise<EventState> {

@@ -8,7 +8,7 @@ import {
   findReceiver,
   isSame,
   newReceiverFields,
-  type Receiver,
+  type AlertReceiver,
   type ReceiverEdit,
   smtpSchema,
   type SmtpServer,
@@ -62,14 +62,14 @@ function changedServer(old: SmtpServer | undefined, change: Infer<typeof smtpCha
 }
 
 /** The receiver keeps its number and its pending alerts. The edit fails with ENOENT, EEXIST or EINVAL. */
-export function changing(id: number, change: ReceiverChange): ReceiverEdit {
+export function receiverChangeEdit(id: number, change: ReceiverChange): ReceiverEdit {
   return (list) => {
     const old = findReceiver(list.receivers, id);
     const { type, target } = change.to ?? old;
     if (type !== old.type) refuse('EINVAL', `receiver ${id} has the type ${old.type}`, 'Add a new receiver.');
     if (change.format !== undefined && type !== 'webhook') refuse('EINVAL', '--format applies only to a webhook');
     const smtp = afterChange(old.smtp, change.smtp && changedServer(old.smtp, change.smtp));
-    const receiver: Receiver = {
+    const receiver: AlertReceiver = {
       ...old,
       target,
       smtp,

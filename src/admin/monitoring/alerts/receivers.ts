@@ -55,7 +55,7 @@ const receiverSchema = v.object({
  * A `shared` receiver belongs to a whole cluster, which keeps a list of the same form in etcd and numbers it
  * separately.
  */
-export type Receiver = v.InferOutput<typeof receiverSchema> & { readonly shared?: true };
+export type AlertReceiver = v.InferOutput<typeof receiverSchema> & { readonly shared?: true };
 
 export const receiverListSchema = v.object({
   version: v.literal(1),
@@ -70,7 +70,7 @@ export const receiverListSchema = v.object({
 
 export type ReceiverList = v.InferOutput<typeof receiverListSchema>;
 /** Changes a list, and returns the receiver that was added or removed. */
-export type ReceiverEdit = (list: ReceiverList) => Receiver;
+export type ReceiverEdit = (list: ReceiverList) => AlertReceiver;
 
 export const noReceivers = (): ReceiverList => ({ version: 1, lastId: 0, receivers: [] });
 
@@ -105,7 +105,7 @@ function smtpFault({ host, security, user, password, from, helo }: SmtpServer): 
   return from === undefined || ADDRESS.test(from) ? undefined : 'the sender is not one mail address';
 }
 
-type Target = Pick<Receiver, 'type' | 'target' | 'smtp'>;
+type Target = Pick<AlertReceiver, 'type' | 'target' | 'smtp'>;
 
 function faultOf({ type, target, smtp }: Target): string | undefined {
   if (target.length > TARGET_CHARACTERS_MAX) return `the receiver is longer than ${TARGET_CHARACTERS_MAX} characters`;
@@ -125,7 +125,7 @@ export function shownTarget({ type, target, smtp }: Target): string {
 }
 
 /** Chooses the format that the host is known to expect. */
-export function formatFor(url: string): (typeof WEBHOOK_FORMATS)[number] {
+export function guessWebhookFormat(url: string): (typeof WEBHOOK_FORMATS)[number] {
   const { hostname } = new URL(url);
   if (hostname === 'hooks.slack.com') return 'slack';
   return hostname.startsWith('ntfy.') ? 'ntfy' : 'json';
@@ -161,7 +161,7 @@ export async function readReceiverList(folders: Folders, pool: string): Promise<
 }
 
 /** @throws OperatingError if the file exists and cannot be read */
-export async function readReceivers(folders: Folders, pool: string): Promise<Receiver[]> {
+export async function readReceivers(folders: Folders, pool: string): Promise<AlertReceiver[]> {
   return (await readReceiverList(folders, pool)).receivers;
 }
 
@@ -190,7 +190,7 @@ export function restoreReceivers(folders: Folders, pool: string, { lastId, recei
 }
 
 /** The edit fails with EEXIST if the list has this receiver already. @throws OperatingError EINVAL */
-export function adding(wanted: Omit<Receiver, 'id'>): ReceiverEdit {
+export function adding(wanted: Omit<AlertReceiver, 'id'>): ReceiverEdit {
   checkTarget(wanted);
   return (list) => {
     const same = list.receivers.find((each) => isSame(each, wanted));
@@ -209,7 +209,7 @@ export function adding(wanted: Omit<Receiver, 'id'>): ReceiverEdit {
   };
 }
 
-export function findReceiver(receivers: readonly Receiver[], id: number): Receiver {
+export function findReceiver(receivers: readonly AlertReceiver[], id: number): AlertReceiver {
   const found = receivers.find((receiver) => receiver.id === id);
   if (found !== undefined) return found;
   throw new OperatingError('ENOENT', `there is no receiver ${id}`, {
@@ -227,7 +227,7 @@ export function removing(id: number): ReceiverEdit {
 }
 
 /** Returns one receiver, or without an id all of them. @throws OperatingError ENOENT if that is none */
-export function chooseReceivers(all: readonly Receiver[], id: number | undefined): readonly Receiver[] {
+export function chooseReceivers(all: readonly AlertReceiver[], id: number | undefined): readonly AlertReceiver[] {
   if (all.length === 0) {
     throw new OperatingError('ENOENT', 'the pool has no alert receivers', {
       hint: 'Add one with "ostraka alert add".',
@@ -236,7 +236,7 @@ export function chooseReceivers(all: readonly Receiver[], id: number | undefined
   return id === undefined ? all : [findReceiver(all, id)];
 }
 
-export function receiverReport(receiver: Receiver): ReceiverReport {
+export function receiverReport(receiver: AlertReceiver): ReceiverReport {
   const { id, type, format = null, level } = receiver;
   return { id, type, receiver: shownTarget(receiver), format, level };
 }

@@ -12,7 +12,7 @@ import type { PoolIdentity } from '../../../pool/config/folders.js';
 import { NOT_FOUND_STATUS, runHelper, type HelperOptions } from '../../../pool/process/helper-program.js';
 import type { AlertTest, EventReport } from '../api/event-report.js';
 import { DELIVERY_TIMEOUT_MS } from './limits.js';
-import { shownTarget, type Receiver } from './receivers.js';
+import { shownTarget, type AlertReceiver } from './receivers.js';
 import type { Mail } from './smtp.js';
 
 interface Alert extends EventReport {
@@ -61,7 +61,10 @@ function sendmailInput({ to, subject, date, text }: Mail): string {
   ].join('\n');
 }
 
-function webhookRequest(format: Receiver['format'], alert: Alert): { headers: Record<string, string>; body: string } {
+function webhookRequest(
+  format: AlertReceiver['format'],
+  alert: Alert,
+): { headers: Record<string, string>; body: string } {
   const { title, message, severity, resolves } = alert;
   if (format === 'ntfy') {
     const marks = {
@@ -78,7 +81,7 @@ function webhookRequest(format: Receiver['format'], alert: Alert): { headers: Re
   };
 }
 
-async function post({ target, format }: Receiver, alert: Alert, signal: AbortSignal): Promise<void> {
+async function post({ target, format }: AlertReceiver, alert: Alert, signal: AbortSignal): Promise<void> {
   const http = new (await import('../../../base/net/http.js')).HttpClient(new URL(target));
   const { headers, body } = webhookRequest(format, alert);
   const request = {
@@ -122,8 +125,8 @@ function environmentOf(alert: Alert): Record<string, string> {
 }
 
 /** Resolves with the reason for a failure, or with null once the receiver has accepted the event. */
-export async function send(
-  receiver: Receiver,
+export async function sendAlert(
+  receiver: AlertReceiver,
   pool: PoolIdentity,
   event: EventReport,
   signal: AbortSignal,
@@ -149,7 +152,7 @@ export async function send(
 
 /** Sends a test message to the receivers, once. It is not part of the history. */
 export function sendTest(
-  receivers: readonly Receiver[],
+  receivers: readonly AlertReceiver[],
   pool: PoolIdentity,
   health: string,
   signal: AbortSignal,
@@ -171,7 +174,7 @@ export function sendTest(
     receivers.map(async (receiver) => ({
       id: receiver.id,
       receiver: shownTarget(receiver),
-      error: await send(receiver, pool, event, signal),
+      error: await sendAlert(receiver, pool, event, signal),
     })),
   );
 }

@@ -6,7 +6,7 @@ import SMTPConnection from 'nodemailer/lib/smtp-connection';
 import { systemClock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
 import { ADDRESS_ATTEMPT_MS } from '../../../base/net/limits.js';
-import { identityOf, trustOf } from '../../../base/net/trust.js';
+import { serverIdentityOptions, createTrustContext } from '../../../base/net/trust.js';
 import { printable } from '../../../base/printable.js';
 import { isHostName } from '../../../pool/config/s3-settings.js';
 import { DELIVERY_TIMEOUT_MS, SMTP_REASON_CHARACTERS_MAX } from './limits.js';
@@ -39,7 +39,7 @@ function sessionOn(socket: Socket, { host, port, security, helo }: SmtpServer): 
     secure: security === 'tls',
     requireTLS: security === 'starttls',
     ignoreTLS: security === 'none',
-    tls: security === 'none' ? undefined : { secureContext: trustOf(), ...identityOf(host) },
+    tls: security === 'none' ? undefined : { secureContext: createTrustContext(), ...serverIdentityOptions(host) },
   });
 }
 

@@ -1,7 +1,7 @@
 /** Words the budget of the snapshot schedule for the command, the console and the alerts. */
 import { formatBytes } from '../../../base/values/readable.js';
 import type { GivenWay } from '../../../pool/jobs/snapshot-budget-keeper.js';
-import type { Budget } from '../../../pool/jobs/snapshot-budget.js';
+import type { SnapshotBudget } from '../../../pool/jobs/snapshot-budget.js';
 import type { StatusReport } from './status-report.js';
 
 /** Returns a stored amount as it is shown and typed, such as "500GiB" for "512000MiB". */
@@ -12,14 +12,14 @@ export function amountText(amount: string): string {
 }
 
 /** Returns "history takes more than 50% or less than 15% is free", or nothing for a budget that is off. */
-export function budgetConditionText({ max_history: limit, min_free: floor }: Budget): string {
+export function budgetConditionText({ max_history: limit, min_free: floor }: SnapshotBudget): string {
   const conditions: string[] = [];
   if (limit !== 'none') conditions.push(`history takes more than ${amountText(limit)}`);
   if (floor !== 'none') conditions.push(`less than ${amountText(floor)} is free`);
   return conditions.join(' or ');
 }
 
-export function budgetSentence(budget: Budget): string {
+export function budgetSentence(budget: SnapshotBudget): string {
   const condition = budgetConditionText(budget);
   if (condition === '') return 'The schedule has no budget, so its snapshots can fill the pool.';
   const unguarded = budget.rewrite_guard ? '' : ', even after a sudden rewrite';

@@ -1,9 +1,9 @@
 /** Words the reports on a whole cluster. The console uses this too, so it imports no schemas. */
 import { plural } from '../../../base/plural.js';
 import { spaceText } from './space-text.js';
-import type { ClusterStatus, Missing, Place } from './whole-cluster.js';
+import type { ClusterStatus, Missing, NodeAndPartition } from './whole-cluster.js';
 
-export const placeText = ({ node, partition }: Place): string => `${node}, partition ${partition}`;
+export const placeText = ({ node, partition }: NodeAndPartition): string => `${node}, partition ${partition}`;
 
 export function missingText({ node, partition, reason }: Missing): string {
   if (node === null) return `Partition ${partition} gave no answer: ${reason}.`;

@@ -7,7 +7,7 @@ import type { BackupReport, MirrorReport, TransferProgress } from '../../../copi
 import { damageRemedy, damageText, massChangeText, vanishedText } from '../../../copies/backup/common/damage-text.js';
 
 /** Gives only the larger units, as in "2 h" or "1 d 3 h". */
-export function spanText(seconds: number): string {
+export function formatTimeSpan(seconds: number): string {
   return formatDuration(seconds < 60 ? Math.max(0, seconds) : seconds - (seconds % 60)).replace(/ 0 (s|min|h)$/, '');
 }
 
@@ -27,7 +27,7 @@ export function progressText({
     step,
     ...(fraction === null ? [] : [`${Math.floor(fraction * 100)}%`]),
     ...amounts,
-    ...(left === null ? [] : [`${spanText(left)} left`]),
+    ...(left === null ? [] : [`${formatTimeSpan(left)} left`]),
     ...(retrying === undefined ? [] : [`trying again, because ${retrying}`]),
   ].join(', ');
 }
@@ -39,12 +39,12 @@ export function overdueText(
 ): string {
   const age =
     good === null
-      ? `it has no good copy after ${spanText(now - created)}`
-      : `its last good copy is ${spanText(now - good.at)} old`;
+      ? `it has no good copy after ${formatTimeSpan(now - created)}`
+      : `its last good copy is ${formatTimeSpan(now - good.at)} old`;
   const rule =
     away === undefined
-      ? `it should run every ${spanText(every ?? 0)}`
-      : `its disk should be back within ${spanText(away)}`;
+      ? `it should run every ${formatTimeSpan(every ?? 0)}`
+      : `its disk should be back within ${formatTimeSpan(away)}`;
   return `Backup "${name}" is overdue: ${age}, and ${rule}.`;
 }
 
@@ -52,7 +52,9 @@ export function overdueText(
 export function runsText(backup: BackupReport): string {
   const { every_seconds: every, time_of_day: time, time_zone: zone = 'local time', away_seconds: away } = backup;
   const occasions: string[] = [];
-  if (every !== null) occasions.push(`every ${spanText(every)}${time === undefined ? '' : ` at ${time} ${zone}`}`);
+  if (every !== null) {
+    occasions.push(`every ${formatTimeSpan(every)}${time === undefined ? '' : ` at ${time} ${zone}`}`);
+  }
   if (away !== undefined) occasions.push('when its disk returns');
   return occasions.join(' and ') || 'on request';
 }

@@ -7,7 +7,7 @@ export const EVENT_PAGE_MAX = 200;
 
 /** The least severe comes first. */
 export const SEVERITIES = ['info', 'warning', 'critical'] as const;
-export type Severity = (typeof SEVERITIES)[number];
+export type EventSeverity = (typeof SEVERITIES)[number];
 
 export const eventReportSchema = v.object({
   id: about('Each event of a pool has a higher id than the one before it.', count),

@@ -12,7 +12,7 @@ export interface QuotaFigures {
 }
 
 /** Returns the share of the limit that is closest to being reached. It is 0 without limits. */
-export function usedShare(quota: QuotaFigures): number {
+export function quotaUsedShare(quota: QuotaFigures): number {
   const share = (used: number, max: number | null): number => {
     if (max === null) return 0;
     return max === 0 ? 1 : used / max;
@@ -20,4 +20,4 @@ export function usedShare(quota: QuotaFigures): number {
   return Math.max(share(quota.bytes_used, quota.bytes_limit), share(quota.inodes_used, quota.inodes_limit));
 }
 
-export const isNearlyFull = (quota: QuotaFigures): boolean => usedShare(quota) >= NEARLY_FULL_SHARE;
+export const isNearlyFull = (quota: QuotaFigures): boolean => quotaUsedShare(quota) >= NEARLY_FULL_SHARE;

@@ -8,7 +8,7 @@ import { plural } from '../../../base/plural.js';
 import type { DiskState } from '../../../data/disk/disk-set.js';
 import type { MemberState } from '../../../data/disk/identity/membership.js';
 import { PRIORITIES } from '../../../engine/durability/jobs/priority.js';
-import type { Job } from '../../../engine/durability/jobs/progress.js';
+import type { JobStatus } from '../../../engine/durability/jobs/progress.js';
 import { backupReportSchema, fillingSchema, mirrorReportSchema } from '../../../copies/backup/common/backup-report.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { type PlannedOutages, TAKEN_OFFLINE } from '../../../pool/members/planned-outages.js';
@@ -205,7 +205,7 @@ export const jobReportSchema = v.object({
 export type JobReport = Infer<typeof jobReportSchema>;
 
 /** Converts a job to its JSON form. */
-export function jobReport(job: Job): JobReport {
+export function jobReport(job: JobStatus): JobReport {
   return {
     kind: job.kind,
     state: job.state,
@@ -224,7 +224,7 @@ export function jobReport(job: Job): JobReport {
 }
 
 /** Converts a job back from its JSON form. */
-export function jobOf(report: JobReport): Job {
+export function parseJobReport(report: JobReport): JobStatus {
   return {
     kind: report.kind,
     state: report.state,
@@ -433,7 +433,7 @@ export function reasonWithoutPath(message: string, directory: string): string {
 }
 
 /** Summarises the status in one line, for a service manager. */
-export function summaryOf({ state, mountpoint, health, disks, messages, s3 }: StatusReport): string {
+export function formatStatusLine({ state, mountpoint, health, disks, messages, s3 }: StatusReport): string {
   const there = disks.filter(({ present }) => present).length;
   let how = 'Mounted';
   if (state === 'read-only') how = 'Read-only';

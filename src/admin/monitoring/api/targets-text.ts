@@ -2,7 +2,7 @@
 import { plural } from '../../../base/plural.js';
 import type { NotificationRule, ReplicationRule } from '../../../engine/namespace/api/outbox.js';
 import type { TargetReport } from '../../../copies/targets/target-report.js';
-import { spanText } from './copies-text.js';
+import { formatTimeSpan } from './copies-text.js';
 
 /** A target whose oldest change has waited this long is reported, even if it answers. */
 const LAG_SECONDS_MAX = 900;
@@ -11,7 +11,7 @@ const ended = (text: string): string => text.replace(/\.?$/, '.');
 
 /** "12 changes wait, the oldest for 3 min" */
 export function backlogText({ backlog, lag_seconds: lag, scanning }: TargetReport): string {
-  const waiting = `${plural(backlog, 'change waits', 'changes wait')}, the oldest for ${spanText(lag)}`;
+  const waiting = `${plural(backlog, 'change waits', 'changes wait')}, the oldest for ${formatTimeSpan(lag)}`;
   if (backlog > 0) return waiting;
   return scanning ? 'the bucket is being scanned' : 'nothing waits';
 }

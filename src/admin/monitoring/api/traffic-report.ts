@@ -1,7 +1,7 @@
 /** The answer to the `traffic` request, and the rates that `ostraka iostat` derives from two such answers. */
 import * as v from 'valibot';
 import { count, decimal, text, flag, type Infer, about } from '../../../base/data/schemas.js';
-import { addTraffic, noTraffic, type Traffic, type Transfers } from '../../../base/data/traffic.js';
+import { addTraffic, noTraffic, type Traffic, type TrafficCounters } from '../../../base/data/traffic.js';
 
 const transfers = v.object({ operations: count, bytes: count, ms: decimal });
 const trafficSchema = v.object({ read: transfers, write: transfers, sync: transfers });
@@ -18,7 +18,7 @@ export const trafficSampleSchema = v.object({
 });
 export type TrafficSample = Infer<typeof trafficSampleSchema>;
 
-export interface Rate {
+export interface TrafficRate {
   /** The totals in the report's period. */
   readonly operations: number;
   readonly bytes: number;
@@ -29,9 +29,9 @@ export interface Rate {
 }
 
 export interface Rates {
-  readonly read: Rate;
-  readonly write: Rate;
-  readonly sync: Omit<Rate, 'bytes' | 'bytes_per_second'>;
+  readonly read: TrafficRate;
+  readonly write: TrafficRate;
+  readonly sync: Omit<TrafficRate, 'bytes' | 'bytes_per_second'>;
 }
 
 /** One pool in a report of `ostraka iostat --json`. The field names are stable. */
@@ -45,7 +45,7 @@ export interface TrafficReport {
   readonly disks: readonly (TrafficDisk & Rates)[];
 }
 
-function rate({ operations, bytes, ms }: Transfers, seconds: number): Rate {
+function rate({ operations, bytes, ms }: TrafficCounters, seconds: number): TrafficRate {
   const perSecond = (amount: number): number => (seconds > 0 ? amount / seconds : 0);
   return {
     operations,

@@ -98,8 +98,8 @@ export type PartitionStatus = ClusterStatus['partitions'][number];
 
 /** A node keeps one audit log and one event history for each partition. */
 const place = { node: text, partition: count };
-export type Place = Infer<v.ObjectSchema<typeof place, undefined>>;
-export const placeKey = ({ node, partition }: Place): string => `${node}/${partition}`;
+export type NodeAndPartition = Infer<v.ObjectSchema<typeof place, undefined>>;
+export const placeKey = ({ node, partition }: NodeAndPartition): string => `${node}/${partition}`;
 
 const onlyPartition = about('Only this partition, on all nodes.', v.optional(integer(0)));
 const eventCursor = v.record(text, v.strictObject({ since: count, id: count }));

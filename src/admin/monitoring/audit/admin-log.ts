@@ -10,7 +10,7 @@ import { randomIdText } from '../../../base/data/ids.js';
 import type { OperatingError } from '../../../base/errors.js';
 import { printableJson } from '../../../base/printable.js';
 import { snakeCase } from '../../../base/values/snake-case.js';
-import type { Caller } from './caller.js';
+import type { AuditCaller } from './caller.js';
 import { FileWriter } from './file-writer.js';
 import {
   ADMIN_BYTES,
@@ -21,16 +21,16 @@ import {
   TEXT_LENGTH_MAX,
 } from './limits.js';
 import { LineQueue } from './line-queue.js';
-import { bounded, lineText, timeText, type Result } from './line.js';
+import { bounded, lineText, timeText, type AuditResult } from './line.js';
 
 /** The limits on depth and items bound the work on a request's details, which may be nested to any depth. */
 const DEPTH_MAX = 8;
 const ITEMS_MAX = 256;
 
-export interface Action {
+export interface AdminAction {
   readonly id: string;
   readonly startedMs: number;
-  readonly caller: Caller;
+  readonly caller: AuditCaller;
   readonly operation: string;
   /** The caller makes sure that these hold no secret. */
   readonly details: Record<string, unknown>;
@@ -38,7 +38,7 @@ export interface Action {
   readonly isRequest?: boolean;
 }
 
-export interface Failure {
+export interface AuditedFailure {
   readonly code: string;
   readonly message?: string | undefined;
 }
@@ -46,15 +46,15 @@ export interface Failure {
 /** Gives an action its id. Nothing is written yet. */
 export function beginAdminAction(
   clock: Clock,
-  caller: Caller,
+  caller: AuditCaller,
   operation: string,
   details: Readonly<Record<string, unknown>>,
-): Action {
+): AdminAction {
   const id = randomIdText(systemRandom, 8);
   return { id, startedMs: clock.monotonicMs(), caller, operation, details: { ...details } };
 }
 
-function resultOfOutcome(outcome: Result | Failure): Result {
+function resultOfOutcome(outcome: AuditResult | AuditedFailure): AuditResult {
   if (typeof outcome === 'string') return outcome;
   return ['EPERM', 'EACCES'].includes(outcome.code) ? 'denied' : 'failed';
 }
@@ -82,14 +82,14 @@ export class AdminLog {
     });
   }
 
-  begin(caller: Caller, operation: string, details: Readonly<Record<string, unknown>> = {}): Action {
+  begin(caller: AuditCaller, operation: string, details: Readonly<Record<string, unknown>> = {}): AdminAction {
     return beginAdminAction(this.clock, caller, operation, details);
   }
 
   /** Resolves when the line is durable or dropped, or when the system disk has not answered in time. */
   record(
-    { id, startedMs, caller, operation, details, isRequest = false }: Action,
-    outcome: Result | Failure,
+    { id, startedMs, caller, operation, details, isRequest = false }: AdminAction,
+    outcome: AuditResult | AuditedFailure,
   ): Promise<void> {
     const failure = typeof outcome === 'string' ? undefined : outcome;
     const text = lineText({

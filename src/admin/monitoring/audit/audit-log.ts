@@ -6,13 +6,13 @@ import type { Log } from '../../../base/log.js';
 import type { EndedRequest, RequestAudit } from '../../../frontend/s3/api/audit.js';
 import type { LifecycleAction } from '../../../pool/lifecycle/lifecycle-report.js';
 import type { AuditPage } from '../api/audit-page.js';
-import { AdminLog, flushInTime, type Failure } from './admin-log.js';
-import { ownCaller, type Caller } from './caller.js';
+import { AdminLog, flushInTime, type AuditedFailure } from './admin-log.js';
+import { ownCaller, type AuditCaller } from './caller.js';
 import { FileWriter } from './file-writer.js';
 import type { AuditFilter } from './filter.js';
 import { SPARE_BYTES, UNTRUSTED_SHARE } from './limits.js';
 import { LineQueue } from './line-queue.js';
-import { lineText, timeText, type Kind } from './line.js';
+import { lineText, timeText, type AuditLineKind } from './line.js';
 import { deletionLines, requestLine, requestText } from './request-line.js';
 import { AuditSearch } from './search.js';
 
@@ -31,7 +31,7 @@ export class AuditLog implements RequestAudit {
   readonly admin: AdminLog;
   readonly #options: AuditLogOptions;
   readonly #self = ownCaller();
-  readonly #queues: Readonly<Record<Kind, LineQueue>>;
+  readonly #queues: Readonly<Record<AuditLineKind, LineQueue>>;
   #started = false;
 
   constructor(options: AuditLogOptions) {
@@ -40,7 +40,7 @@ export class AuditLog implements RequestAudit {
     const failed = ({ message, path }: OperatingError): void => {
       log('error', `the audit log cannot be written: ${message}`, { path });
     };
-    const queue = (kind: Kind, share: number): LineQueue => {
+    const queue = (kind: AuditLineKind, share: number): LineQueue => {
       const writer = new FileWriter(folder, kind);
       return new LineQueue({
         kind,
@@ -86,10 +86,10 @@ export class AuditLog implements RequestAudit {
 
   /** Records an administrative action that is no control request. Resolves when the line is durable. */
   recordAction(
-    caller: Caller,
+    caller: AuditCaller,
     operation: string,
     details: Readonly<Record<string, unknown>>,
-    outcome: Failure | 'ok',
+    outcome: AuditedFailure | 'ok',
   ): Promise<void> {
     return this.admin.record(this.admin.begin(caller, operation, details), outcome);
   }

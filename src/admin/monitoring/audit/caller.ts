@@ -25,12 +25,12 @@ export const callerSchema = v.object({
  */
 export const TOKEN_USER = 'token:';
 
-export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
+export type AuditCaller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
 
-let own: Caller | undefined;
+let own: AuditCaller | undefined;
 
 /** Describes this process. Only the first call reads the user database. */
-export function ownCaller(): Caller {
+export function ownCaller(): AuditCaller {
   own ??= { uid: ownUid(), pid: process.pid, user: ownName(), sudoUser: process.env.SUDO_USER };
   return own;
 }

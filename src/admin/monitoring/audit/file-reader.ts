@@ -6,30 +6,30 @@ import { Buffer } from 'node:buffer';
 import { constants, open, stat } from 'node:fs/promises';
 import { asOperatingError } from '../../../base/errors.js';
 import { READ_BYTES } from './limits.js';
-import { filePath, listFiles, type Kind } from './line.js';
+import { filePath, listFiles, type AuditLineKind } from './line.js';
 
 const NEWLINE = 0x0a;
 
 /** A place between two lines. */
-export interface Position {
+export interface AuditFilePosition {
   readonly file: number;
   readonly offset: number;
 }
 
 /** The text of a line without its line feed, and where it begins. It may be torn or damaged. */
-export interface StoredLine extends Position {
+export interface StoredLine extends AuditFilePosition {
   readonly text: string;
 }
 
-export const START: Position = { file: 0, offset: 0 };
+export const START: AuditFilePosition = { file: 0, offset: 0 };
 
-export class FileReader {
+export class AuditFileReader {
   /** The next read begins here, in either direction. */
   position = START;
 
   constructor(
     private readonly folder: string,
-    private readonly kind: Kind,
+    private readonly kind: AuditLineKind,
   ) {}
 
   /** Moves behind the last complete line. @throws OperatingError */

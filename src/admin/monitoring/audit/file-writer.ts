@@ -11,7 +11,7 @@ import { openToAppend } from '../../../base/owned-files.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { ensureFolder, syncFolder, ensureStateFolder } from '../../../pool/config/folders.js';
 import { FILES_PER_KIND } from './limits.js';
-import { filePath, listFiles, type Kind } from './line.js';
+import { filePath, listFiles, type AuditLineKind } from './line.js';
 
 const NEWLINE = 0x0a;
 const APPEND = constants.O_RDWR | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
@@ -39,7 +39,7 @@ export class FileWriter {
 
   constructor(
     private readonly folder: string,
-    private readonly kind: Kind,
+    private readonly kind: AuditLineKind,
   ) {}
 
   /** Calls must not overlap. @param lines complete lines */

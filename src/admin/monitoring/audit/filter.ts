@@ -39,18 +39,18 @@ export interface AuditFilter {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-export const fieldsOf = (value: unknown): Fields =>
+export const asFields = (value: unknown): Fields =>
   typeof value === 'object' && value !== null ? (value as Fields) : {};
-export const deletionsOf = ({ deletions }: FoundLine): Fields[] =>
-  Array.isArray(deletions) ? deletions.map(fieldsOf) : [];
+export const listDeletions = ({ deletions }: FoundLine): Fields[] =>
+  Array.isArray(deletions) ? deletions.map(asFields) : [];
 
 const equalsInAnyCase = (value: unknown, text: string): boolean =>
   typeof value === 'string' && value.toLowerCase() === text.toLowerCase();
 
 /** Tests all conditions but the time and the kind, which a search tests before it parses a line. */
-export function matches(filter: AuditFilter, line: FoundLine): boolean {
+export function matchesAuditFilter(filter: AuditFilter, line: FoundLine): boolean {
   const { user, accessKey, operation, address, requestId } = filter;
-  const details = fieldsOf(line.details);
+  const details = asFields(line.details);
   if (!allows(user, (name) => [line.user, line.sudo_user, details.user, details.users].flat().includes(name))) {
     return false;
   }
@@ -65,12 +65,12 @@ export function matches(filter: AuditFilter, line: FoundLine): boolean {
 }
 
 function wasDenied(line: FoundLine): boolean {
-  return line.result === 'denied' || deletionsOf(line).some(({ error }) => error === 'AccessDenied');
+  return line.result === 'denied' || listDeletions(line).some(({ error }) => error === 'AccessDenied');
 }
 
 function hasFailed(line: FoundLine): boolean {
   return (
-    (line.result !== 'ok' && line.result !== 'started') || deletionsOf(line).some(({ error }) => error !== undefined)
+    (line.result !== 'ok' && line.result !== 'started') || listDeletions(line).some(({ error }) => error !== undefined)
   );
 }
 
@@ -78,18 +78,18 @@ function touches({ bucket, prefix }: AuditFilter, line: FoundLine): boolean {
   const fits = (inBucket: unknown, key: unknown): boolean =>
     allows(bucket, (name) => inBucket === name) &&
     allows(prefix, (start) => typeof key === 'string' && key.startsWith(start));
-  const details = fieldsOf(line.details);
+  const details = asFields(line.details);
   const [, sourceBucket, sourceKey] =
     (typeof line.source === 'string' ? /^([^/]*)\/([^]*)$/.exec(line.source) : null) ?? [];
   return (
     fits(line.bucket, line.key) ||
     fits(details.bucket, details.key) ||
     fits(sourceBucket, sourceKey) ||
-    deletionsOf(line).some(({ key }) => fits(line.bucket, key))
+    listDeletions(line).some(({ key }) => fits(line.bucket, key))
   );
 }
 
 /** Returns the number of dropped lines that a line reports, or 0. */
-export function droppedBy({ operation, dropped }: FoundLine): number {
+export function countDroppedLines({ operation, dropped }: FoundLine): number {
   return operation === LINES_DROPPED && typeof dropped === 'number' ? dropped : 0;
 }

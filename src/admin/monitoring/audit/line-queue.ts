@@ -9,11 +9,11 @@ import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../../base/errors.js';
 import type { AppendOptions, FileWriter } from './file-writer.js';
 import { BATCH_BYTES, BATCH_WAIT_MS, KEPT_BYTES_MAX, QUEUE_BYTES_MAX, RETRY_MS } from './limits.js';
-import { LINES_DROPPED, lineText, timeText, type Kind } from './line.js';
+import { LINES_DROPPED, lineText, timeText, type AuditLineKind } from './line.js';
 import { sealLine } from './sealed-line.js';
 
 export interface LineQueueOptions {
-  readonly kind: Kind;
+  readonly kind: AuditLineKind;
   readonly writer: Pick<FileWriter, 'append'>;
   readonly clock: Clock;
   /** Encrypts the lines of an encrypted pool. */

@@ -12,13 +12,13 @@ import { printableJson } from '../../../base/printable.js';
  * throttled.
  */
 export const KINDS = ['admin', 'authenticated', 'untrusted'] as const;
-export type Kind = (typeof KINDS)[number];
+export type AuditLineKind = (typeof KINDS)[number];
 
 /**
  * `aborted`: the client did not get the complete answer. `started`: a later line with the same request id has the
  * outcome.
  */
-export type Result = 'ok' | 'denied' | 'throttled' | 'failed' | 'aborted' | 'started';
+export type AuditResult = 'ok' | 'denied' | 'throttled' | 'failed' | 'aborted' | 'started';
 
 /** A field that is undefined is left out. */
 export interface AuditLine {
@@ -26,7 +26,7 @@ export interface AuditLine {
    * As in 2031-05-17T14:30:00.000Z. It is the first field, so that a search can compare it without parsing the line.
    */
   readonly time: string;
-  readonly kind: Kind;
+  readonly kind: AuditLineKind;
   readonly request_id?: string | undefined;
   readonly address?: string | undefined;
   readonly user?: string | undefined;
@@ -44,7 +44,7 @@ export interface AuditLine {
   readonly key?: string | undefined;
   readonly version?: string | undefined;
   readonly source?: string | undefined;
-  readonly result: Result;
+  readonly result: AuditResult;
   readonly status?: number | undefined;
   readonly error?: string | undefined;
   readonly reason?: string | undefined;
@@ -92,12 +92,12 @@ export function bounded(text: string | undefined, lengthMax: number): string | u
 export const AUDIT_FILE_NAME = new RegExp(`^(${KINDS.join('|')})-(\\d{8,15})\\.jsonl$`);
 
 /** Files are numbered from 1 and never renamed, so several processes can write and read them without a lock. */
-export function filePath(folder: string, kind: Kind, file: number): string {
+export function filePath(folder: string, kind: AuditLineKind, file: number): string {
   return join(folder, `${kind}-${String(file).padStart(8, '0')}.jsonl`);
 }
 
 /** Returns the numbers of a kind's files, oldest first. @throws the errors of readdir(3) as Node throws them */
-export async function listFiles(folder: string, kind: Kind): Promise<number[]> {
+export async function listFiles(folder: string, kind: AuditLineKind): Promise<number[]> {
   const matches = (await readdir(folder, { withFileTypes: true })).map((entry) =>
     entry.isFile() ? AUDIT_FILE_NAME.exec(entry.name) : null,
   );

@@ -3,11 +3,11 @@
  * first.
  */
 import { Buffer } from 'node:buffer';
-import { placeKey, type ClusterAudit, type Place } from '../api/whole-cluster.js';
+import { placeKey, type ClusterAudit, type NodeAndPartition } from '../api/whole-cluster.js';
 import { PAGE_BYTES_MAX, PAGE_LINES_MAX } from './limits.js';
 import type { ResumablePage } from './search.js';
 
-export function mergePages(pages: readonly (Place & ResumablePage)[]): Omit<ClusterAudit, 'missing'> {
+export function mergePages(pages: readonly (NodeAndPartition & ResumablePage)[]): Omit<ClusterAudit, 'missing'> {
   const logs = pages.map((page) => ({ ...page, taken: 0 }));
   const timeOf = ({ items, taken }: (typeof logs)[number]): string => items[taken]?.time ?? '';
   const items: ClusterAudit['items'][number][] = [];

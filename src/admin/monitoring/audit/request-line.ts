@@ -4,7 +4,7 @@ import { printableJson } from '../../../base/printable.js';
 import type { EndedRequest } from '../../../frontend/s3/api/audit.js';
 import type { RequestNotes } from '../../../frontend/s3/api/caller.js';
 import { DETAIL_BYTES_MAX, NAME_LENGTH_MAX, PATH_LENGTH_MAX, TEXT_LENGTH_MAX } from './limits.js';
-import { bounded, type AuditLine, type Result } from './line.js';
+import { bounded, type AuditLine, type AuditResult } from './line.js';
 
 /** A client that encodes the "?" of a presigned URL sends the query as part of the path. */
 const QUERY_IN_PATH =
@@ -17,7 +17,7 @@ const TOKEN_ERRORS: ReadonlySet<string | undefined> = new Set([
   'InvalidIdentityToken',
 ]);
 
-function resultOf({ status, error, complete }: EndedRequest): Result {
+function resultOf({ status, error, complete }: EndedRequest): AuditResult {
   if (error === 'SlowDown') return 'throttled';
   if (((status === 401 || status === 403) && error !== 'QuotaExceeded') || TOKEN_ERRORS.has(error)) return 'denied';
   if (!complete) return 'aborted';

@@ -1,13 +1,13 @@
 /** Encrypts the lines of an encrypted pool's audit log, each by itself (I13). A sealed line is {"sealed":"BASE64"}. */
 import { Buffer } from 'node:buffer';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
-import type { Kind } from './line.js';
+import type { AuditLineKind } from './line.js';
 
 const PREFIX = '{"sealed":"';
 const SUFFIX = '"}';
 
 /** @param text a line with its line feed */
-export function sealLine(cipher: MessageCipher, kind: Kind, text: string): string {
+export function sealLine(cipher: MessageCipher, kind: AuditLineKind, text: string): string {
   return `${PREFIX}${cipher.seal(Buffer.from(text.slice(0, -1)), Buffer.from(kind)).toString('base64')}${SUFFIX}\n`;
 }
 
@@ -16,6 +16,6 @@ export function isSealedLine(text: string): boolean {
 }
 
 /** Returns undefined if the line is torn or altered. @param text a sealed line without its line feed */
-export function unsealLine(cipher: MessageCipher, kind: Kind, text: string): string | undefined {
+export function unsealLine(cipher: MessageCipher, kind: AuditLineKind, text: string): string | undefined {
   return cipher.unseal(Buffer.from(text.slice(PREFIX.length, -SUFFIX.length), 'base64'), Buffer.from(kind))?.toString();
 }

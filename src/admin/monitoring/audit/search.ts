@@ -7,10 +7,10 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { crashOnBug } from '../../../base/errors.js';
 import type { AuditPage, AuditPositions } from '../api/audit-page.js';
-import { FileReader, START, type Position, type StoredLine } from './file-reader.js';
-import { droppedBy, matches, type AuditFilter, type FoundLine } from './filter.js';
+import { AuditFileReader, START, type AuditFilePosition, type StoredLine } from './file-reader.js';
+import { countDroppedLines, matchesAuditFilter, type AuditFilter, type FoundLine } from './filter.js';
 import { FOLLOW_POLL_MS, PAGE_BYTES_MAX, PAGE_LINES_MAX, PAGE_READS_MAX } from './limits.js';
-import { KINDS, type Kind } from './line.js';
+import { KINDS, type AuditLineKind } from './line.js';
 import { isSealedLine, unsealLine } from './sealed-line.js';
 
 const TIME_FIELD = /^\{"time":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)"/;
@@ -31,13 +31,13 @@ export interface ResumablePage extends AuditPage {
 
 interface Match {
   readonly line: FoundLine;
-  readonly position: Position;
+  readonly position: AuditFilePosition;
 }
 
 /** One kind of lines. `matches` are in reverse order of delivery. */
 interface Source {
-  readonly kind: Kind;
-  readonly reader: FileReader;
+  readonly kind: AuditLineKind;
+  readonly reader: AuditFileReader;
   matches: Match[];
   ended: boolean;
 }
@@ -63,7 +63,12 @@ export class AuditSearch {
     this.#since = text(options.sinceMs ?? 0);
     this.#until = text(options.untilMs ?? TIME_MS_MAX);
     const kinds = KINDS.filter((kind) => options.admin !== true || kind === 'admin');
-    this.#sources = kinds.map((kind) => ({ kind, reader: new FileReader(folder, kind), matches: [], ended: false }));
+    this.#sources = kinds.map((kind) => ({
+      kind,
+      reader: new AuditFileReader(folder, kind),
+      matches: [],
+      ended: false,
+    }));
   }
 
   /**
@@ -98,7 +103,7 @@ export class AuditSearch {
   /** Works like `page`, for a caller that may use only the first items. */
   async resumablePage(from: AuditPositions | undefined): Promise<ResumablePage> {
     const starts: AuditPositions[] = [];
-    const next: Record<string, Position> = {};
+    const next: Record<string, AuditFilePosition> = {};
     for (const { kind, reader } of this.#sources) {
       if (from === undefined) await reader.seekEnd();
       else reader.position = from[kind] ?? START;
@@ -127,7 +132,7 @@ export class AuditSearch {
 
   /** Moves each reader to its first line among the last `count` matches. Returns how many there are. */
   async #seekLast(count: number): Promise<number> {
-    const starts = new Map<Source, Position>();
+    const starts = new Map<Source, AuditFilePosition>();
     for (const source of this.#sources) {
       await source.reader.seekEnd();
       starts.set(source, source.reader.position);
@@ -184,7 +189,7 @@ export class AuditSearch {
     return merged;
   }
 
-  #match(kind: Kind, { text: stored, file, offset }: StoredLine, counts: boolean): Match | undefined {
+  #match(kind: AuditLineKind, { text: stored, file, offset }: StoredLine, counts: boolean): Match | undefined {
     const { cipher } = this;
     // A command that runs without the key writes its action unencrypted.
     const unauthenticated = cipher !== undefined && kind === 'admin' && !isSealedLine(stored);
@@ -194,8 +199,10 @@ export class AuditSearch {
     const parsed = time === undefined ? undefined : parse(text, time);
     const line = parsed !== undefined && unauthenticated ? { ...parsed, kind, unauthenticated } : parsed;
     if (counts && line === undefined) this.damaged++;
-    if (counts && line !== undefined) this.dropped += droppedBy(line);
-    return line !== undefined && matches(this.options, line) ? { line, position: { file, offset } } : undefined;
+    if (counts && line !== undefined) this.dropped += countDroppedLines(line);
+    return line !== undefined && matchesAuditFilter(this.options, line)
+      ? { line, position: { file, offset } }
+      : undefined;
   }
 }
 

@@ -21,13 +21,13 @@ import type { EventState, NewEvent } from './event-store.js';
 import { hardwareText } from './hardware.js';
 import { SCRUB_OVERDUE_SECONDS, SETTLE_MS, SLOW_SETTLE_MS, SPACE_ENOUGH_SHARE } from './limits.js';
 
-export interface Condition extends NewEvent {
+export interface AlertCondition extends NewEvent {
   /** How long it must last before it is reported. */
   readonly settleMs: number;
 }
 
 /** By the key of each trouble. `unknown` leaves a trouble as it is, because the status cannot tell at present. */
-export type Conditions = Map<string, Condition | 'unknown'>;
+export type Conditions = Map<string, AlertCondition | 'unknown'>;
 
 /** A disk passes from one of these to another, so they are forms of one trouble. */
 const UNUSABLE: readonly ProblemCode[] = ['disk-offline', 'disk-failed', 'disk-unresponsive', 'disk-read-only'];
@@ -61,7 +61,7 @@ function deviceSentence({ hardware }: DiskReport): string[] {
 function smartConditions(disk: DiskReport, troubles: EventState['troubles'] = {}): Conditions {
   const found: Conditions = new Map();
   const { smart, readings } = disk.hardware ?? {};
-  const warning = (kind: string, text: string): Condition => {
+  const warning = (kind: string, text: string): AlertCondition => {
     const message = [diskName(disk), text, ...deviceSentence(disk)].join(' ');
     return { kind, severity: 'warning', message, disk: disk.number, settleMs: 0 };
   };
@@ -90,7 +90,7 @@ export function smartWarnings(disk: DiskReport): string[] {
 
 function addDisk(found: Conditions, { problems }: StatusReport, state: EventState, disk: DiskReport): void {
   const own = problems.filter((problem) => isAboutDisk(problem, disk));
-  const condition = ({ code, message }: HealthProblem, more: readonly string[] = []): Condition => ({
+  const condition = ({ code, message }: HealthProblem, more: readonly string[] = []): AlertCondition => ({
     kind: code,
     // Only the operator declares a disk failed.
     severity: code === 'disk-failed' ? 'info' : 'warning',
@@ -287,7 +287,7 @@ export function isScrubbing({ jobs }: StatusReport): boolean {
 }
 
 /** @param now seconds since 1970 */
-export function conditionsOf(status: StatusReport, state: EventState, now: number): Conditions {
+export function deriveConditions(status: StatusReport, state: EventState, now: number): Conditions {
   const found: Conditions = new Map();
   for (const disk of status.disks) addDisk(found, status, state, disk);
   for (const [key, condition] of status.disks.flatMap((disk) => [...smartConditions(disk, state.troubles)])) {
@@ -303,7 +303,7 @@ export function conditionsOf(status: StatusReport, state: EventState, now: numbe
 }
 
 /** Words the end of the trouble with this key. */
-export function endingOf(
+export function describeTroubleEnd(
   key: string,
   trouble: EventState['troubles'][string],
   status: StatusReport,

@@ -24,7 +24,7 @@ import {
   ensureStateFolder,
 } from '../../../pool/config/folders.js';
 import { openNativeDirectory, type NativeDirectory, LOCK_FILE } from '../../../data/disk/device/native-disk.js';
-import { SEVERITIES, type EventReport, type Severity } from '../api/event-report.js';
+import { SEVERITIES, type EventReport, type EventSeverity } from '../api/event-report.js';
 import { diskHardwareSchema } from '../api/status-report.js';
 import { EVENTS_MAX, MESSAGE_CHARACTERS_MAX } from './limits.js';
 
@@ -74,7 +74,7 @@ export type EventState = v.InferOutput<typeof stateSchema>;
 
 export interface NewEvent {
   readonly kind: string;
-  readonly severity: Severity;
+  readonly severity: EventSeverity;
   readonly message: string;
   readonly disk?: number | null;
   /** The size of a trouble that can grow, such as a number of bad sectors. */
@@ -123,7 +123,7 @@ export function eventsAfter({ events }: EventState, after: number | undefined, l
   return after === undefined ? events.slice(-limit) : events.filter(({ id }) => id > after).slice(0, limit);
 }
 
-export function isAtLeast(level: Severity, least: Severity): boolean {
+export function isAtLeast(level: EventSeverity, least: EventSeverity): boolean {
   return SEVERITIES.indexOf(level) >= SEVERITIES.indexOf(least);
 }
 

@@ -12,7 +12,7 @@ import { physicalDevices } from '../../../pool/members/devices.js';
 import { NOT_FOUND_STATUS, runHelper } from '../../../pool/process/helper-program.js';
 import type { EventState } from './event-store.js';
 import { SMART_TIMEOUT_MS } from './limits.js';
-import { complaintOf, isAsleep, parseSmartctl, readingsOf } from './smartctl.js';
+import { explainSmartctlOutput, isAsleep, parseSmartctl, parseSmartReadings } from './smartctl.js';
 
 type Known = EventState['hardware'][string];
 
@@ -89,7 +89,7 @@ export function unanswered(known: Known, reason: string): Known {
     ...known,
     smart: known.smart === 'failing' ? known.smart : null,
     smart_error: printable(reason.slice(0, REASON_CHARACTERS_MAX)),
-    readings: completed(readingsOf({}), known.readings, 'bad'),
+    readings: completed(parseSmartReadings({}), known.readings, 'bad'),
   };
 }
 
@@ -117,17 +117,17 @@ export async function withSmart(known: Known, signal: AbortSignal): Promise<Know
   const found = {
     model: firstLabel(told.model_name, told.scsi_model_name, known.model),
     serial: firstLabel(told.serial_number, known.serial),
-    readings: completed(readingsOf(told), known.readings, asleep ? 'all' : 'bad'),
+    readings: completed(parseSmartReadings(told), known.readings, asleep ? 'all' : 'bad'),
   };
   const passed = told.smart_status?.passed;
   if (passed !== undefined) return { ...known, ...found, smart: passed ? 'passed' : 'failing', smart_error: undefined };
   if (asleep && known.smart !== null) return { ...known, ...found };
   const reason =
-    complaintOf(told) ?? (ended.errors || `smartctl gave no verdict, and ended with status ${ended.status}`);
+    explainSmartctlOutput(told) ?? (ended.errors || `smartctl gave no verdict, and ended with status ${ended.status}`);
   return { ...unanswered(known, reason), ...found };
 }
 
-export function hardwareOf(known: Known | undefined, isPresent: boolean): DiskHardware | null {
+export function describeHardware(known: Known | undefined, isPresent: boolean): DiskHardware | null {
   if (known === undefined) return null;
   const current = isPresent ? known : unanswered(known, 'the disk is offline');
   const { device, model, serial, smart, smart_error: error, smart_type: type, readings } = current;
@@ -135,7 +135,7 @@ export function hardwareOf(known: Known | undefined, isPresent: boolean): DiskHa
 }
 
 export function withHardware(disk: DiskReport, known: Known | undefined): DiskReport {
-  return { ...disk, hardware: hardwareOf(known, disk.present) };
+  return { ...disk, hardware: describeHardware(known, disk.present) };
 }
 
 /** Names a device so that a person can find it, as in "/dev/sda (WDC WD40EFRX, serial number WD-1234)". */

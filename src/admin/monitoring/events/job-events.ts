@@ -4,7 +4,7 @@
 import { plural } from '../../../base/plural.js';
 import { formatDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { isActive, type Job } from '../../../engine/durability/jobs/progress.js';
+import { isJobActive, type JobStatus } from '../../../engine/durability/jobs/progress.js';
 import type { FullScrubResult } from '../../../engine/durability/metadata/full-scrub.js';
 import type { HealResult } from '../../../engine/durability/repair/heal.js';
 import type { JobReport, StatusReport } from '../api/status-report.js';
@@ -25,7 +25,7 @@ const titleOf = ({ kind }: JobReport): string => `The ${TITLES[kind] ?? kind}`;
 /** Index backups, dedup and heal's counts run all the time, and would crowd out the other events. */
 function isRoutine(job: JobReport, status: StatusReport): boolean {
   if (job.kind !== 'heal') return job.kind === 'snapshot' || job.kind === 'dedup';
-  return isActive(job) ? status.endangered_blobs === 0 : !(job.result as HealResult | null)?.healedBlobs;
+  return isJobActive(job) ? status.endangered_blobs === 0 : !(job.result as HealResult | null)?.healedBlobs;
 }
 
 function summaryOf({ kind, result, done_bytes: bytes }: JobReport): string {
@@ -80,7 +80,7 @@ function recordEnd(state: EventState, now: number, status: StatusReport, job: Jo
  * An earlier leader of the partition has reported these runs. A failure is reported again, and so is the end of one
  * that is open here.
  */
-export function skipEarlierJobs(state: EventState, jobs: readonly Job[]): void {
+export function skipEarlierJobs(state: EventState, jobs: readonly JobStatus[]): void {
   for (const { kind, state: outcome, startedAt, finishedAt } of jobs) {
     if (startedAt !== null && finishedAt !== null && outcome !== 'failed' && !(JOB_TROUBLE + kind in state.troubles)) {
       state.jobs[kind] = { startedAt, finishedAt };

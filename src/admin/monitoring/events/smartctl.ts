@@ -54,7 +54,7 @@ export function isAsleep(told: Output): boolean {
 }
 
 /** Explains an output that has no verdict, if smartctl gives a reason. */
-export function complaintOf(told: Output): string | undefined {
+export function explainSmartctlOutput(told: Output): string | undefined {
   if (isAsleep(told)) return 'the device is in standby, and is not woken';
   const message = messagesOf(told).find((each) => !each.endsWith('ignoring -n option'));
   if (message === undefined) return undefined;
@@ -74,7 +74,7 @@ function attribute(told: Output, id: number, name: RegExp): number | null {
   return digits === undefined ? null : Number(digits) % 2 ** 32;
 }
 
-export function readingsOf(told: Output): SmartReadings {
+export function parseSmartReadings(told: Output): SmartReadings {
   const { nvme_smart_health_information_log: nvme, temperature } = told;
   const uncorrected = Object.values(told.scsi_error_counter_log ?? {}).flatMap(
     (each) => each?.total_uncorrected_errors ?? [],

@@ -9,7 +9,14 @@ import type { Clock } from '../../../base/async/clock.js';
 import { plural } from '../../../base/plural.js';
 import type { StatusReport } from '../api/status-report.js';
 import { diskName } from '../health/verdict.js';
-import { conditionsOf, endingOf, hasOutage, isScrubbing, type Condition, type Conditions } from './conditions.js';
+import {
+  deriveConditions,
+  describeTroubleEnd,
+  hasOutage,
+  isScrubbing,
+  type AlertCondition,
+  type Conditions,
+} from './conditions.js';
 import { addEvent, closeTrouble, isReported, openTrouble, type EventState } from './event-store.js';
 import { fillingConditions, recordUse } from './filling.js';
 import { JOB_TROUBLE, recordJobs } from './job-events.js';
@@ -53,7 +60,7 @@ export class EventTracker {
     recordJobs(state, now, status);
     recordUse(state, status, now);
     const filling = fillingConditions(status, state, now);
-    const conditions = new Map([...conditionsOf(status, state, now), ...filling, ...ofCluster]);
+    const conditions = new Map([...deriveConditions(status, state, now), ...filling, ...ofCluster]);
     this.#addDamage(conditions, status, damage, last);
     const due = new Map<string, number>();
     const hasLasted = (change: string, waitMs: number): boolean => {
@@ -73,7 +80,7 @@ export class EventTracker {
       if (conditions.has(key) || key === DAEMON_TROUBLE || key.startsWith(JOB_TROUBLE)) continue;
       const clearMs = this.#cleared.get(key)?.clearMs ?? CLEAR_MS;
       if (!hasLasted(`${key} over`, clearMs)) continue;
-      closeTrouble(state, now, key, endingOf(key, trouble, status));
+      closeTrouble(state, now, key, describeTroubleEnd(key, trouble, status));
       this.#cleared.set(key, { atMs: nowMs, clearMs });
     }
     for (const [key, { atMs }] of this.#cleared) {
@@ -136,7 +143,7 @@ export class EventTracker {
   }
 
   /** Data that is written during an outage lacks shards, which needs no second alert. */
-  #endangeredCondition(status: StatusReport): Condition {
+  #endangeredCondition(status: StatusReport): AlertCondition {
     const expected = hasOutage(status) || Object.keys(this.#state.troubles).some((key) => key.startsWith('disk:'));
     const message = `${plural(status.endangered_blobs, 'blob lacks', 'blobs lack')} shards. Heal rebuilds them as soon as the disks allow.`;
     return {

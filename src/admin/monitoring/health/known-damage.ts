@@ -7,11 +7,11 @@ import type { FullScrubResult } from '../../../engine/durability/metadata/full-s
 import { describeLeft } from '../../../engine/durability/metadata/report.js';
 import { inconsistentText } from '../../../engine/durability/survey/parity.js';
 import type { JobRun } from '../../../engine/durability/jobs/progress.js';
-import { locationIn } from '../../../engine/durability/survey/rows.js';
+import { tryDecodeLocation } from '../../../engine/durability/survey/rows.js';
 import { endangeredRows } from '../../../engine/durability/survey/survey.js';
 import { blobKey } from '../../../metadata/index/schema/tables.js';
 import type { MetadataStore } from '../../../engine/namespace/transactions/metadata-store.js';
-import type { CheckResult } from '../../../pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../../pool/jobs/check-job.js';
 import { ENDANGERED_LOOKUPS_MAX } from '../limits.js';
 
 export interface DamagedBlobs {
@@ -45,7 +45,7 @@ export async function countDamagedBlobs(
       mostBad.seen = Math.max(mostBad.seen, bad.length);
       const needsPlaces = unavailable.size > 0 && looked++ < ENDANGERED_LOOKUPS_MAX;
       const value = isMixed || needsPlaces ? await index.get(blobKey(blob)) : undefined;
-      const location = value && locationIn(value);
+      const location = value && tryDecodeLocation(value);
       const { storageClass, m } = location ?? standard;
       const unreachable =
         location?.shards.filter(({ disk }, shard) => unavailable.has(disk) && !bad.includes(shard)).length ?? 0;
@@ -102,14 +102,14 @@ export function unresolvedFindings(checks: readonly JobRun[], scrubs: readonly J
   let newerRank = -1;
   for (const run of checks) {
     if (run.result === null) continue;
-    const { records, counts, left } = run.result as CheckResult;
+    const { records, counts, left } = run.result as PoolCheckResult;
     const rank = records ? DEPTH_RANKS[records.depth] : 0;
     if (rank <= newerRank) continue;
     const inRecords = Math.min(
       left,
       RECORD_FINDINGS.reduce((sum, code) => sum + (counts[code] ?? 0), 0),
     );
-    const { metadata } = run.result as CheckResult;
+    const { metadata } = run.result as PoolCheckResult;
     // Every check and every scrub reads all metadata files.
     const inMetadata = metadata?.damaged ?? 0;
     if (newerRank < 0) findings += left - inRecords - (scrubbedSince(run, scrubs) ? inMetadata : 0);

@@ -19,7 +19,7 @@ export interface FileSystemState {
   readonly readOnly: boolean;
 }
 
-export type Probe =
+export type DiskProbeResult =
   | {
       readonly outcome: 'answered';
       readonly capacity: Capacity;
@@ -34,17 +34,17 @@ const POLL_MS = 10;
 const STORE_WAITS_MAX = 3;
 
 /** Probes in progress. A disk that hangs gets one probe, however often the status is requested. */
-const inProgress = new WeakMap<Disk, Promise<Probe>>();
+const inProgress = new WeakMap<Disk, Promise<DiskProbeResult>>();
 
 /**
  * Checks that the disk is still in its place and reads its free space. Resolves within `waitMs`, except for a slow
  * store.
  */
-export function probeDisk(disk: Disk, waitMs = PROBE_WAIT_MS): Promise<Probe> {
+export function probeDisk(disk: Disk, waitMs = PROBE_WAIT_MS): Promise<DiskProbeResult> {
   const running = inProgress.get(disk);
   if (running !== undefined) return running;
   let cancel: Cancel = () => undefined;
-  const late = new Promise<Probe>((resolve) => {
+  const late = new Promise<DiskProbeResult>((resolve) => {
     const wait = (round: number): void => {
       cancel = limitWait(systemClock, waitMs, () => {
         if (round < STORE_WAITS_MAX && disk.isAlive?.() === true) wait(round + 1);
@@ -76,7 +76,7 @@ export async function takeOffline(diskSet: DiskSet, number: DiskNumber, error: O
   }
 }
 
-async function ask(disk: Disk): Promise<Probe> {
+async function ask(disk: Disk): Promise<DiskProbeResult> {
   try {
     const setting = disk.harmfulSetting?.().catch(ignoreFailure);
     await disk.probe();

@@ -2,14 +2,14 @@
  * The metrics that come from counters in memory: jobs, the I/O of the disks, and both front ends. Reading them never
  * waits.
  */
-import type { Traffic, Transfers } from '../../../base/data/traffic.js';
-import type { Job, JobState } from '../../../engine/durability/jobs/progress.js';
+import type { Traffic, TrafficCounters } from '../../../base/data/traffic.js';
+import type { JobStatus, JobState } from '../../../engine/durability/jobs/progress.js';
 import { stateSet, type Scrape, type Series } from './scrape.js';
 import type { MetricsSources } from './sources.js';
 
 const JOB_STATES: readonly JobState[] = ['idle', 'waiting', 'running', 'paused', 'done', 'failed', 'cancelled'];
 
-function progressOf({ state, doneBytes, totalBytes, doneItems, totalItems }: Job): number {
+function progressOf({ state, doneBytes, totalBytes, doneItems, totalItems }: JobStatus): number {
   if (state === 'done') return 1;
   if (totalBytes > 0) return Math.min(1, doneBytes / totalBytes);
   return totalItems > 0 ? Math.min(1, doneItems / totalItems) : 0;
@@ -17,7 +17,7 @@ function progressOf({ state, doneBytes, totalBytes, doneItems, totalItems }: Job
 
 function addJobs(scrape: Scrape, { pool: { jobs, backups } }: MetricsSources): void {
   const all = jobs.all();
-  const perJob = (value: (job: Job) => Series[1]): Series[] => all.map((job) => [{ kind: job.kind }, value(job)]);
+  const perJob = (value: (job: JobStatus) => Series[1]): Series[] => all.map((job) => [{ kind: job.kind }, value(job)]);
   const states = all.flatMap(({ kind, state }) => stateSet('state', JOB_STATES, state, { kind }));
   const left = perJob(({ secondsLeft }) => secondsLeft);
   const succeeded = perJob(({ kind }) => {
@@ -35,7 +35,7 @@ function addDiskTraffic(scrape: Scrape, { pool }: MetricsSources): void {
   const disks = pool.diskSet
     .members()
     .map(({ member }) => ({ disk: member.number, traffic: pool.traffic.of(member.number) }));
-  const each = (operations: readonly (keyof Traffic)[], value: (transfers: Transfers) => number): Series[] =>
+  const each = (operations: readonly (keyof Traffic)[], value: (transfers: TrafficCounters) => number): Series[] =>
     disks.flatMap(({ disk, traffic }) =>
       operations.map((operation): Series => [{ disk, operation }, value(traffic[operation])]),
     );

@@ -5,7 +5,7 @@
 import { OperationMeter } from '../../../base/async/histogram.js';
 import type { OperationStats } from '../../../frontend/api/mount.js';
 import type { EndedRequest } from '../../../frontend/s3/api/audit.js';
-import type { Load, BodyBytes } from '../../../frontend/s3/api/load.js';
+import type { ServerLoad, BodyBytes } from '../../../frontend/s3/api/load.js';
 import type { S3Server, WorkersState } from '../../../frontend/s3/api/server.js';
 
 /** The operation of a request that was refused before it was routed. */
@@ -20,7 +20,7 @@ export interface S3Counters extends BodyBytes {
   /** The content of finished requests that other nodes have written to the stores, and read from them. */
   readonly directBytes?: Readonly<Record<'write' | 'read', number>>;
   /** Null while no server runs. */
-  readonly load: Load | null;
+  readonly load: ServerLoad | null;
   readonly workers?: WorkersState | undefined;
 }
 

@@ -1,7 +1,7 @@
 /** Samples the counters of both front ends, and keeps their recent rates for the console's charts. */
 import type { Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
-import type { Transfers } from '../../../base/data/traffic.js';
+import type { TrafficCounters } from '../../../base/data/traffic.js';
 import type { OperationStats } from '../../../frontend/api/mount.js';
 import type { TrafficHistory, TrafficPoint } from '../api/traffic-report.js';
 import { SAMPLE_INTERVAL_MS, SAMPLES_KEPT } from './limits.js';
@@ -12,8 +12,8 @@ const S3_WRITES = ['PutObject', 'PostObject', 'UploadPart'];
 
 interface Totals {
   readonly requests: number;
-  readonly read: Transfers;
-  readonly write: Transfers;
+  readonly read: TrafficCounters;
+  readonly write: TrafficCounters;
 }
 
 interface Reading {
@@ -22,7 +22,7 @@ interface Reading {
   readonly s3: Totals | undefined;
 }
 
-function transfersOf(all: readonly OperationStats[], bytes: number, names?: readonly string[]): Transfers {
+function transfersOf(all: readonly OperationStats[], bytes: number, names?: readonly string[]): TrafficCounters {
   const chosen = all.filter(({ operation }) => names?.includes(operation) ?? true);
   return {
     operations: chosen.reduce((sum, { count }) => sum + count, 0),
@@ -45,7 +45,7 @@ function read({ clock, mount: mounted, s3Counters }: FrontEndSources): Reading {
   };
 }
 
-function meanMs(now: Transfers, before: Transfers): number | null {
+function meanMs(now: TrafficCounters, before: TrafficCounters): number | null {
   const operations = now.operations - before.operations;
   return operations > 0 ? Number(((now.ms - before.ms) / operations).toFixed(3)) : null;
 }

@@ -2,7 +2,7 @@
 import { resultWithin } from '../../../base/async/clock.js';
 import { formatCode } from '../../../base/values/code.js';
 import { formatCompression } from '../../../base/values/compression.js';
-import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../../engine/durability/jobs/progress.js';
 import type { ClassRow } from '../../../metadata/index/schema/class-rows.js';
 import { MOVING_JOBS } from '../../../pool/jobs/disk-contents.js';
 import { describeNeed, disksOfClass, usesDisk } from '../../../pool/members/class-disks.js';
@@ -12,7 +12,7 @@ import type { AwaitingReport, ClassDescription, ClassReport } from '../api/class
 import type { DiskReport, StatusReport } from '../api/status-report.js';
 import type { ClassFacts, HealthFacts } from '../health/verdict.js';
 import { AWAITING_FILES_COUNTED, PROBE_WAIT_MS } from '../limits.js';
-import { type Evidence, PoolSurvival } from './pool-survival.js';
+import { type SurvivalEvidence, PoolSurvival } from './pool-survival.js';
 import { isSpaceUnknown } from './space-status.js';
 
 export function describeClass({ settings }: Pool, row: ClassRow): ClassDescription {
@@ -25,7 +25,7 @@ type ClassesStatus = Required<
 >;
 
 /** What the report of the pool has found out already. */
-type Observed = Pick<Evidence, 'lost' | 'shared' | 'counted' | 'damaged'>;
+type Observed = Pick<SurvivalEvidence, 'lost' | 'shared' | 'counted' | 'damaged'>;
 
 export async function reportClasses(
   pool: Pool,
@@ -93,7 +93,7 @@ async function awaiting({ namespace: { classes }, jobs, services }: Pool): Promi
   const job = services && jobs.status('convert');
   // The queue shrinks only after each batch, and the job has counted all of it.
   const left =
-    job !== undefined && isActive(job) && files >= AWAITING_FILES_COUNTED ? job.totalBytes - job.doneBytes : 0;
+    job !== undefined && isJobActive(job) && files >= AWAITING_FILES_COUNTED ? job.totalBytes - job.doneBytes : 0;
   return {
     files,
     bytes: Math.max(bytes, left),

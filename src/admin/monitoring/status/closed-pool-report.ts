@@ -4,8 +4,8 @@ import { parseCode } from '../../../base/values/code.js';
 import { isBeingDestroyed } from '../../../pool/config/destroy-record.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import { following, type PoolDefinition } from '../../../pool/config/pool-definition.js';
-import type { Member } from '../../../data/disk/identity/membership.js';
-import { isEncrypted } from '../../../data/disk/identity/superblock.js';
+import type { PoolMember } from '../../../data/disk/identity/membership.js';
+import { isEncryptedPool } from '../../../data/disk/identity/superblock.js';
 import { placeOpener } from '../../../data/disk/places.js';
 import { sharedDeviceWarnings, type PlacedDisk } from '../../../pool/members/devices.js';
 import { indexRisks } from '../../../pool/members/index-risks.js';
@@ -90,7 +90,7 @@ export async function reportClosedPool(
     ),
     messages: [...problems.map(({ message }) => message), ...(membership === undefined ? [] : indexRisks(membership))],
     code: definition.code,
-    encrypted: definition.encryption !== undefined || found.some(({ superblock }) => isEncrypted(superblock)),
+    encrypted: definition.encryption !== undefined || found.some(({ superblock }) => isEncryptedPool(superblock)),
     mountpoint: deadMount ?? null,
     work: null,
     disks,
@@ -160,7 +160,7 @@ async function inspectMembers({ members, poolId }: PoolDefinition, inspections: 
 
 /** @param inPlace what is at the member's own directory; `disk` may have been found at another member's */
 async function examine(
-  member: Member,
+  member: PoolMember,
   disk: Inspected | undefined,
   inPlace: Inspected | OperatingError | undefined,
 ): Promise<ExaminedDisk> {

@@ -4,13 +4,13 @@
  */
 import { printable, printableJson } from '../../../base/printable.js';
 import type { ControlFile } from '../../../frontend/fuse/session/control-directory.js';
-import { settingKeys, settingsByName, type Settings } from '../../../pool/config/settings.js';
+import { settingKeys, settingsByName, type EffectiveSettings } from '../../../pool/config/settings.js';
 import type { StatusReport } from '../api/status-report.js';
 
 export interface ControlFilesOptions {
   readonly status: () => Promise<StatusReport>;
   /** Returns the settings in force. */
-  readonly settings: () => Settings;
+  readonly settings: () => EffectiveSettings;
 }
 
 export function controlFiles({ status, settings }: ControlFilesOptions): ControlFile[] {
@@ -22,7 +22,10 @@ export function controlFiles({ status, settings }: ControlFilesOptions): Control
 }
 
 /** The pool's code, settings and disks, as JSON. */
-function configText({ pool, pool_id, code, mountpoint, disks, daemon_pid }: StatusReport, settings: Settings): string {
+function configText(
+  { pool, pool_id, code, mountpoint, disks, daemon_pid }: StatusReport,
+  settings: EffectiveSettings,
+): string {
   const config = {
     pool,
     pool_id,

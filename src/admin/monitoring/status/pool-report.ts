@@ -41,11 +41,11 @@ import {
 import { targetNotes } from '../api/targets-text.js';
 import { countUnreadable } from '../health/unreadable-count.js';
 import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
-import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
+import { fileSystemState, probeDisk, takeOffline, type DiskProbeResult } from '../health/probe.js';
 import { deriveHealth, type DiskFacts, type OpenPoolFacts, isLost, isMissing } from '../health/verdict.js';
 import { reportBudget } from './budget-status.js';
 import { reportClasses } from './class-status.js';
-import { type Evidence, SYSTEM_DISK } from './pool-survival.js';
+import { type SurvivalEvidence, SYSTEM_DISK } from './pool-survival.js';
 import { reportQuotas } from './quota-usage.js';
 import { withRebuild } from './rebuild-status.js';
 import { unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
@@ -265,7 +265,7 @@ function failureText({ message, path, hint }: OperatingError): string {
 
 interface ProbedMember extends SetMember {
   /** Undefined for a disk that is offline. */
-  readonly probe: Probe | undefined;
+  readonly probe: DiskProbeResult | undefined;
 }
 
 interface ExaminedDisk extends DiskFacts, PlacedDisk {
@@ -306,7 +306,10 @@ async function probeMembers({ diskSet, diskErrors }: Pool): Promise<ProbedMember
 /** The file system on which each disk of a pool was last seen. One that does not answer is still on its device. */
 const fileSystems = new WeakMap<Pool, Map<DiskNumber, string>>();
 
-async function placesOf(pool: Pool, disks: readonly ExaminedDisk[]): Promise<Pick<Evidence, 'lost' | 'shared'>> {
+async function placesOf(
+  pool: Pool,
+  disks: readonly ExaminedDisk[],
+): Promise<Pick<SurvivalEvidence, 'lost' | 'shared'>> {
   const known = fileSystems.get(pool) ?? new Map<DiskNumber, string>();
   fileSystems.set(pool, known);
   for (const { report, fileSystem } of disks) {

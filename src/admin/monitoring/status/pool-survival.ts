@@ -1,16 +1,16 @@
 /** Gathers the evidence of where an open pool's blobs and index lie, and derives from it what the pool survives. */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import { plural } from '../../../base/plural.js';
-import type { Member } from '../../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../../data/disk/identity/membership.js';
 import type { CodeContent } from '../../../engine/durability/survey/code-tally.js';
 import type { ClassRow } from '../../../metadata/index/schema/class-rows.js';
 import type { CountedContents } from '../../../pool/jobs/disk-contents.js';
 import { describeNeed, disksOfClass } from '../../../pool/members/class-disks.js';
 import {
-  copiesOn,
+  spreadCopies,
   FailureDomains,
   indexSpread,
-  newBlobsOn,
+  spreadNewBlobs,
   spareOfNewBlobs,
   type Spread,
 } from '../../../pool/members/survival.js';
@@ -21,11 +21,12 @@ import type { DamagedBlobs } from '../health/known-damage.js';
 import type { ClassFacts } from '../health/verdict.js';
 
 /**
- * In the groups of `Evidence.shared`, this number stands for the system disk, which has a share of the key for secrets.
+ * In the groups of `SurvivalEvidence.shared`, this number stands for the system disk, which has a share of the key for
+ * secrets.
  */
 export const SYSTEM_DISK = 0;
 
-export interface Evidence {
+export interface SurvivalEvidence {
   /** The disks that may hold shards, and are unavailable. */
   readonly lost: readonly DiskNumber[];
   /** The groups of members that share a device or a server. */
@@ -51,7 +52,7 @@ export class PoolSurvival {
 
   constructor(
     private readonly pool: Pool,
-    private readonly evidence: Evidence,
+    private readonly evidence: SurvivalEvidence,
   ) {
     const { members } = pool.diskSet.membership;
     const { features } = pool.namespace.metadataStore;
@@ -144,13 +145,13 @@ export class PoolSurvival {
     const { members } = this.pool.diskSet.membership;
     const targets = disksOfClass(this.pool.namespace.classes.defined, row, members);
     // Without a count, a disk that is leaving may still hold shards.
-    const isHolder = ({ role, state }: Member): boolean =>
+    const isHolder = ({ role, state }: PoolMember): boolean =>
       role === 'data' && state !== 'active' && this.evidence.counted === undefined;
-    const anywhere = copiesOn(members.filter(({ role }) => role === 'data')).disks;
+    const anywhere = spreadCopies(members.filter(({ role }) => role === 'data')).disks;
     return [
       {
-        ...newBlobsOn(targets, row),
-        disks: copiesOn([...this.#withoutReplaced(targets, row), ...members.filter(isHolder)]).disks,
+        ...spreadNewBlobs(targets, row),
+        disks: spreadCopies([...this.#withoutReplaced(targets, row), ...members.filter(isHolder)]).disks,
       },
       ...codes.map((code) => ({
         ...code,
@@ -164,7 +165,7 @@ export class PoolSurvival {
    * Leaves out the dead disks whose place in new blobs the others take. The count tells which older blobs still have
    * shards on them.
    */
-  #withoutReplaced(targets: readonly Member[], row: ClassRow): readonly Member[] {
+  #withoutReplaced(targets: readonly PoolMember[], row: ClassRow): readonly PoolMember[] {
     const { counted, lost } = this.evidence;
     if (counted === undefined || counted.damagedRows > 0) return targets;
     const { absent } = this.pool.deadDisks;
@@ -194,14 +195,14 @@ export class PoolSurvival {
     const { log, diskSet } = this.pool;
     const healthy = indexSpread(diskSet.membership);
     if (log.external !== undefined) {
-      return domains.survived([healthy, ...log.external.checkpointHolders.map((stores) => copiesOn(stores))]);
+      return domains.survived([healthy, ...log.external.checkpointHolders.map((stores) => spreadCopies(stores))]);
     }
     const online = log.voters().filter(({ state }) => state === 'online');
     const current = online.filter(({ syncedPosition }) => !log.writable || syncedPosition >= log.durablePosition);
     const missing = [...healthy.disks].filter((disk) => !online.some(({ number }) => number === disk));
     return Math.min(
       domains.survived([healthy], missing),
-      domains.survived([copiesOn(current)]),
+      domains.survived([spreadCopies(current)]),
       // A disk whose shards were rebuilt is still missing with its share of the key.
       this.#secrets(domains, [...this.evidence.lost, ...this.pool.deadDisks.absent]),
     );
@@ -217,7 +218,7 @@ export class PoolSurvival {
       .flatMap(({ member, disk }) => (member.role === 'witness' && disk !== undefined ? member : []));
     return Math.max(
       ...[{ number: SYSTEM_DISK }, ...witnesses].map((other) =>
-        domains.survived([copiesOn([...data, other], data.length)], lost),
+        domains.survived([spreadCopies([...data, other], data.length)], lost),
       ),
     );
   }

@@ -1,17 +1,17 @@
 /** Describes the usage of all quotas of a pool. It reads only what is in memory. */
-import { parseOwnerId, type QuotaRow } from '../../../metadata/index/schema/quota-row.js';
+import { parseQuotaOwner, type QuotaRow } from '../../../metadata/index/schema/quota-row.js';
 import type { MetadataStore } from '../../../engine/namespace/transactions/metadata-store.js';
 import { isCounting } from '../../../engine/namespace/transactions/owner-quotas.js';
-import type { Usage } from '../../../engine/namespace/transactions/quotas.js';
+import type { QuotaCount } from '../../../engine/namespace/transactions/quotas.js';
 import type { QuotasStatus, QuotaUsage } from '../api/quota-report.js';
-import { isNearlyFull, usedShare, type QuotaFigures } from '../api/quota-share.js';
+import { isNearlyFull, quotaUsedShare, type QuotaFigures } from '../api/quota-share.js';
 import { STATUS_QUOTAS_MAX } from '../limits.js';
 
 type QuotaSource = Pick<MetadataStore, 'quotas' | 'ownerQuotas' | 'buckets'>;
 
-export function figuresOf(
+export function quotaFigures(
   { bytesMax, inodesMax }: Pick<QuotaRow, 'bytesMax' | 'inodesMax'>,
-  { bytes, inodes }: Usage,
+  { bytes, inodes }: QuotaCount,
 ): QuotaFigures {
   return { bytes_used: bytes, bytes_limit: bytesMax ?? null, inodes_used: inodes, inodes_limit: inodesMax ?? null };
 }
@@ -35,19 +35,19 @@ export function quotaUsage({ quotas, ownerQuotas, buckets }: QuotaSource, scope:
     } as const;
     return row.state === 'clearing'
       ? []
-      : described(holder, row.state === 'counting', figuresOf(row, quotas.totalUsage(directory, row)));
+      : described(holder, row.state === 'counting', quotaFigures(row, quotas.totalUsage(directory, row)));
   });
   const ofOwners = [...ownerQuotas.rows].map(([owner, row]) => {
-    const { kind, name } = parseOwnerId(owner);
+    const { kind, name } = parseQuotaOwner(owner);
     const id = kind === 'user' ? row.countEnd : Number(name);
-    return described({ kind, name, id }, isCounting(row), figuresOf(row, ownerQuotas[scope](owner)));
+    return described({ kind, name, id }, isCounting(row), quotaFigures(row, ownerQuotas[scope](owner)));
   });
   return [...ofDirectories, ...ofOwners];
 }
 
 /** The status of a pool without quotas has no such field. */
 export function reportQuotas(source: QuotaSource): { readonly quotas?: QuotasStatus } {
-  const all = quotaUsage(source, 'usage').sort((a, b) => usedShare(b) - usedShare(a));
+  const all = quotaUsage(source, 'usage').sort((a, b) => quotaUsedShare(b) - quotaUsedShare(a));
   if (all.length === 0) return {};
   return {
     quotas: {

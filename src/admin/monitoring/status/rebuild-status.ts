@@ -3,7 +3,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { Rebuild } from '../../../pool/jobs/dead-disks.js';
 import type { CountedContents } from '../../../pool/jobs/disk-contents.js';
 import type { Pool } from '../../../pool/pool.js';
-import { spanText } from '../api/copies-text.js';
+import { formatTimeSpan } from '../api/copies-text.js';
 import type { DiskReport } from '../api/status-report.js';
 import type { DiskFacts } from '../health/verdict.js';
 
@@ -31,5 +31,5 @@ function outlookOf({ state, leftMs = 0, reason }: Rebuild): string {
     return 'Its shards have been rebuilt on the other disks. Reconnect it, replace it, or run "ostraka disk remove"';
   }
   const leftSeconds = leftMs < 60_000 ? Math.ceil(leftMs / 1000) : 60 * Math.ceil(leftMs / 60_000);
-  return `Unless it returns within ${spanText(leftSeconds)}, its shards are rebuilt on the other disks if they have the room`;
+  return `Unless it returns within ${formatTimeSpan(leftSeconds)}, its shards are rebuilt on the other disks if they have the room`;
 }

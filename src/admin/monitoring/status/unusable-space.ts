@@ -1,7 +1,7 @@
 /** Finds the space that a pool's codes can never fill, for the status. */
 import type { Membership } from '../../../data/disk/identity/membership.js';
 import type { PlacedDisk } from '../../../pool/members/devices.js';
-import { Forecast, type Layout } from '../../../data/storage/disks/forecast.js';
+import { Forecast, type CodeOnGroup } from '../../../data/storage/disks/forecast.js';
 import type { DiskReport, StatusReport } from '../api/status-report.js';
 
 /**
@@ -12,7 +12,7 @@ export function withUnusableSpace(
   warnings: readonly string[],
   examined: readonly (PlacedDisk & { readonly report: DiskReport })[],
   membership: Membership | undefined,
-  classes?: { all(): readonly Layout[]; groupOf(disk: number): string },
+  classes?: { all(): readonly CodeOnGroup[]; groupOf(disk: number): string },
 ): Pick<StatusReport, 'warnings' | 'unusable_bytes'> {
   const disks = examined.flatMap(
     ({ directory, fileSystem, zone, report: { role, number, size_bytes: totalBytes } }) => {

@@ -1,9 +1,9 @@
 /** Sends the entries of a file to the daemon, which applies them (admin/apply/README.md), and prints its findings. */
 import { Buffer } from 'node:buffer';
 import { gzipSync } from 'node:zlib';
-import { partitionItem, type ApplyMode, type ApplyProgress, type Finding } from '../../../admin/apply/entries.js';
+import { partitionItem, type ApplyMode, type ApplyProgress, type ApplyFinding } from '../../../admin/apply/entries.js';
 import { FILE_CONTENTS_BYTES_MAX, FILE_ENTRIES_MAX, PACKED_CONTENTS_BYTES_MAX } from '../../../admin/limits.js';
-import type { AnswerOf, Client } from '../../../admin/operations.js';
+import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { errnoName, errnoNumber, OperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { Output } from '../../shared/output.js';
 import { withPlace, type Config } from './config-file.js';
@@ -12,7 +12,7 @@ import type { Mistake } from './yaml-file.js';
 
 export type ApplyOptions = Partial<ApplyMode>;
 
-type Listed = Omit<Finding, 'outcome' | 'code'>;
+type Listed = Omit<ApplyFinding, 'outcome' | 'code'>;
 
 /** The fields are those of `--json`. */
 export interface ApplyReport {
@@ -48,8 +48,8 @@ function packContents(config: Config, partition: ApplyMode['partition']): string
 }
 
 /** Prints each change as the daemon reports it, and returns all findings. */
-async function collectFindings(output: Output, client: Client, contents: string, mode: ApplyMode) {
-  const findings: Finding[] = [];
+async function collectFindings(output: Output, client: DaemonClient, contents: string, mode: ApplyMode) {
+  const findings: ApplyFinding[] = [];
   let page = await client.request({ verb: 'apply-config', contents, ...mode });
   for (;;) {
     findings.push(...page.items);
@@ -65,7 +65,7 @@ async function collectFindings(output: Output, client: Client, contents: string,
   }
 }
 
-function describeFinding({ outcome, subject, action, reason = '' }: Finding, { dryRun }: ApplyMode): string {
+function describeFinding({ outcome, subject, action, reason = '' }: ApplyFinding, { dryRun }: ApplyMode): string {
   switch (outcome) {
     case 'skipped':
       return `${subject}: ${dryRun ? 'would' : 'did'} not ${action}. ${reason}`;
@@ -83,8 +83,8 @@ function describeFinding({ outcome, subject, action, reason = '' }: Finding, { d
 }
 
 /** An operation may warn of something of which the reader has warned already. */
-function describeFindings({ file, warnings }: Config, findings: readonly Finding[], mode: ApplyMode): string[] {
-  const isRepeated = ({ line, reason }: Finding): boolean =>
+function describeFindings({ file, warnings }: Config, findings: readonly ApplyFinding[], mode: ApplyMode): string[] {
+  const isRepeated = ({ line, reason }: ApplyFinding): boolean =>
     warnings.some((each) => each.line === line && each.message === reason);
   const others = findings.filter((finding) => finding.outcome !== 'changed' && !isRepeated(finding));
   const sentences = others.map((finding) => {
@@ -94,7 +94,7 @@ function describeFindings({ file, warnings }: Config, findings: readonly Finding
   return [...warnings.map((warning) => withPlace(file, warning)), ...sentences];
 }
 
-function firstError(mistakes: readonly Mistake[], findings: readonly Finding[]): OperatingError | undefined {
+function firstError(mistakes: readonly Mistake[], findings: readonly ApplyFinding[]): OperatingError | undefined {
   if (mistakes.length > 0) {
     return new OperatingError('EINVAL', `it has ${mistakes.length === 1 ? 'a mistake' : 'mistakes'}`);
   }
@@ -110,7 +110,7 @@ function firstError(mistakes: readonly Mistake[], findings: readonly Finding[]):
  */
 export async function applyConfig(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   config: Config,
   options: ApplyOptions,
 ): Promise<ApplyResult> {
@@ -130,7 +130,7 @@ export async function applyConfig(
   const contents = packContents(config, partition);
   for (const mistake of config.mistakes) output.note(withPlace(config.file, mistake));
   const { findings, progress } = await collectFindings(output, client, contents, mode);
-  const list = (wanted: Finding['outcome']): Listed[] =>
+  const list = (wanted: ApplyFinding['outcome']): Listed[] =>
     findings.flatMap(({ outcome, line, subject, action, state, reason }) =>
       outcome === wanted ? { line, subject, action, state, reason } : [],
     );

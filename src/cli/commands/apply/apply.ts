@@ -1,15 +1,15 @@
 /** `ostraka apply`: brings the buckets, accounts and schedules of a pool to the state that a YAML file describes. */
 import type { ApplyMode } from '../../../admin/apply/entries.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { POOL } from '../../shared/parameters.js';
 import { applyConfig, type ApplyReport } from './apply-config.js';
 import { readConfig } from './config-file.js';
 
-async function partitionMeant({ partitions }: Session, client: Client): Promise<ApplyMode['partition']> {
+async function partitionMeant({ partitions }: CommandSession, client: DaemonClient): Promise<ApplyMode['partition']> {
   if (partitions === 'all') return 'all';
   const { cluster } = await client.request({ verb: 'status' });
   return cluster?.partition;
@@ -65,7 +65,7 @@ docs/reference/config-file.md lists all fields.`,
   const { output, pool, open } = session;
   const dryRun = check || given.dryRun === true;
   const config = await readConfig(output, file);
-  const work = async (client: Client) => {
+  const work = async (client: DaemonClient) => {
     const partition = await partitionMeant(session, client);
     return applyConfig(output, client, config, { dryRun, partition, ...(prune !== undefined && { prune }) });
   };

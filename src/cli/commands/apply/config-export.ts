@@ -3,7 +3,7 @@ import { Document, visit } from 'yaml';
 import { canonicalJson, parseDocument } from '../../../admin/apply/entries.js';
 import { ruleMeaning } from '../../../admin/apply/rule-fields.js';
 import type { QuotaUsage } from '../../../admin/monitoring/api/quota-report.js';
-import type { AnswerOf, Client } from '../../../admin/operations.js';
+import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import { orElse } from '../../../base/errors.js';
 import { formatExactBytes } from '../../../base/values/size.js';
@@ -13,7 +13,7 @@ import { effectiveSettings, settingKeys } from '../../../pool/config/settings.js
 import { activePeriods } from '../../../pool/jobs/snapshot-schedule.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { POOL } from '../../shared/parameters.js';
-import { optionsOf, ruleOf } from '../s3/lifecycle-options.js';
+import { ruleToOptions, buildRule } from '../s3/lifecycle-options.js';
 
 type Mapping = Record<string, unknown>;
 
@@ -40,10 +40,10 @@ function exportPolicy(document: string | null): unknown {
 }
 
 function exportRule(rule: Rule): Mapping | undefined {
-  const options = optionsOf(rule);
+  const options = ruleToOptions(rule);
   let copy: Rule | undefined;
   try {
-    [copy] = validConfiguration({ Rules: [ruleOf(rule.ID, options)] }).Rules;
+    [copy] = validConfiguration({ Rules: [buildRule(rule.ID, options)] }).Rules;
   } catch (error) {
     copy = orElse(undefined)(error);
   }
@@ -57,7 +57,7 @@ class Exporter {
   readonly omissions: string[] = [];
 
   constructor(
-    private readonly client: Client,
+    private readonly client: DaemonClient,
     private readonly quotas: readonly QuotaUsage[],
   ) {}
 

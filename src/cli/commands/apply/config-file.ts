@@ -6,26 +6,30 @@ import { isUnlimited, parseCount } from '../../../base/values/number.js';
 import { parseSize } from '../../../base/values/size.js';
 import { trimInvisible } from '../../../base/values/text.js';
 import { ACCOUNT_LIMITS } from '../../../engine/namespace/limits.js';
-import { checkKeyId, checkName, checkNotBuiltIn } from '../../../engine/objects/accounts/account-transaction.js';
+import {
+  checkKeyId,
+  checkAccountName,
+  refuseBuiltInPolicy,
+} from '../../../engine/objects/accounts/account-transaction.js';
 import { checkBucketName } from '../../../engine/objects/bucket-store.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { validConfiguration, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { parsePolicy } from '../../../frontend/s3/policy/document.js';
-import { settingKey } from '../../../pool/config/settings.js';
+import { findSetting } from '../../../pool/config/settings.js';
 import { parseAmount } from '../../../pool/jobs/snapshot-budget.js';
 import { changedSchedule, NO_SCHEDULE, PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Output } from '../../shared/output.js';
-import { invalid, parseLast, parseOwnerId, parseSwitch } from '../../shared/parameters.js';
-import { checkIsNoStandIn, pathOfFile, readSavedText, readSecretText } from '../../input/saved-file.js';
+import { refuseValue, parseLast, parseUidOrGid, parseSwitch } from '../../shared/parameters.js';
+import { refuseSecretPlaceholder, pathOfFile, readSavedText, readSecretText } from '../../input/saved-file.js';
 import { expandHome } from '../../input/typed-paths.js';
 import { parsePeriod } from '../s3/bucket.js';
 import { readDocument } from '../s3/document.js';
-import { ruleOf } from '../s3/lifecycle-options.js';
+import { buildRule } from '../s3/lifecycle-options.js';
 import {
-  itemsOf,
-  plainOf,
-  sentenceOf,
-  textOf,
+  readYamlItems,
+  toPlainValue,
+  errorSentences,
+  readYamlText,
   YamlFile,
   type Located,
   type Mistake,
@@ -33,36 +37,38 @@ import {
   type Value,
 } from './yaml-file.js';
 
-const flagOf = (value: Value, name: string): boolean => parseSwitch(textOf(value), name);
-const textsOf = (value: Value): string[] => itemsOf(value).map(textOf);
-const ownerIdOf = (value: Value, name: string): number => parseOwnerId(textOf(value), `--${name}`);
+const flagOf = (value: Value, name: string): boolean => parseSwitch(readYamlText(value), name);
+const textsOf = (value: Value): string[] => readYamlItems(value).map(readYamlText);
+const ownerIdOf = (value: Value, name: string): number => parseUidOrGid(readYamlText(value), `--${name}`);
 const isNone = ({ content }: Value): boolean => content === 'none';
 
 function limitOf(value: Value, name: string): number | null {
-  const text = textOf(value);
+  const text = readYamlText(value);
   if (isUnlimited(text)) return null;
   const limit = name === 'bytes' ? parseSize(text) : parseCount(text);
-  return limit ?? invalid(name, text, 'Give a value such as 500k or 10G, or none.');
+  return limit ?? refuseValue(name, text, 'Give a value such as 500k or 10G, or none.');
 }
 
 /** Returns each name with its line. */
 function namesOf(value: Value, countMax: number, normalise = (name: string) => name): Map<string, number> {
-  const names = new Map(itemsOf(value).map((item) => [normalise(textOf(item)), item.line]));
+  const names = new Map(readYamlItems(value).map((item) => [normalise(readYamlText(item)), item.line]));
   return names.size <= countMax ? names : refuse('EINVAL', `at most ${countMax} are allowed`);
 }
 
 const policiesOf = (value: Value): Map<string, number> => namesOf(value, ACCOUNT_LIMITS.attachedPolicies, policyName);
 
 function bypassOf(value: Value, name: string): (typeof BYPASS_CHOICES)[number] {
-  const text = textOf(value);
-  return BYPASS_CHOICES.find((choice) => choice === text) ?? invalid(name, text, `Give ${BYPASS_CHOICES.join(', ')}.`);
+  const text = readYamlText(value);
+  return (
+    BYPASS_CHOICES.find((choice) => choice === text) ?? refuseValue(name, text, `Give ${BYPASS_CHOICES.join(', ')}.`)
+  );
 }
 
 function fileNameOf(value: Value, field: string): string {
-  const name = textOf(value);
+  const name = readYamlText(value);
   return /^[\w.-]{1,64}$/.test(name)
     ? name
-    : invalid(field, name, 'Give up to 64 letters, digits and characters of "._-".');
+    : refuseValue(field, name, 'Give up to 64 letters, digits and characters of "._-".');
 }
 
 class ConfigReader {
@@ -88,12 +94,12 @@ class ConfigReader {
       users: (all) => file.entries(all, (value, name) => this.user(value, name)),
       buckets: (all) => file.entries(all, (value, name) => this.bucket(value, name)),
       snapshots: (value) => this.#schedule(value),
-      settings: (all) => file.entries(all, (value, name) => settingKey(name).parse(textOf(value))),
+      settings: (all) => file.entries(all, (value, name) => findSetting(name).parse(readYamlText(value))),
     });
   }
 
   user(value: Value, name: string) {
-    checkName('user', name);
+    checkAccountName('user', name);
     return this.file.fields(value, {
       policies: policiesOf,
       groups: (list) => namesOf(list, ACCOUNT_LIMITS.groupsOfUser),
@@ -108,10 +114,10 @@ class ConfigReader {
   async bucket(value: Value, name: string) {
     checkBucketName(name);
     const fields = await this.file.fields(value, {
-      owner: textOf,
+      owner: readYamlText,
       versioning: flagOf,
       'object-lock': flagOf,
-      retention: (period, field) => parsePeriod(textOf(period), field),
+      retention: (period, field) => parsePeriod(readYamlText(period), field),
       compliance: flagOf,
       bypass: bypassOf,
       private: flagOf,
@@ -136,20 +142,20 @@ class ConfigReader {
   }
 
   #group(value: Value, name: string) {
-    checkName('group', name);
+    checkAccountName('group', name);
     return this.file.fields(value, { policies: policiesOf });
   }
 
   /** A policy is written in YAML or JSON, or is the path of a file. */
   async #document(value: Value): Promise<string> {
-    if (typeof value.content !== 'string') return JSON.stringify(plainOf(value));
-    const text = textOf(value).trim();
+    if (typeof value.content !== 'string') return JSON.stringify(toPlainValue(value));
+    const text = readYamlText(value).trim();
     return text.startsWith('{') ? text : readDocument(resolve(this.folder, expandHome(text)));
   }
 
   async #policy(value: Value, name: string): Promise<string> {
-    checkName('policy', name);
-    checkNotBuiltIn(policyName(name));
+    checkAccountName('policy', name);
+    refuseBuiltInPolicy(policyName(name));
     const document = await this.#document(value);
     const { warnings } = parsePolicy(document, { kind: 'identity' });
     this.warnings.push(...warnings.map((message) => ({ line: value.line, message })));
@@ -174,7 +180,11 @@ class ConfigReader {
     if (earlier !== undefined) refuse('EINVAL', `it is already given in line ${earlier}`);
     this.#keyLines.set(id, value.line);
 
-    const fields = await this.file.fields(value, { 'secret-file': textOf, 'secret-env': textOf, disabled: flagOf });
+    const fields = await this.file.fields(value, {
+      'secret-file': readYamlText,
+      'secret-env': readYamlText,
+      disabled: flagOf,
+    });
     const { 'secret-file': path, 'secret-env': variable, disabled } = fields;
     const source = path ?? variable;
     if (source === undefined) return { secret: undefined, disabled };
@@ -185,7 +195,7 @@ class ConfigReader {
       return { secret, disabled };
     } catch (thrown) {
       const field = path === undefined ? 'secret-env' : 'secret-file';
-      const message = `${field}: ${sentenceOf(thrown)}`;
+      const message = `${field}: ${errorSentences(thrown)}`;
       // A key that has leaked must be revocable after its secret was deleted.
       if (disabled?.value !== true) this.file.note(source.line, message, field);
       return { secret: undefined, disabled };
@@ -202,7 +212,7 @@ class ConfigReader {
     const secret = trimInvisible(value ?? '');
     if (secret === '') refuse('EINVAL', 'this variable is not set, or is blank', 'Give its name without a $.');
     this.variables.push(name);
-    checkIsNoStandIn(secret, 'the variable');
+    refuseSecretPlaceholder(secret, 'the variable');
     return secret;
   }
 
@@ -211,22 +221,22 @@ class ConfigReader {
     if (isNone(value)) return { rule: null };
     const mistakes = this.file.mistakes.length;
     const fields = await this.file.fields(value, {
-      prefix: textOf,
+      prefix: readYamlText,
       tag: textsOf,
-      'larger-than': textOf,
-      'smaller-than': textOf,
-      expire: textOf,
+      'larger-than': readYamlText,
+      'smaller-than': readYamlText,
+      expire: readYamlText,
       transition: textsOf,
-      'expire-noncurrent': textOf,
+      'expire-noncurrent': readYamlText,
       'transition-noncurrent': textsOf,
-      'keep-noncurrent': textOf,
+      'keep-noncurrent': readYamlText,
       'expire-markers': flagOf,
-      'abort-uploads': textOf,
+      'abort-uploads': readYamlText,
       disabled: flagOf,
     });
     // A check of the remaining fields would report mistakes that are none.
     if (this.file.mistakes.length > mistakes) return undefined;
-    const rule = ruleOf(id, {
+    const rule = buildRule(id, {
       prefix: fields.prefix?.value,
       tag: fields.tag?.value,
       largerThan: fields['larger-than']?.value,
@@ -244,8 +254,8 @@ class ConfigReader {
   }
 
   async #schedule(value: Value) {
-    const countOf = (count: Value): number => parseLast(textOf(count));
-    const amountOf = (amount: Value, name: string): string => parseAmount(textOf(amount), name);
+    const countOf = (count: Value): number => parseLast(readYamlText(count));
+    const amountOf = (amount: Value, name: string): string => parseAmount(readYamlText(amount), name);
     const fields = await this.file.fields(value, {
       hourly: countOf,
       daily: countOf,

@@ -2,12 +2,12 @@
 import {
   EXISTS,
   type FileContents,
-  type FileEntry,
+  type ConfigEntry,
   type Subject,
   type SubjectKind,
   type SubjectMistake,
 } from '../../../admin/apply/entries.js';
-import { settingKey, settingKeys } from '../../../pool/config/settings.js';
+import { findSetting, settingKeys } from '../../../pool/config/settings.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Config, Sections, WantedBucket, WantedUser } from './config-file.js';
 import type { Located, PlacedMistake } from './yaml-file.js';
@@ -33,7 +33,7 @@ const HARMLESS_FIELDS = new Set([
 ]);
 
 class EntryList {
-  readonly entries: FileEntry[] = [];
+  readonly entries: ConfigEntry[] = [];
 
   add({ kind, name }: Subject, field: string, given: Located<unknown> | undefined, item?: string): void {
     if (given !== undefined) this.entries.push({ kind, name, field, item, line: given.line, value: given.value });
@@ -130,7 +130,7 @@ export function fileContents({ sections, mistakes }: Config, partition: string |
   for (const [name, user] of sections.users?.value ?? []) list.addUser(name, user);
   for (const [name, bucket] of sections.buckets?.value ?? []) list.addBucket(name, bucket);
   for (const [name, setting] of sections.settings?.value ?? []) {
-    list.add({ kind: 'setting', name: settingKey(name).key }, 'value', setting, partition);
+    list.add({ kind: 'setting', name: findSetting(name).key }, 'value', setting, partition);
   }
   list.addSchedule(sections.snapshots, partition);
   return { name: sections.name?.value ?? '', entries: list.entries, mistakes: mistakes.map(subjectMistake) };

@@ -31,26 +31,26 @@ export interface Located<T> {
 }
 
 /** @throws OperatingError, which becomes a mistake in the value's line */
-export type Reader<T> = (value: Value, name: string) => T | Promise<T>;
-export type Fields<Readers> = {
+export type YamlValueReader<T> = (value: Value, name: string) => T | Promise<T>;
+export type YamlFields<Readers> = {
   readonly [Name in keyof Readers]?: Readers[Name] extends (...given: never) => infer T ? Located<Awaited<T>> : never;
 };
 
-export function textOf({ content }: Value): string {
+export function readYamlText({ content }: Value): string {
   if (typeof content !== 'string') refuse('EINVAL', 'expected a single value');
   return content === '' ? refuse('EINVAL', 'the value is missing') : content;
 }
 
 /** A single value counts as a list of one. */
-export const itemsOf = (value: Value): Value[] => (Array.isArray(value.content) ? value.content : [value]);
+export const readYamlItems = (value: Value): Value[] => (Array.isArray(value.content) ? value.content : [value]);
 
-export function plainOf({ content }: Value): unknown {
+export function toPlainValue({ content }: Value): unknown {
   if (typeof content === 'string') return content;
-  if (Array.isArray(content)) return content.map(plainOf);
-  return Object.fromEntries([...content].map(([name, value]) => [name, plainOf(value)]));
+  if (Array.isArray(content)) return content.map(toPlainValue);
+  return Object.fromEntries([...content].map(([name, value]) => [name, toPlainValue(value)]));
 }
 
-export function sentenceOf(thrown: unknown): string {
+export function errorSentences(thrown: unknown): string {
   const { message, path, hint } = asOperatingError(thrown);
   const cause = message.replace(/\.$/, '');
   return present(path === undefined ? `${cause}.` : `${cause} (${path}).`, hint).join(' ');
@@ -89,7 +89,7 @@ export class YamlFile {
   }
 
   /** Reads a mapping whose names the user chooses. An entry with a mistake is left out. */
-  async entries<T>({ content, line }: Value, read: Reader<T>): Promise<Map<string, Located<T>>> {
+  async entries<T>({ content, line }: Value, read: YamlValueReader<T>): Promise<Map<string, Located<T>>> {
     const found = new Map<string, Located<T>>();
     if (!(content instanceof Map)) {
       if (content !== '') this.note(line, 'expected lines of the form "name: value", without a dash before them.');
@@ -100,7 +100,7 @@ export class YamlFile {
       try {
         found.set(name, { line: each.line, value: await read(each, name) });
       } catch (thrown) {
-        this.note(each.line, `${name}: ${sentenceOf(thrown)}`);
+        this.note(each.line, `${name}: ${errorSentences(thrown)}`);
       }
       this.#path.pop();
     }
@@ -108,17 +108,17 @@ export class YamlFile {
   }
 
   /** Reads a mapping with known names, all of which are optional. */
-  async fields<Readers extends Record<string, Reader<unknown>>>(
+  async fields<Readers extends Record<string, YamlValueReader<unknown>>>(
     value: Value,
     readers: Readers,
-  ): Promise<Fields<Readers>> {
+  ): Promise<YamlFields<Readers>> {
     const known = new Map(Object.entries(readers));
     const found = await this.entries(value, (each, name) => {
       const read =
         known.get(name) ?? refuse('EINVAL', 'there is no such field', `Use ${[...known.keys()].join(', ')}.`);
       return read(each, name);
     });
-    return Object.fromEntries(found) as Fields<Readers>;
+    return Object.fromEntries(found) as YamlFields<Readers>;
   }
 
   #lineOf(node: unknown, fallback: number): number {

@@ -1,6 +1,6 @@
 /** `ostraka backup add`: defines a backup, and creates its repository. */
 import { copiedText, excludedText } from '../../../admin/monitoring/api/copies-text.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { Secret } from '../../../base/crypto/secret.js';
 import { refuse, isErrno } from '../../../base/errors.js';
@@ -8,19 +8,27 @@ import { definedPools, readDefinition } from '../../../pool/config/pool-definiti
 import { checkBackupName } from '../../../copies/backup/common/definitions.js';
 import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
 import { parseKeep } from '../../../copies/backup/common/retention.js';
-import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
+import { destinationKind, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { withKeyFile } from './key-file.js';
 import { exclusionFields, printMatches } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
-import { KEY_FILE, LIMIT, ownCredentials, unlock, existingPaths, pathFields, refuseMountpoint } from './places.js';
+import {
+  KEY_FILE,
+  LIMIT,
+  ownCredentials,
+  unlockRepositoryHeader,
+  existingPaths,
+  pathFields,
+  refuseMountpoint,
+} from './places.js';
 import { offeringRestore } from './restore-offer.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey, warnOfService } from './warnings.js';
 
-async function readNewBackupKey(session: Session, file: string | undefined): Promise<Secret> {
+async function readNewBackupKey(session: CommandSession, file: string | undefined): Promise<Secret> {
   if (!isTyped(session, file)) return readNewKeyFile(session, file);
   const { secret } = await readNewSecret(session, undefined, '--backup-key-file', { directories: [] });
   return secret;
@@ -28,8 +36,8 @@ async function readNewBackupKey(session: Session, file: string | undefined): Pro
 
 /** Returns the fields of the request that open the repository, or create it. */
 async function repositoryFields(
-  session: Session,
-  client: Client,
+  session: CommandSession,
+  client: DaemonClient,
   address: string,
   file: string | undefined,
   unencrypted: boolean,
@@ -47,7 +55,7 @@ async function repositoryFields(
     if (!isEncrypted && !unencrypted) {
       refuse('EINVAL', 'the backup at this address is not encrypted', 'Give --unencrypted, or another prefix.');
     }
-    return { credentials, key: await unlock(session, header, file) };
+    return { credentials, key: await unlockRepositoryHeader(session, header, file) };
   }
 
   const { newRepositoryKey } = await import('../../../copies/backup/repository/keys.js');
@@ -57,7 +65,7 @@ async function repositoryFields(
 }
 
 /** Each partition is a pool with files of its own. */
-async function warnOfPartitions({ folders, output, pool, remote }: Session): Promise<void> {
+async function warnOfPartitions({ folders, output, pool, remote }: CommandSession): Promise<void> {
   if (remote) return;
   const definition = await readDefinition(folders, pool);
   const cluster = definition.cluster?.name;
@@ -128,7 +136,7 @@ backup each, and with --away they may have the same address.`,
   const { backup: name, to: address, backupKeyFile: file, unencrypted = false, every, keep, limit } = given;
   const { accounts, expireOthers = false, replace = false, parity, verifyEvery } = given;
   checkBackupName(name);
-  const kind = kindOf(address);
+  const kind = destinationKind(address);
   refuseUnused(kind, { keyFile: file });
   if (kind.needsKey && file === undefined && !unencrypted && !output.interactive) {
     refuse(

@@ -1,12 +1,12 @@
 /** `ostraka backup`: runs, checks and removes backups, and promotes mirrors. */
 import { changeSentences } from '../../../copies/backup/common/damage-text.js';
-import type { Client, ControlRequest } from '../../../admin/operations.js';
+import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { RunResult } from '../../../copies/backup/common/results.js';
 import { heldText } from '../../../engine/namespace/api/lifecycle.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
@@ -22,7 +22,7 @@ import { restore } from './restore.js';
 import { set } from './set.js';
 import { sheet } from './sheet.js';
 import { serve } from './streams.js';
-import { incompleteLines, outcomeOf, progressBar, reportIncomplete } from './transfers.js';
+import { incompleteLines, awaitTransferOutcome, progressBar, reportIncomplete } from './transfers.js';
 
 const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
 
@@ -61,13 +61,13 @@ is 10 if the copy lacks files, which the command names.`,
 });
 
 async function showRun(
-  { output, pool }: Session,
-  client: Client,
+  { output, pool }: CommandSession,
+  client: DaemonClient,
   request: ControlRequest<'backup-run'>,
 ): Promise<void> {
   const { name } = request;
   await client.request(request);
-  const { ran } = await outcomeOf(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
+  const { ran } = await awaitTransferOutcome(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
   const result = must(ran, 'a finished backup has a result');
   const {
     at,
@@ -109,13 +109,13 @@ restore. The status then shows that, and the next run sends the data again.`,
 });
 
 async function showCheck(
-  { output, pool }: Session,
-  client: Client,
+  { output, pool }: CommandSession,
+  client: DaemonClient,
   request: ControlRequest<'backup-check'>,
 ): Promise<void> {
   const { name, quick } = request;
   await client.request(request);
-  const { checked } = await outcomeOf(client, progressBar(output));
+  const { checked } = await awaitTransferOutcome(client, progressBar(output));
   const {
     points,
     read_bytes: bytes,
@@ -159,7 +159,7 @@ intact point of the same pool holds its directories, with no other exclusions.`,
     if (!yes) throw needsConfirmation('The files that only these points have would be deleted permanently.');
     const { forgot } = await open(async (client) => {
       await client.request({ verb: 'backup-forget', name, points: damaged ? 'damaged' : points, lastCopy });
-      return outcomeOf(client, progressBar(output));
+      return awaitTransferOutcome(client, progressBar(output));
     });
     const result = must(forgot, 'a finished removal has a result');
     output.warnings(result.notes);

@@ -1,10 +1,10 @@
 /** `ostraka backup ls` and `ostraka backup find`: show the files in a backup, without a pool. */
-import { namesOf } from '../../../admin/backups/fields.js';
+import { splitBackupPath } from '../../../admin/backups/fields.js';
 import { plural } from '../../../base/plural.js';
 import type { BackupReader } from '../../../copies/backup/restore/browse/backup-reader.js';
-import { type FileReport, reportOf } from '../../../copies/backup/restore/browse/file-report.js';
-import type { VersionReport } from '../../../copies/backup/restore/browse/find.js';
-import type { Incomplete } from '../../../copies/backup/common/results.js';
+import { type FileReport, reportPointEntry } from '../../../copies/backup/restore/browse/file-report.js';
+import type { BackupVersionReport } from '../../../copies/backup/restore/browse/find.js';
+import type { IncompleteReport } from '../../../copies/backup/common/results.js';
 import { command } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
@@ -40,7 +40,7 @@ const FILES: Layout<FileReport> = {
   rowOf: (file) => [file.mode, `${file.uid}:${file.gid}`, ...fileCells(file)],
 };
 
-const VERSIONS: Layout<VersionReport> = {
+const VERSIONS: Layout<BackupVersionReport> = {
   head: ['FIRST', 'LAST', 'SIZE', 'MODIFIED', 'PATH'],
   rowOf: (version) => [version.first_point, version.last_point, ...fileCells(version)],
 };
@@ -76,7 +76,7 @@ async function printAll<Item>(
   return printed;
 }
 
-function reportGap(output: Output, point: string, gap: Incomplete): void {
+function reportGap(output: Output, point: string, gap: IncompleteReport): void {
   output.warning(`the list is incomplete, because ${plural(gap.count, 'item')} of point ${point} could not be read:`);
   for (const line of incompleteLines(gap)) output.note(line);
   process.exitCode = exitCodes.incomplete.code;
@@ -99,15 +99,15 @@ export const ls = command('ls', 'list the files of a point in time, without any 
   examples: ['--from /mnt/usb/nas', '--from s3://backups/nas --at yesterday -r 2024'],
 }).action(async (session, given) => {
   const { output } = session;
-  const path = namesOf(given.path ?? '/');
-  const { Listing } = await import('../../../copies/backup/restore/browse/listing.js');
+  const path = splitBackupPath(given.path ?? '/');
+  const { PointListing } = await import('../../../copies/backup/restore/browse/listing.js');
   await withReader(session, given, async (reader) => {
     const point = await reader.open(given);
-    const listing = await Listing.open(point, path);
+    const listing = await PointListing.open(point, path);
     if (!listing.isFile) warnOfData(output, reader);
     async function* files(): AsyncGenerator<FileReport, void, undefined> {
       const depth = given.recursive === true ? Infinity : 1;
-      for await (const entry of listing.entries({ depth })) yield reportOf(entry);
+      for await (const entry of listing.entries({ depth })) yield reportPointEntry(entry);
     }
     output.line(`Point ${point.report.point} has the state of ${formatTime(point.report.at)}.`);
     const count = await printAll(output, files(), FILES);
@@ -139,10 +139,10 @@ is listed with its contents. If nothing matches, the exit code is 3.`,
   const { pattern: typed, ignoreCase = false } = given;
   if (typed === undefined && given.path === undefined) session.usage('give a pattern, or a file with --path');
   if (typed === undefined && ignoreCase) session.usage('--ignore-case needs a pattern');
-  const { Pattern } = await import('../../../copies/backup/restore/browse/pattern.js');
+  const { PathPattern } = await import('../../../copies/backup/restore/browse/pattern.js');
   const { findVersions } = await import('../../../copies/backup/restore/browse/find.js');
-  const pattern = typed === undefined ? undefined : new Pattern(typed, ignoreCase);
-  const path = given.path === undefined ? undefined : namesOf(given.path);
+  const pattern = typed === undefined ? undefined : new PathPattern(typed, ignoreCase);
+  const path = given.path === undefined ? undefined : splitBackupPath(given.path);
   const count = await withReader(session, given, (reader) => {
     warnOfData(output, reader);
     const versions = findVersions(reader, {

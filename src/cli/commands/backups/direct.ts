@@ -6,14 +6,14 @@ import type { BackupReader } from '../../../copies/backup/restore/browse/backup-
 import type { OpenPart } from '../../../copies/backup/restore/partitions/choose-parts.js';
 import type { DestinationAccess } from '../../../copies/backup/common/definitions.js';
 import type { DestinationOptions } from '../../../copies/backup/destinations/destination.js';
-import { Meter } from '../../../copies/backup/common/meter.js';
+import { TransferMeter } from '../../../copies/backup/common/meter.js';
 import { normaliseDestination, openDestination } from '../../../copies/backup/destinations/open-destination.js';
-import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
+import { destinationKind, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { partAddress } from '../../../copies/backup/transfer/part-address.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
-import type { Session } from '../../shared/command.js';
+import type { CommandSession } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
-import { KEY_FILE, ownCredentials, unlock } from './places.js';
+import { KEY_FILE, ownCredentials, unlockRepositoryHeader } from './places.js';
 import { progressBar } from './transfers.js';
 
 const PROGRESS_MS = 200;
@@ -31,18 +31,18 @@ export function directOptions(): DestinationOptions {
   return {
     clock: systemClock,
     random: systemRandom,
-    gauge: new Meter(systemClock),
+    gauge: new TransferMeter(systemClock),
     signal: new AbortController().signal,
   };
 }
 
 /** For the repositories of a cluster, the result has the address of partition 0. */
-export async function accessTo(
-  session: Session,
+export async function readDestinationAccess(
+  session: CommandSession,
   address: string,
   file: string | undefined,
 ): Promise<DestinationAccess> {
-  const kind = kindOf(address);
+  const kind = destinationKind(address);
   refuseUnused(kind, { keyFile: file });
   if (!kind.needsKey) return { address };
   const credentials = ownCredentials(session, address);
@@ -51,11 +51,15 @@ export async function accessTo(
     if (!isDirectoryAddress(address) || !isErrno(thrown, 'EACCES')) throw thrown;
     return refuse('EACCES', asOperatingError(thrown).message, `Use sudo, or have root let you read ${address}.`);
   });
-  return { address: found.address, credentials, key: await unlock(session, found.header, file) };
+  return { address: found.address, credentials, key: await unlockRepositoryHeader(session, found.header, file) };
 }
 
 /** Names what a restore from the backup of a cluster would lack, and sets the exit code. */
-export async function checkAllPartitions({ output }: Session, access: DestinationAccess, whole: string): Promise<void> {
+export async function checkAllPartitions(
+  { output }: CommandSession,
+  access: DestinationAccess,
+  whole: string,
+): Promise<void> {
   const { chooseParts, pointsOfPart } = await import('../../../copies/backup/restore/partitions/choose-parts.js');
   const open: OpenPart = (partition) =>
     openDestination({ ...access, address: partAddress(whole, partition) }, directOptions());
@@ -81,11 +85,11 @@ interface Source {
  * repeated.
  */
 export async function withReader<T>(
-  session: Session,
+  session: CommandSession,
   { from, backupKeyFile, limit }: Source,
   use: (reader: BackupReader, options: DestinationOptions) => Promise<T>,
 ): Promise<T> {
-  const access = await accessTo(session, from, backupKeyFile);
+  const access = await readDestinationAccess(session, from, backupKeyFile);
   const options = { ...directOptions(), limit };
   const { BackupReader } = await import('../../../copies/backup/restore/browse/backup-reader.js');
   const partition = access.address === from ? undefined : 0;

@@ -1,7 +1,7 @@
 /** The options with which `backup add` and `backup set` leave files out. */
 import type { PatternMatches } from '../../../admin/backups/pattern-matches.js';
 import { readSavedText } from '../../input/saved-file.js';
-import type { Session } from '../../shared/command.js';
+import type { CommandSession } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, repeated } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
@@ -18,7 +18,7 @@ export const EXCLUSIONS = {
   '--no-exclude-caches': 'undo --exclude-caches',
 } as const;
 
-export async function exclusionFields(session: Session, given: Given<typeof EXCLUSIONS>) {
+export async function exclusionFields(session: CommandSession, given: Given<typeof EXCLUSIONS>) {
   const { exclude = [], excludeFrom = [], clearExcludes, excludeCaches } = given;
   let saved: string[] = [];
   for (const file of excludeFrom) {

@@ -1,11 +1,11 @@
 /** `ostraka backup extract`: restores a point in time into an ordinary directory. */
 import { realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { namesOf } from '../../../admin/backups/fields.js';
+import { splitBackupPath } from '../../../admin/backups/fields.js';
 import { ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import type { Problem, Renaming } from '../../../copies/backup/restore/extract/tally.js';
-import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
+import type { ExtractionProblem, Renaming } from '../../../copies/backup/restore/extract/tally.js';
+import { isDirectoryAddress, isInsideDirectory } from '../../../data/disk/object/directory-address.js';
 import { INCLUDED_PATHS_MAX } from '../../../engine/namespace/api/included-paths.js';
 import { command } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
@@ -49,15 +49,15 @@ cannot be written, is named and left out, and the exit code is 10.`,
 }).action(async (session, given) => {
   const { output } = session;
   if (given.to === '') refuse('EINVAL', 'the directory after --to is empty', 'Write . for the current directory.');
-  const paths = (given.path ?? ['/']).map(namesOf);
+  const paths = (given.path ?? ['/']).map(splitBackupPath);
   if (paths.length > INCLUDED_PATHS_MAX) session.usage(`give --path at most ${INCLUDED_PATHS_MAX} times`);
   const to = await physical(given.to);
-  if (isDirectoryAddress(given.from) && liesIn(to, await physical(given.from))) {
+  if (isDirectoryAddress(given.from) && isInsideDirectory(to, await physical(given.from))) {
     refuse('EINVAL', `${to} is inside the backup`, 'Choose another directory.');
   }
 
   const extraction = await import('../../../copies/backup/restore/extract/extraction.js');
-  const onProblem = ({ path, reason }: Problem): void => output.warning(`${path}: ${reason}.`);
+  const onProblem = ({ path, reason }: ExtractionProblem): void => output.warning(`${path}: ${reason}.`);
   const onRenaming = ({ path, to: stored, reason }: Renaming): void =>
     output.warning(`${path} is extracted as ${stored}: ${reason}.`);
   const result = await withReader(session, given, (reader, work) =>

@@ -3,10 +3,13 @@ import { realpath, stat } from 'node:fs/promises';
 import { ignoreFailure, isErrno } from '../../../base/errors.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { pathOfFile } from '../../input/saved-file.js';
-import type { Session } from '../../shared/command.js';
+import type { CommandSession } from '../../shared/command.js';
 
 /** Returns undefined for a pipe, and if the daemon may run on another machine. */
-async function lastingPath({ remote, folders, pool }: Session, file: string | undefined): Promise<string | undefined> {
+async function lastingPath(
+  { remote, folders, pool }: CommandSession,
+  file: string | undefined,
+): Promise<string | undefined> {
   const given = file === undefined ? undefined : pathOfFile(file);
   if (remote || given === undefined) return undefined;
   const { cluster } = await readDefinition(folders, pool);
@@ -16,7 +19,7 @@ async function lastingPath({ remote, folders, pool }: Session, file: string | un
 
 /** Sends a request with the field `keyFile`, or without it if the daemon is of an earlier release. */
 export async function withKeyFile<T>(
-  session: Session,
+  session: CommandSession,
   file: string | undefined,
   send: (keyFile: string | undefined) => Promise<T>,
 ): Promise<T> {

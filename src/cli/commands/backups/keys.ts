@@ -3,12 +3,12 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { deriveSlotKey, slotFingerprint } from '../../../base/crypto/key-slots.js';
 import { refuse } from '../../../base/errors.js';
 import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
-import { kindOf } from '../../../copies/backup/destinations/kinds.js';
+import { destinationKind } from '../../../copies/backup/destinations/kinds.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
 import { checkAllPartitions } from './direct.js';
 import { withKeyFile } from './key-file.js';
-import { KEY_FILE, ownCredentials, unlock } from './places.js';
+import { KEY_FILE, ownCredentials, unlockRepositoryHeader } from './places.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
 
@@ -60,11 +60,11 @@ The command needs no pool, and reads no file's data. Compare the
 fingerprint with that on the recovery sheet.`,
   examples: ['--from /mnt/usb/nas --backup-key-file key'],
 }).action(async (session, { from: address, backupKeyFile: file }) => {
-  if (!kindOf(address).needsKey) refuse('EINVAL', 'a backup over ssh has no key');
+  if (!destinationKind(address).needsKey) refuse('EINVAL', 'a backup over ssh has no key');
   const { findRepository, readCurrentSlot } = await import('../../../copies/backup/repository/open-repository.js');
   const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
   const { header, ...found } = await findRepository(options);
-  const key = await unlock(session, header, file);
+  const key = await unlockRepositoryHeader(session, header, file);
   if (key.slot === undefined) refuse('EINVAL', 'the backup at this address is not encrypted');
   const fingerprint = slotFingerprint(key.slot);
   const current = await readCurrentSlot({ ...options, ...found }, key);

@@ -8,11 +8,11 @@ import { listPoints } from '../../../copies/backup/restore/points/list-points.js
 import { isAtRisk } from '../../../copies/backup/common/damage-text.js';
 import { normaliseDestination, withDestination } from '../../../copies/backup/destinations/open-destination.js';
 import type { PointReport } from '../../../copies/backup/common/results.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import type { Cell, Output } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
-import { accessTo, checkAllPartitions, directOptions } from './direct.js';
+import { readDestinationAccess, checkAllPartitions, directOptions } from './direct.js';
 import { KEY_FILE, warnOfUnreadKey } from './places.js';
 
 function stateOf(backup: BackupReport): string {
@@ -55,7 +55,7 @@ function mirrorRow({ path, source, state_at: at, received_at: received, transfer
   ];
 }
 
-function printCopies({ output, pool }: Session, { backups, replicas }: CopiesReport): void {
+function printCopies({ output, pool }: CommandSession, { backups, replicas }: CopiesReport): void {
   if (backups.length > 0) {
     output.table(['BACKUP', 'PATH', 'EVERY', 'KEEP', 'LAST COPY', 'READ BACK', 'STATE', 'TO'], backups.map(backupRow));
   } else {
@@ -80,8 +80,8 @@ function printCopies({ output, pool }: Session, { backups, replicas }: CopiesRep
 /**
  * Lists the points at a destination. This process contacts the destination itself, so a new machine needs no pool yet.
  */
-async function pointsAt(session: Session, address: string, file: string | undefined): Promise<PointReport[]> {
-  const found = await accessTo(session, address, file);
+async function pointsAt(session: CommandSession, address: string, file: string | undefined): Promise<PointReport[]> {
+  const found = await readDestinationAccess(session, address, file);
   if (found.address !== address) {
     session.output.note(
       'This is the backup of a cluster, and these are the points of partition 0. ' +

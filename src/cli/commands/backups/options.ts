@@ -1,5 +1,5 @@
 /** The options that `backup add` and `backup set` share. */
-import { invalid, parseSeconds, repeated } from '../../shared/parameters.js';
+import { refuseValue, parseSeconds, repeated } from '../../shared/parameters.js';
 import { EXCLUSIONS } from './exclusions.js';
 
 const INTERVALS: Readonly<Record<string, string>> = {
@@ -16,7 +16,7 @@ function parseEvery(text: string, option: string): number | null {
   if (/^(never|off|none)$/.test(word)) return null;
   const named = Object.hasOwn(INTERVALS, word) ? INTERVALS[word] : undefined;
   const seconds = parseSeconds(named ?? text, option);
-  if (seconds === 0) invalid(option, text, 'Give a duration such as 15m, 1h or 1d.');
+  if (seconds === 0) refuseValue(option, text, 'Give a duration such as 15m, 1h or 1d.');
   return seconds;
 }
 
@@ -26,7 +26,7 @@ function parseTimeOfDay(text: string, option: string): string | null {
   const [, digits, minutes = '00', half] = /^(\d\d?)(?:[:.]([0-5]\d))?\s*(am|pm)?$/.exec(word) ?? [];
   let hours = Number(digits);
   const isValid = half === undefined ? hours < 24 : hours >= 1 && hours <= 12;
-  if (!isValid) invalid(option, text, 'Give a time such as 03:30 or 11pm, or off.');
+  if (!isValid) refuseValue(option, text, 'Give a time such as 03:30 or 11pm, or off.');
   if (half !== undefined) hours = (hours % 12) + (half === 'pm' ? 12 : 0);
   return `${String(hours).padStart(2, '0')}:${minutes}`;
 }
@@ -34,7 +34,7 @@ function parseTimeOfDay(text: string, option: string): string | null {
 function parseParity(text: string, option: string): number {
   if (/^\s*(off|none)\s*$/i.test(text)) return 0;
   const percent = Number(/^\s*(\d+)\s*%?\s*$/.exec(text)?.[1]);
-  return percent <= 50 ? percent : invalid(option, text, 'Give a whole number from 0 to 50, or off.');
+  return percent <= 50 ? percent : refuseValue(option, text, 'Give a whole number from 0 to 50, or off.');
 }
 
 const parseVerifyEvery = (text: string, option: string): number =>

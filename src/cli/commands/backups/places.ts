@@ -1,18 +1,18 @@
 /** Converts the paths and the addresses of the commands of this folder, and finds the keys of a store. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import { RATE_LIMIT_MIN } from '../../../admin/limits.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { parseRate } from '../../../base/values/size.js';
 import { trimInvisible } from '../../../base/values/text.js';
 import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import { parseStoreAddress } from '../../../data/disk/s3/address.js';
 import type { RepositoryHeader, RepositoryKey } from '../../../copies/backup/repository/api.js';
-import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
+import { isDirectoryAddress, isInsideDirectory } from '../../../data/disk/object/directory-address.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { askPassphrase, isTyped, readKeyFile } from '../../keys/read-secret.js';
-import type { Session } from '../../shared/command.js';
-import { invalid } from '../../shared/parameters.js';
+import type { CommandSession } from '../../shared/command.js';
+import { refuseValue } from '../../shared/parameters.js';
 import { inPool, lastMountpoint } from '../../shared/path-on-pool.js';
 import { targetNames } from '../pools/snapshot-paths.js';
 
@@ -21,18 +21,18 @@ export const KEY_FILE = {
 } as const;
 
 export const LIMIT = {
-  '--limit <RATE>': { about: 'transfer at most this many bytes a second, such as 5M', parse: parseLimit },
+  '--limit <RATE>': { about: 'transfer at most this many bytes a second, such as 5M', parse: parseRateLimit },
 } as const;
 
-export function parseLimit(text: string, option: string): number | undefined {
+export function parseRateLimit(text: string, option: string): number | undefined {
   const rate = parseRate(text);
   if (rate === 0) return undefined;
   return rate !== undefined && rate >= RATE_LIMIT_MIN
     ? Math.round(rate)
-    : invalid(option, text, 'Give a rate of at least 4K, such as 5M or 500K.');
+    : refuseValue(option, text, 'Give a rate of at least 4K, such as 5M or 500K.');
 }
 
-async function mountpointOf(session: Session, client: Client): Promise<string | undefined> {
+async function mountpointOf(session: CommandSession, client: DaemonClient): Promise<string | undefined> {
   if (session.remote) return undefined;
   const last = await lastMountpoint(session);
   if (last !== undefined) return last;
@@ -41,7 +41,7 @@ async function mountpointOf(session: Session, client: Client): Promise<string | 
 }
 
 /** Returns the path from the pool's root of something that exists. The text may also lead into the mount. */
-export async function existingPath(session: Session, client: Client, text = '/'): Promise<string> {
+export async function existingPath(session: CommandSession, client: DaemonClient, text = '/'): Promise<string> {
   if (text === '/') return text;
   const mountpoint = await mountpointOf(session, client);
   const { names } = await inPool(text, mountpoint);
@@ -49,7 +49,7 @@ export async function existingPath(session: Session, client: Client, text = '/')
 }
 
 /** Works like `existingPath`, for a directory that may have to be made. */
-export async function newPath(session: Session, client: Client, text: string): Promise<string> {
+export async function newPath(session: CommandSession, client: DaemonClient, text: string): Promise<string> {
   const mountpoint = await mountpointOf(session, client);
   const names = await targetNames(text, mountpoint, !session.remote);
   return `/${names.join('/')}`;
@@ -67,7 +67,7 @@ function environmentCredentials(): StoreCredentials | undefined {
  * A running daemon does not see this command's environment, so the keys in it are passed on. A profile takes
  * precedence.
  */
-export function ownCredentials({ remote }: Session, address: string): StoreCredentials | undefined {
+export function ownCredentials({ remote }: CommandSession, address: string): StoreCredentials | undefined {
   const credentials = environmentCredentials();
   if (remote || credentials === undefined || !address.startsWith('s3://')) return undefined;
   return parseStoreAddress(address).profile === undefined ? credentials : undefined;
@@ -84,8 +84,8 @@ export function newCredentials(): StoreCredentials {
 }
 
 /** Opens the header of a repository with the key in `file`, or with a passphrase that it asks for. */
-export async function unlock(
-  session: Session,
+export async function unlockRepositoryHeader(
+  session: CommandSession,
   header: RepositoryHeader | null | undefined,
   file: string | undefined,
 ): Promise<RepositoryKey> {
@@ -106,7 +106,7 @@ export async function unlock(
 }
 
 /** A rehearsal must not seem to confirm a key. */
-export function warnOfUnreadKey({ output }: Session, file: string | undefined): void {
+export function warnOfUnreadKey({ output }: CommandSession, file: string | undefined): void {
   if (file === undefined) return;
   output.warning(
     '--backup-key-file is not read, because the pool has the keys of its backups. ' +
@@ -115,13 +115,13 @@ export function warnOfUnreadKey({ output }: Session, file: string | undefined): 
 }
 
 /** The daemon knows only a present mount. A later one would hide the backup. */
-export async function refuseMountpoint(session: Session, address: string): Promise<void> {
+export async function refuseMountpoint(session: CommandSession, address: string): Promise<void> {
   if (session.remote || !isDirectoryAddress(address)) return;
   const mountpoint = await lastMountpoint(session);
   if (!mountpoint) return;
   const physical = await pathResolver();
   const { path } = await physical(address);
-  if (liesIn(path, mountpoint)) {
+  if (isInsideDirectory(path, mountpoint)) {
     refuse(
       'EINVAL',
       `the directory of the backup is inside the pool's mount point ${mountpoint}`,
@@ -134,7 +134,11 @@ export async function refuseMountpoint(session: Session, address: string): Promi
 export const pathFields = (paths: readonly string[]): { path: string; paths?: string[] } =>
   paths.length > 1 ? { path: '/', paths: [...paths] } : { path: paths[0] ?? '/' };
 
-export async function existingPaths(session: Session, client: Client, texts: readonly string[]): Promise<string[]> {
+export async function existingPaths(
+  session: CommandSession,
+  client: DaemonClient,
+  texts: readonly string[],
+): Promise<string[]> {
   const paths: string[] = [];
   for (const text of texts) paths.push(await existingPath(session, client, text));
   return paths;

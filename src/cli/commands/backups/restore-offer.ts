@@ -1,7 +1,7 @@
 /** Lets the operator of `backup add` turn back, if the destination holds files that the pool has not restored. */
 import { asOperatingError, type OperatingError, refuse } from '../../../base/errors.js';
 import { SUBCODES } from '../../../base/subcodes.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import type { Output } from '../../shared/output.js';
 
 /**
@@ -28,7 +28,7 @@ export async function offeringRestore<T>(
 
 async function askToGoOn(output: Output, { message, hint = '' }: OperatingError, keyFile?: string): Promise<void> {
   output.warning(`${message}.`);
-  output.note(keyFile === undefined ? hint : `${hint} --backup-key-file ${shellWord(keyFile)}`);
+  output.note(keyFile === undefined ? hint : `${hint} --backup-key-file ${shellWordForMessage(keyFile)}`);
   const answer = await output.ask('Add the backup without restoring first? (yes/no) ');
   if (!/^y(es)?$/i.test(answer ?? '')) refuse('ECANCELED', 'nothing was changed', 'Add the backup after the restore.');
 }

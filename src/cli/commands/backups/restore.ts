@@ -3,12 +3,20 @@ import { SECONDS_MAX } from '../../../admin/limits.js';
 import { must } from '../../../base/assert.js';
 import { parsePast } from '../../../base/values/moment.js';
 import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
-import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
+import { destinationKind, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { remoteCommand } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { formatTime, nowMs } from '../../shared/values.js';
-import { KEY_FILE, LIMIT, newPath, ownCredentials, unlock, pathFields, warnOfUnreadKey } from './places.js';
-import { outcomeOf, progressBar, reportIncomplete } from './transfers.js';
+import {
+  KEY_FILE,
+  LIMIT,
+  newPath,
+  ownCredentials,
+  unlockRepositoryHeader,
+  pathFields,
+  warnOfUnreadKey,
+} from './places.js';
+import { awaitTransferOutcome, progressBar, reportIncomplete } from './transfers.js';
 
 function parseAt(text: string): number {
   if (/^\s*(latest|newest|last)\s*$/i.test(text)) return Infinity;
@@ -71,7 +79,7 @@ The copy gives no additional user access to them, and you can delete it.`,
   const { from, at, point, source, path = ['/'], backupKeyFile: file, limit, accounts = false, exact } = given;
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
-  const kind = address === undefined ? undefined : kindOf(address);
+  const kind = address === undefined ? undefined : destinationKind(address);
   if (kind === undefined) warnOfUnreadKey(session, file);
   else refuseUnused(kind, { keyFile: file });
   const { received } = await session.open(async (client) => {
@@ -93,9 +101,14 @@ The copy gives no additional user access to them, and you can delete it.`,
     } else {
       const credentials = ownCredentials(session, address);
       const { header } = await client.request({ verb: 'backup-header', address, credentials });
-      await client.request({ ...request, address, credentials, key: await unlock(session, header, file) });
+      await client.request({
+        ...request,
+        address,
+        credentials,
+        key: await unlockRepositoryHeader(session, header, file),
+      });
     }
-    return outcomeOf(client, progressBar(output));
+    return awaitTransferOutcome(client, progressBar(output));
   });
   const result = must(received, 'a finished restore has a result');
   output.warnings(result.notes);

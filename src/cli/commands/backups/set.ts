@@ -7,7 +7,7 @@ import { onlyOne, repeated } from '../../shared/parameters.js';
 import { needsChange } from '../../shared/single-changes.js';
 import { exclusionFields, printMatches } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
-import { existingPaths, NEW_CREDENTIALS, newCredentials, parseLimit, refuseMountpoint } from './places.js';
+import { existingPaths, NEW_CREDENTIALS, newCredentials, parseRateLimit, refuseMountpoint } from './places.js';
 
 export const set = remoteCommand('set', 'change some options of a backup, and keep the others', {
   clusterName: 'whole',
@@ -22,7 +22,7 @@ export const set = remoteCommand('set', 'change some options of a backup, and ke
     },
     '--limit <RATE>': {
       about: 'transfer at most this many bytes a second, such as 5M; 0 means no limit',
-      parse: (text: string, option: string) => parseLimit(text, option) ?? null,
+      parse: (text: string, option: string) => parseRateLimit(text, option) ?? null,
     },
     '--to <ADDRESS>': { ...onlyOne('the address to which the destination has moved'), parse: normaliseDestination },
     ...NEW_CREDENTIALS,

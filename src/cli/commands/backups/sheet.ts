@@ -1,12 +1,12 @@
 /** `ostraka backup sheet`: prints what restores a backup on a new machine. */
 import { meaningNotHere } from '../../../admin/api/fan-out.js';
-import type { Recovery } from '../../../admin/backups/recovery.js';
-import { type Sheet, sheetLines, sheetOf } from '../../../admin/backups/sheet.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import type { BackupRecoveryInfo } from '../../../admin/backups/recovery.js';
+import { type Sheet, sheetLines, buildRecoverySheet } from '../../../admin/backups/sheet.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 
-export function printSheet({ output, pool }: Session, name: string, recovery: Recovery): Sheet {
-  const made = sheetOf(pool, recovery);
+export function printSheet({ output, pool }: CommandSession, name: string, recovery: BackupRecoveryInfo): Sheet {
+  const made = buildRecoverySheet(pool, recovery);
   output.lines(sheetLines(pool, name, made));
   return made;
 }
@@ -20,13 +20,13 @@ restore the backup on a new machine.`,
   examples: ['photos cloud'],
 }).action(async (session, { backup: name }) => {
   const request = { verb: 'backup-sheet', name } as const;
-  const printed: Recovery[] = [];
+  const printed: BackupRecoveryInfo[] = [];
   const show: Show = async (own, client) => {
     const recovery = await client.request(request).catch(meaningNotHere);
     // One sheet serves all partitions that have the same address and key.
-    const isSame = ({ address, key_fingerprint: key }: Recovery): boolean =>
+    const isSame = ({ address, key_fingerprint: key }: BackupRecoveryInfo): boolean =>
       address === recovery.address && key === recovery.key_fingerprint;
-    const made = printed.some(isSame) ? sheetOf(session.pool, recovery) : printSheet(own, name, recovery);
+    const made = printed.some(isSame) ? buildRecoverySheet(session.pool, recovery) : printSheet(own, name, recovery);
     printed.push(recovery);
     own.output.result({ pool: own.pool, name, recovery_sheet: made });
   };

@@ -2,12 +2,12 @@
  * `ostraka send`, `ostraka receive` and `ostraka backup serve`: the commands whose standard streams carry a transfer.
  */
 import { fstatSync } from 'node:fs';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { parseKeep } from '../../../copies/backup/common/retention.js';
-import { command, type Session } from '../../shared/command.js';
+import { command, type CommandSession } from '../../shared/command.js';
 import { refusesTransfer } from '../../shared/exit-codes.js';
 import { onlyOne, append } from '../../shared/parameters.js';
 import { STANDARD_INPUT } from '../../input/saved-file.js';
@@ -70,7 +70,7 @@ its base. "ostraka backup" does all of this on a schedule.`,
   }
 });
 
-function needInput({ keyFile }: Session, hint: string): void {
+function needInput({ keyFile }: CommandSession, hint: string): void {
   if (process.stdin.isTTY) refuse('EINVAL', 'standard input is a terminal', hint);
   if (keyFile === STANDARD_INPUT) {
     refuse('EINVAL', 'standard input carries the stream, so it cannot hold the key too', 'Give --key-file FILE.');
@@ -165,7 +165,7 @@ Example:
   needInput(session, 'ssh runs this command for "ostraka backup run" on another machine.');
   // A forced command is confined even if it names no directory.
   const isConfined = into !== undefined || requested !== undefined;
-  const work = async (client: Client): Promise<void> => {
+  const work = async (client: DaemonClient): Promise<void> => {
     // What a key reaches must not depend on the directory in which sshd starts the command.
     let confinedTo: string | undefined;
     if (into?.startsWith('/') === true) confinedTo = await existingPath(session, client, into);

@@ -1,17 +1,17 @@
 /** Follows a transfer in the daemon: it shows its progress, and connects it to the command's standard streams. */
 import type { Buffer } from 'node:buffer';
 import type { Readable, Writable } from 'node:stream';
-import type { Outcome } from '../../../admin/backups/transfer-task.js';
+import type { TransferOutcome } from '../../../admin/backups/transfer-task.js';
 import { CONTROL_LINE_BYTES_MAX } from '../../../admin/limits.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { Progress } from '../../../engine/durability/jobs/progress.js';
+import { JobCounters } from '../../../engine/durability/jobs/progress.js';
 import type { TransferProgress } from '../../../copies/backup/common/backup-report.js';
-import { INCOMPLETE, type Incomplete } from '../../../copies/backup/common/results.js';
-import { BytePipe, writeAll } from '../../../copies/backup/transfer/byte-pipe.js';
+import { INCOMPLETE, type IncompleteReport } from '../../../copies/backup/common/results.js';
+import { BytePipe, writeToStream } from '../../../copies/backup/transfer/byte-pipe.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { present } from '../../shared/values.js';
@@ -22,7 +22,7 @@ const IDLE_MS = 20;
 type Show = (progress: TransferProgress) => void;
 
 export function progressBar(output: Output): Show {
-  const rate = new Progress(systemClock);
+  const rate = new JobCounters(systemClock);
   let cause: string | undefined;
   return ({ step, done_bytes: done, total_bytes: total, fraction, seconds_left: secondsLeft, retrying }) => {
     if (retrying !== undefined && cause === undefined) output.warning(`${retrying}; trying again for some minutes.`);
@@ -41,7 +41,7 @@ export function progressBar(output: Output): Show {
 }
 
 /** Waits for the transfer that the last request has begun. @throws its error */
-export async function outcomeOf(client: Client, show?: Show): Promise<Outcome> {
+export async function awaitTransferOutcome(client: DaemonClient, show?: Show): Promise<TransferOutcome> {
   for (;;) {
     const { progress, outcome } = await client.request({ verb: 'backup-more' }).catch((thrown: unknown) => {
       // A daemon of an earlier release does not know the field, and never fails in this way.
@@ -53,14 +53,14 @@ export async function outcomeOf(client: Client, show?: Show): Promise<Outcome> {
   }
 }
 
-export function incompleteLines({ count, paths }: Incomplete): string[] {
+export function incompleteLines({ count, paths }: IncompleteReport): string[] {
   const lines = paths.map((path) => `  ${path}`);
   if (count > paths.length) lines.push(`  and ${count - paths.length} more`);
   return lines;
 }
 
 /** Names the files that a transfer has not carried whole, and sets the exit code. */
-export function reportIncomplete(output: Output, incomplete: Incomplete | undefined, remedy: string): void {
+export function reportIncomplete(output: Output, incomplete: IncompleteReport | undefined, remedy: string): void {
   if (incomplete === undefined) return;
   output.warning(`the copy is incomplete, because ${plural(incomplete.count, 'file')} could not be read whole:`);
   for (const line of [...incompleteLines(incomplete), remedy]) output.note(line);
@@ -79,12 +79,12 @@ function untilChange(pipe: BytePipe): Promise<void> {
   });
 }
 
-/** Works like `outcomeOf`, and carries the transfer's bytes. */
+/** Works like `awaitTransferOutcome`, and carries the transfer's bytes. */
 export async function exchange(
-  client: Client,
+  client: DaemonClient,
   { from, to }: { readonly from?: Readable; readonly to?: Writable },
   show?: Show,
-): Promise<Outcome> {
+): Promise<TransferOutcome> {
   const input = new BytePipe();
   let unreadable: OperatingError | undefined;
   if (from === undefined) {
@@ -110,13 +110,13 @@ export async function exchange(
       }
       if (answer.ended && answer.data === undefined) break;
       if (answer.data !== undefined && to !== undefined) {
-        written = writeAll(to, answer.data).catch((thrown: unknown) => asOperatingError(thrown));
+        written = writeToStream(to, answer.data).catch((thrown: unknown) => asOperatingError(thrown));
       }
       show?.(answer.progress);
       hasRoom = answer.has_room;
       if (hasRoom && answer.data === undefined && input.bytes === 0 && !input.isDone) await untilChange(input);
     }
-    return await outcomeOf(client).catch((thrown: unknown) => {
+    return await awaitTransferOutcome(client).catch((thrown: unknown) => {
       const { hint } = asOperatingError(thrown);
       throw unreadable === undefined
         ? thrown

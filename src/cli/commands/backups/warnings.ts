@@ -1,23 +1,23 @@
 /** Warns of what lets a backup work today, but not after a reboot or on the day when it is needed. */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Recovery } from '../../../admin/backups/recovery.js';
+import type { BackupRecoveryInfo } from '../../../admin/backups/recovery.js';
 import { slotFingerprint } from '../../../base/crypto/key-slots.js';
 import { ignoreFailure, orElse } from '../../../base/errors.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
-import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
-import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { isDirectoryAddress, isInsideDirectory } from '../../../data/disk/object/directory-address.js';
+import { findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import type { RepositoryKey } from '../../../copies/backup/repository/api.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
-import { placesOf } from '../../keys/read-secret.js';
-import type { Session } from '../../shared/command.js';
+import { listPoolPlaces } from '../../keys/read-secret.js';
+import type { CommandSession } from '../../shared/command.js';
 import { STANDARD_INPUT } from '../../input/saved-file.js';
 import { assignment } from '../mounting/service-units.js';
 import { readText } from '../mounting/system.js';
 
 export async function warnOfKeyFile(
-  { folders, output, pool, remote }: Session,
+  { folders, output, pool, remote }: CommandSession,
   file: string | undefined,
   address: string,
 ): Promise<void> {
@@ -28,15 +28,15 @@ export async function warnOfKeyFile(
   const resolver = await pathResolver();
   const mounts = await mountTable();
   const { path } = await resolver(file);
-  const device = mountOf(mounts, path)?.device;
+  const device = findMountOfPath(mounts, path)?.device;
   const holdsKey = async (place: string): Promise<boolean> => {
     if (!isDirectoryAddress(place)) return false;
     const { path: real } = await resolver(place);
-    if (liesIn(path, real)) return true;
-    const isOnSystemDisk = device === mountOf(mounts, '/')?.device;
-    return !isOnSystemDisk && device === mountOf(mounts, real)?.device;
+    if (isInsideDirectory(path, real)) return true;
+    const isOnSystemDisk = device === findMountOfPath(mounts, '/')?.device;
+    return !isOnSystemDisk && device === findMountOfPath(mounts, real)?.device;
   };
-  const { directories, mountpoint } = placesOf(await readDefinition(folders, pool));
+  const { directories, mountpoint } = listPoolPlaces(await readDefinition(folders, pool));
   const mounted = mounts.filter((each) => each.mountpoint === mountpoint).map((each) => each.mountpoint);
   const heldByPool = await Promise.all([...mounted, ...directories].map(holdsKey));
   if (heldByPool.includes(true)) {
@@ -53,7 +53,11 @@ export async function warnOfKeyFile(
   }
 }
 
-export function warnOfReplacedKey({ output }: Session, key: RepositoryKey | undefined, current: string | null): void {
+export function warnOfReplacedKey(
+  { output }: CommandSession,
+  key: RepositoryKey | undefined,
+  current: string | null,
+): void {
   if (key?.slot !== undefined && current !== null && slotFingerprint(key.slot) !== current) {
     output.warning(
       `this key was replaced by the one with the fingerprint ${current}, and may stop working. ` +
@@ -63,7 +67,7 @@ export function warnOfReplacedKey({ output }: Session, key: RepositoryKey | unde
 }
 
 /** @param units the text of the pool's service and of its drop-ins, which is empty if there is none */
-export function serviceWarnings(variables: Recovery['variables'], units: string): string[] {
+export function serviceWarnings(variables: BackupRecoveryInfo['variables'], units: string): string[] {
   const lacking = variables.filter(
     ({ name, value }) => !units.includes(value === null ? name : assignment(name, value)),
   );
@@ -78,8 +82,8 @@ export function serviceWarnings(variables: Recovery['variables'], units: string)
 }
 
 export async function warnOfService(
-  { folders, output, pool, remote }: Session,
-  { variables }: Recovery,
+  { folders, output, pool, remote }: CommandSession,
+  { variables }: BackupRecoveryInfo,
 ): Promise<void> {
   if (remote || variables.length === 0) return;
   const { cluster } = await readDefinition(folders, pool);

@@ -12,10 +12,10 @@ import { plural } from '../../../base/plural.js';
 import { formatCode, parseCode } from '../../../base/values/code.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { checkNode, removeNode, preferNode } from '../../../cluster/registry/changes.js';
-import { partitionsOf, readRegistry, type Registry } from '../../../cluster/registry/registry.js';
+import { listPartitions, readRegistry, type ClusterRegistry } from '../../../cluster/registry/registry.js';
 import { placingNode } from '../../../cluster/registry/replica-placer.js';
-import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
-import { checkCode, defaultCode } from '../../../pool/config/code.js';
+import { listReplicaHolders, isUpToDate } from '../../../cluster/registry/replica-plan.js';
+import { checkCodeFitsDisks, defaultCode } from '../../../pool/config/code.js';
 import { storePool } from '../../../pool/config/partition-name.js';
 import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
 import {
@@ -32,15 +32,15 @@ import { firstSecrets, pathToRemember, printRecoveryKey } from '../../keys/read-
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { withDaemon } from '../../shared/with-pool.js';
-import { listeningOf } from '../s3/server-options.js';
+import { parseListening } from '../s3/server-options.js';
 import {
   NEW_ETCD,
   etcdOptions,
-  etcdSettingsOf,
+  parseEtcdSettings,
   withEtcd,
   etcdWarnings,
   formatEtcdOptions,
@@ -57,7 +57,7 @@ import {
   addressTowards,
   inRange,
   LEASE_OPTION,
-  leaseSecondsOf,
+  parseLeaseSeconds,
   NODE_OPTIONS,
   parseAdvertised,
   parsePeerListen,
@@ -100,13 +100,13 @@ Example:
     --disk 's3://big/b?endpoint=https://h2:9100' --zone h2 \\
     --disk 's3://big/c?endpoint=https://h3:9100' --zone h3`,
 }).action(async ({ context, output, pool: name }, given) => {
-  const etcd = must(etcdSettingsOf(given), '--etcd is required');
+  const etcd = must(parseEtcdSettings(given), '--etcd is required');
   const disks = parseStoreDisks(given.disk, given.zone ?? []);
   const zones = disks.map(({ zone }) => zone);
   const code = given.code === undefined ? defaultCode(disks.length) : parseCode(given.code);
-  checkCode(code, zones);
+  checkCodeFitsDisks(code, zones);
   const partitions = inRange(given.partitions, '--partitions', 1, PARTITIONS_MAX);
-  const leaseSeconds = leaseSecondsOf(given.lease);
+  const leaseSeconds = parseLeaseSeconds(given.lease);
   if (!given.encrypt && given.keyFile !== undefined) {
     refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
   }
@@ -191,7 +191,7 @@ Example:
     if ((given.etcd ?? given.inviteFile) === undefined) {
       usage("required option '--etcd <URL,...>' or '--invite-file <FILE>' not specified");
     }
-    const existing = etcdSettingsOf(given);
+    const existing = parseEtcdSettings(given);
     if (given.inviteFile !== undefined) return joinInvited(context, given.inviteFile, { ...given, advertise });
     if ((given.disk ?? given.diskCode ?? given.replace ?? given.credential) !== undefined) {
       usage('--disk, --disk-code, --replace and --credential need --invite-file');
@@ -208,7 +208,7 @@ Example:
       );
     }
     if (given.zone !== undefined) checkZone(given.zone);
-    const listening = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
+    const listening = parseListening({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
     await checkCertificate(listening);
     const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
     const keyFile = given.rememberKeyFile ? await pathToRemember(context.keyFile) : undefined;
@@ -304,7 +304,7 @@ chosen node then leads the partition whenever it is running, until --auto.`,
 });
 
 /** @throws OperatingError EINVAL */
-function partitionOf({ config }: Registry, { own }: FoundCluster, text: string | undefined): number {
+function partitionOf({ config }: ClusterRegistry, { own }: FoundCluster, text: string | undefined): number {
   const { partitions } = config;
   const hint = `Give --partition with a number from 0 to ${partitions - 1}.`;
   if (text === undefined) {
@@ -317,7 +317,7 @@ function partitionOf({ config }: Registry, { own }: FoundCluster, text: string |
   return refuse('EINVAL', `the cluster has no partition "${text}"`, hint);
 }
 
-function checkRunning(registry: Registry, node: string): void {
+function checkRunning(registry: ClusterRegistry, node: string): void {
   checkNode(registry, node);
   if (!registry.alive.has(node)) {
     refuse('ENOTCONN', `node "${node}" is not running`, `Start it there with: ostraka serve ${registry.config.name}`);
@@ -377,7 +377,7 @@ This command then makes it forget the cluster.`,
 
 /** The other hosts are not told. `cluster retire` is what takes a host's store and member of etcd out of a cluster. */
 async function forget(
-  context: Context,
+  context: CommandContext,
   host: Host,
   given: { node: string | undefined; force: true | undefined },
 ): Promise<void> {
@@ -413,7 +413,7 @@ async function forget(
   output.result({ name: cluster, node: name });
 }
 
-async function removeOther(context: Context, target: FoundCluster, node: string): Promise<void> {
+async function removeOther(context: CommandContext, target: FoundCluster, node: string): Promise<void> {
   await withEtcd(target, async (kv) => {
     const registry = await readRegistry(kv);
     checkNode(registry, node);
@@ -422,7 +422,7 @@ async function removeOther(context: Context, target: FoundCluster, node: string)
   await recordSuccess(context, target.name, 'cluster-leave', { node });
 }
 
-async function removeSelf(context: Context, target: FoundCluster, force: boolean): Promise<void> {
+async function removeSelf(context: CommandContext, target: FoundCluster, force: boolean): Promise<void> {
   const { folders, output } = context;
   const { node } = must(target.own, 'this machine is a node');
   await refuseNodeMounts(folders, target.name);
@@ -455,7 +455,7 @@ async function removeSelf(context: Context, target: FoundCluster, force: boolean
 async function awaitSuccessors(
   output: Output,
   kv: KeyValueStore,
-  before: Registry,
+  before: ClusterRegistry,
   node: string,
 ): Promise<string | undefined> {
   const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
@@ -464,19 +464,19 @@ async function awaitSuccessors(
     if (latest.rollback !== undefined) return 'the cluster is halted, and its recovery may need them';
     // A command that is repeated no longer knows which holders are new.
     const isNew = (name: string, partition: number): boolean =>
-      !before.nodes.has(node) || !holdersOf(before, partition).includes(name);
+      !before.nodes.has(node) || !listReplicaHolders(before, partition).includes(name);
     const awaitsPlacement = (partition: number): boolean => {
       const isStillHolder = latest.placement.holders[partition]?.includes(node) === true;
       return isStillHolder && !latest.nodes.has(node) && placingNode(latest) !== undefined;
     };
     const isLoading = (partition: number): boolean => {
-      const successors = holdersOf(latest, partition).filter(
+      const successors = listReplicaHolders(latest, partition).filter(
         (name) => isNew(name, partition) && latest.alive.has(name),
       );
       return successors.some((name) => !isUpToDate(latest, name, partition));
     };
 
-    const waiting = partitionsOf(latest.config).filter(
+    const waiting = listPartitions(latest.config).filter(
       (partition) => awaitsPlacement(partition) || isLoading(partition),
     );
     if (waiting.length === 0) return undefined;
@@ -486,7 +486,7 @@ async function awaitSuccessors(
   return 'their successors have not caught up yet';
 }
 
-async function stopNode({ folders }: Context, name: string): Promise<void> {
+async function stopNode({ folders }: CommandContext, name: string): Promise<void> {
   await withDaemon(folders, await readDefinition(folders, name), async (client) => {
     // A node that closes the connection is stopping already.
     const answer = await client?.request({ verb: 'stop', lazy: false }).catch(ignoreCodes('ECONNRESET'));

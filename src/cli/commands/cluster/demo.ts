@@ -18,7 +18,7 @@ import {
 } from '../../../base/errors.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import { DEFAULT_REGION, parseListen } from '../../../pool/config/s3-settings.js';
 import { userFolder } from '../../../pool/config/units.js';
 import { onStopSignal } from '../../../pool/process/stop-signals.js';
@@ -70,10 +70,10 @@ class DemoHost {
 
   async prepare(): Promise<void> {
     const exports = ['config', 'state', 'run'].map(
-      (name) => `export OSTRAKA_${name.toUpperCase()}_DIR=${shellWord(join(this.folder, name))}\n`,
+      (name) => `export OSTRAKA_${name.toUpperCase()}_DIR=${shellWordForMessage(join(this.folder, name))}\n`,
     );
     await mkdir(join(this.folder, 'disk'), { recursive: true, mode: 0o700 });
-    const ostraka = ownCommand().map(shellWord).join(' ');
+    const ostraka = ownCommand().map(shellWordForMessage).join(' ');
     await writeFile(this.command, `#!/bin/sh\n${exports.join('')}exec ${ostraka} "$@"\n`, { mode: 0o700 });
   }
 
@@ -241,9 +241,9 @@ function print(output: Output, hosts: Hosts, { key, link }: Started): void {
   );
   suggest(`aws s3 cp /etc/os-release s3://${DEMO}/ --endpoint-url http://${first.address('s3')}`);
   output.line('  Then take a host away (any one may fail), and read through another:');
-  suggest(`${shellWord(first.command)} cluster stop ${DEMO_CLUSTER}`);
+  suggest(`${shellWordForMessage(first.command)} cluster stop ${DEMO_CLUSTER}`);
   suggest(`aws s3 cp s3://${DEMO}/os-release - --endpoint-url http://${third.address('s3')}`);
-  suggest(`${shellWord(second.command)} cluster status ${DEMO_CLUSTER}`);
+  suggest(`${shellWordForMessage(second.command)} cluster status ${DEMO_CLUSTER}`);
   output.line();
   output.line('Ctrl-C stops the cluster. Your objects will still be there at the next start.');
   const commands = hosts.map((host) => host.command);

@@ -11,7 +11,7 @@ import type { ClusterSettings } from '../../../pool/config/cluster-settings.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import { checkPoolName, findDefinition } from '../../../pool/config/pool-definition.js';
 import { etcdSettings, findHost } from '../../../cluster/hosts/machine/host.js';
-import { type Given, invalid } from '../../shared/parameters.js';
+import { type Given, refuseValue } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 
 const ETCD_PORT = 2379;
@@ -51,14 +51,14 @@ export function parseServerUrl(
   const hint = `Give a host and a port, such as https://10.0.0.1:${usual.port}.`;
   if (text.includes('@')) refuse('EINVAL', `a URL for ${option} must not contain a user or a password`, hint);
   if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/` || url.port === '0') {
-    invalid(option, text, hint);
+    refuseValue(option, text, hint);
   }
   if (!/:\d+\/?$/.test(complete)) url.port = String(usual.port);
   return url;
 }
 
 /** Returns undefined if `--etcd` was not given. @throws OperatingError EINVAL */
-export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
+export function parseEtcdSettings(given: EtcdArguments): EtcdSettings | undefined {
   const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout } = given;
   if (etcd === undefined) {
     if ((etcdCa ?? etcdCert ?? etcdKey ?? etcdUser ?? etcdPasswordFile ?? etcdTimeout) !== undefined) {
@@ -105,7 +105,7 @@ export function memberUrls(text: string, first: EtcdSettings): string[] {
   const scheme = first.endpoints.some((url) => url.startsWith('https:')) ? 'https' : 'http';
   const urls = collect(text).map((each) => parseServerUrl(each, '--members', { scheme, port: ETCD_PORT }));
   if (urls.length === 0 || urls.some(({ protocol }) => protocol !== `${scheme}:`)) {
-    invalid('--members', text, `Give URLs that begin with ${scheme}://, as those of the first etcd do.`);
+    refuseValue('--members', text, `Give URLs that begin with ${scheme}://, as those of the first etcd do.`);
   }
   return [...new Set(urls.map(({ origin }) => origin))];
 }
@@ -115,7 +115,7 @@ function timeoutSecondsOf(text: string): number {
   const seconds = Math.ceil((parseDuration(text) ?? 0) / 1000);
   return seconds >= usual && seconds <= max
     ? seconds
-    : invalid('--etcd-timeout', text, `Give a time from ${usual}s to ${max}s.`);
+    : refuseValue('--etcd-timeout', text, `Give a time from ${usual}s to ${max}s.`);
 }
 
 /** Returns the options that lead to these settings, as they are typed in a shell. */
@@ -170,7 +170,7 @@ export async function findCluster(folders: Folders, name: string, given: EtcdArg
   const own = definition?.cluster;
   // A host has no node until enough others have joined.
   const host = own === undefined ? await findHost(folders, name) : undefined;
-  let etcd = etcdSettingsOf(given) ?? own?.etcd;
+  let etcd = parseEtcdSettings(given) ?? own?.etcd;
   if (host !== undefined) etcd ??= etcdSettings(host);
   if (etcd !== undefined) return { name: own?.name ?? name, etcd, own };
   return refuse(

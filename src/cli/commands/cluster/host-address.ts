@@ -4,7 +4,7 @@ import { ignoreCodes } from '../../../base/expected-errors.js';
 import {
   type Host,
   knownHosts,
-  type Place,
+  type HostAddress,
   PORT_OFFSETS,
   readHost,
   refuseRemoved,
@@ -15,27 +15,27 @@ import { storePool } from '../../../pool/config/partition-name.js';
 import { formatListen, parseListen } from '../../../pool/config/s3-settings.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
-import { invalid } from '../../shared/parameters.js';
-import { awaitHost, startHost, stopHost, withConnection } from './host-service.js';
+import type { CommandContext } from '../../shared/context.js';
+import { refuseValue } from '../../shared/parameters.js';
+import { awaitHost, startHost, stopHost, withHostConnection } from './host-service.js';
 import { parseAdvertised } from './node-options.js';
 
 /** @throws OperatingError EINVAL */
-export function hostPlace(advertised: Place): Place {
+export function hostPlace(advertised: HostAddress): HostAddress {
   // The address becomes a part of the host's certificate.
   const { host, port } = parseListen(formatListen(advertised));
   if (port + PORT_OFFSETS.etcdPeers > 65_535) {
-    invalid('--advertise', formatListen(advertised), 'A host needs five ports in a row.');
+    refuseValue('--advertise', formatListen(advertised), 'A host needs five ports in a row.');
   }
   return { host, port };
 }
 
 /** Stops this host, and stores the new addresses. Returns its new settings. */
 export async function moveHosts(
-  context: Context,
+  context: CommandContext,
   host: Host,
   list: HostList,
-  wanted: ReadonlyMap<HostRecord, Place>,
+  wanted: ReadonlyMap<HostRecord, HostAddress>,
 ): Promise<Host> {
   const { applyMoves, checkNodesFollowMoves, movedHost, planMoves, writeMoves } =
     await import('../../../cluster/hosts/moves.js');
@@ -43,7 +43,9 @@ export async function moveHosts(
   const moves = await planMoves(host, list, wanted);
   if (moves.length === 0) return host;
   // Without a majority, every host needs this command, and so has a release that knows it.
-  await withConnection(context, host, ({ kv }) => checkNodesFollowMoves(kv, host.name).catch(ignoreCodes('ENOTCONN')));
+  await withHostConnection(context, host, ({ kv }) =>
+    checkNodesFollowMoves(kv, host.name).catch(ignoreCodes('ENOTCONN')),
+  );
   const own = moves.find(({ id }) => id === host.id);
   const moved = own === undefined ? host : await movedHost(host, own);
   const wasRunning = (await findProcess(host, 'host')) !== undefined;
@@ -55,7 +57,7 @@ export async function moveHosts(
   return applyMoves(host, moves);
 }
 
-function parseChange(text: string, list: HostList, cluster: string): [HostRecord, Place] {
+function parseChange(text: string, list: HostList, cluster: string): [HostRecord, HostAddress] {
   const [, name, address] = /^([^=]+)=(.+)$/.exec(text) ?? [];
   if (name === undefined || address === undefined) refuse('EINVAL', `"${text}" is not of the form HOST=ADDRESS`);
   const record = hostNamed(presentHosts(list), name, cluster);

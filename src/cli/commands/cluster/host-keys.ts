@@ -2,15 +2,15 @@
 import { stat } from 'node:fs/promises';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
-import type { Connection } from '../../../cluster/hosts/machine/connection.js';
+import type { HostConnection } from '../../../cluster/hosts/machine/connection.js';
 import { type Host, readHost, writeHost } from '../../../cluster/hosts/machine/host.js';
 import type { StoredKey } from '../../../cluster/hosts/machine/keys.js';
 import type { ClusterEncryption, ClusterSlots } from '../../../cluster/node/partition/create-partition.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { unlockSlots } from '../../keys/find-key.js';
 import { checkKeyFilePlace, pathToRemember } from '../../keys/read-secret.js';
-import { unlock } from '../../keys/unlock.js';
-import type { Context } from '../../shared/context.js';
+import { openKeySlots } from '../../keys/unlock.js';
+import type { CommandContext } from '../../shared/context.js';
 import type { Given } from '../../shared/parameters.js';
 import { credentialPath, decryptCredential, warnIfTemporary } from '../mounting/boot-keys.js';
 
@@ -24,8 +24,8 @@ export const BOOT_KEY_OPTIONS = {
 
 export type BootKey = Pick<Host, 'keyFile' | 'credential'>;
 
-export async function bootKeyOf(
-  context: Context,
+export async function chooseBootKey(
+  context: CommandContext,
   { rememberKeyFile, credential }: Given<typeof BOOT_KEY_OPTIONS>,
   directories: readonly string[],
 ): Promise<BootKey> {
@@ -44,13 +44,13 @@ async function rememberedKeyFile({ folders, cluster, keyFile }: Host): Promise<s
 }
 
 /** @throws OperatingError EACCES if there is no key, or it is wrong */
-async function unlockHost(context: Context, host: Host, { poolId, keySlots }: ClusterSlots): Promise<PoolKeys> {
+async function unlockHost(context: CommandContext, host: Host, { poolId, keySlots }: ClusterSlots): Promise<PoolKeys> {
   const pool = { name: host.cluster, poolId, encryption: { keyFile: await rememberedKeyFile(host) } };
   if (host.credential === undefined || context.keyFile !== undefined) {
     const { keys } = await unlockSlots(context, pool, [keySlots]);
     return keys;
   }
-  const { keys } = await unlock(pool, [keySlots], await decryptCredential(host.cluster, host.credential));
+  const { keys } = await openKeySlots(pool, [keySlots], await decryptCredential(host.cluster, host.credential));
   return keys;
 }
 
@@ -60,7 +60,7 @@ async function versionOf(path: string | undefined): Promise<string> {
 }
 
 /** Returns how the supervisor uses the key that its host keeps for the boot. */
-export async function storedKeyOf(context: Context, host: Host): Promise<StoredKey> {
+export async function findStoredHostKey(context: CommandContext, host: Host): Promise<StoredKey> {
   // systemd has decrypted the credential for this process.
   const open = (slots: ClusterSlots, keyFile?: string): Promise<PoolKeys> =>
     unlockHost({ ...context, keyFile }, { ...host, credential: undefined }, slots);
@@ -89,8 +89,8 @@ export async function storedKeyOf(context: Context, host: Host): Promise<StoredK
 
 /** Returns undefined unless etcd has key slots. @throws OperatingError EINVAL for a key that nothing needs */
 export async function unlockCluster(
-  context: Context,
-  connection: Connection,
+  context: CommandContext,
+  connection: HostConnection,
   host: Host,
 ): Promise<ClusterEncryption | undefined> {
   const { findSlots } = await import('../../../cluster/hosts/machine/keys.js');

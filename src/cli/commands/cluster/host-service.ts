@@ -9,16 +9,16 @@ import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
 import { ownUid } from '../../../pool/config/folders.js';
-import type { Connection } from '../../../cluster/hosts/machine/connection.js';
-import { type Host, knownHosts, logOf, readHost, refuseRemoved } from '../../../cluster/hosts/machine/host.js';
+import type { HostConnection } from '../../../cluster/hosts/machine/connection.js';
+import { type Host, knownHosts, hostLogPath, readHost, refuseRemoved } from '../../../cluster/hosts/machine/host.js';
 import { STALLED_MS } from '../../../cluster/hosts/machine/limits.js';
 import { findProcess, signalProcess, startProcess, stopProcess } from '../../../cluster/hosts/machine/processes.js';
 import { storePool } from '../../../pool/config/partition-name.js';
 import { unitFolder, isManaged } from '../../../pool/config/units.js';
 import { KEEPER } from '../../../pool/process/launch.js';
-import { serviceManagerOf } from '../../../pool/process/service-manager.js';
+import { findServiceManager } from '../../../pool/process/service-manager.js';
 import { command } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { hostUnit, hostUnitName } from '../mounting/service-units.js';
 import { ownCommand, replaceFile } from '../mounting/system.js';
 import { systemctl } from '../mounting/service-control.js';
@@ -26,10 +26,10 @@ import { unitOptions } from '../mounting/systemd.js';
 import {
   BOOT_KEY_OPTIONS,
   type BootKey,
-  bootKeyOf,
+  chooseBootKey,
   passKeys,
   storeBootKey,
-  storedKeyOf,
+  findStoredHostKey,
   unlockCluster,
 } from './host-keys.js';
 
@@ -45,7 +45,7 @@ const unitPath = ({ cluster }: Host): string => join(unitFolder(undefined), host
 const usesSystemd = async (): Promise<boolean> => ownUid() === 0 && !process.env.OSTRAKA_CONFIG_DIR && isManaged();
 
 /** Starts whatever of the host does not run. Resolves with whether it will also start at boot. */
-export async function startHost(context: Context, host: Host): Promise<boolean> {
+export async function startHost(context: CommandContext, host: Host): Promise<boolean> {
   const running = await findProcess(host, 'host');
   const isService = await usesSystemd();
   if (running !== undefined) signalProcess(running, 'SIGUSR2');
@@ -69,7 +69,9 @@ export async function startHost(context: Context, host: Host): Promise<boolean> 
 
   const endMs = systemClock.monotonicMs() + STALLED_MS;
   while ((await findProcess(host, 'host')) === undefined) {
-    if (systemClock.monotonicMs() > endMs) refuse('EIO', 'the host has not started', `See ${logOf(host, 'host')}.`);
+    if (systemClock.monotonicMs() > endMs) {
+      refuse('EIO', 'the host has not started', `See ${hostLogPath(host, 'host')}.`);
+    }
     await systemClock.sleep(POLL_MS);
   }
   return isService;
@@ -90,13 +92,13 @@ export async function stopHost(host: Host, forGood = false): Promise<void> {
   await stopServices(host);
 }
 
-export async function withConnection<T>(
-  { output }: Context,
+export async function withHostConnection<T>(
+  { output }: CommandContext,
   host: Host,
-  use: (connection: Connection) => Promise<T>,
+  use: (connection: HostConnection) => Promise<T>,
 ): Promise<T> {
-  const { Connection } = await import('../../../cluster/hosts/machine/connection.js');
-  const connection = await Connection.open(host, (state) => output.progress('Waiting', { state }));
+  const { HostConnection } = await import('../../../cluster/hosts/machine/connection.js');
+  const connection = await HostConnection.open(host, (state) => output.progress('Waiting', { state }));
   return use(connection).finally(() => {
     connection.close();
     output.endProgress();
@@ -104,8 +106,8 @@ export async function withConnection<T>(
 }
 
 /** Unlocks a host that has been started, and waits until it serves. */
-export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): Promise<void> {
-  return withConnection(context, host, async (connection) => {
+export function awaitHost(context: CommandContext, host: Host, bootKey: BootKey = {}): Promise<void> {
+  return withHostConnection(context, host, async (connection) => {
     const readiness = await import('../../../cluster/hosts/readiness.js');
     await readiness.checkEtcdStarts(connection);
     context.output.warnings(await readiness.releaseWarnings(host));
@@ -113,9 +115,9 @@ export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): 
     const registry = await connection.patiently(() => findRegistry(connection.kv));
     const hasNewKey = (bootKey.keyFile ?? bootKey.credential) !== undefined;
     const isGiven = hasNewKey || context.keyFile !== undefined;
-    const { isRunning } = await import('../../../cluster/hosts/machine/pools.js');
+    const { isPoolRunning } = await import('../../../cluster/hosts/machine/pools.js');
     const isEncrypted = registry?.config.encrypted ?? (await knownHosts(host))?.encrypted ?? false;
-    const isLocked = isEncrypted && !(await isRunning(host, host.cluster));
+    const isLocked = isEncrypted && !(await isPoolRunning(host, host.cluster));
     if (isGiven || isLocked) {
       const encryption = await unlockCluster(context, connection, hasNewKey ? { ...host, ...bootKey } : host);
       const keyed = await storeBootKey(host, bootKey);
@@ -154,13 +156,13 @@ passphrase, unless it gets a key file or the host remembers one.`,
     refuse('EINVAL', 'this host has not finished joining', 'Repeat "ostraka cluster join".');
   }
   if (newEtcd && known !== undefined) {
-    await withConnection(context, host, async (connection) => {
+    await withHostConnection(context, host, async (connection) => {
       const { refoundEtcd } = await import('../../../cluster/hosts/set-up.js');
       return refoundEtcd(connection, known);
     });
   }
   const disks = known?.hosts.find(({ id }) => id === host.id)?.disks ?? [];
-  const bootKey = await bootKeyOf(context, given, disks);
+  const bootKey = await chooseBootKey(context, given, disks);
   await startHost(context, host);
   if (wait) await awaitHost(context, await readHost(folders, pool), bootKey);
   output.line(`Host "${host.name}" of cluster "${pool}" is ${wait ? 'running' : 'starting'}.`);
@@ -193,6 +195,11 @@ export const clusterHost = command(
     import('../../../pool/process/logger.js'),
   ]);
   const ready = () =>
-    serviceManagerOf(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
-  await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), await storedKeyOf(context, host), ready);
+    findServiceManager(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
+  await superviseHost(
+    host,
+    await stderrLog(pool, hostLogPath(host, 'host')),
+    await findStoredHostKey(context, host),
+    ready,
+  );
 });

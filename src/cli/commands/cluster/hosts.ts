@@ -4,19 +4,19 @@
  */
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { systemRandom } from '../../../base/async/clock.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { Secret } from '../../../base/crypto/secret.js';
 import { refuse } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import { formatCode, parseCode, type Code } from '../../../base/values/code.js';
 import type { WantedHost } from '../../../cluster/hosts/preparation.js';
 import type { ClusterEncryption } from '../../../cluster/node/partition/create-partition.js';
 import { activeHosts, type HostList, presentHosts, recoveryStep } from '../../../cluster/registry/hosts.js';
-import { checkCode, defaultCode } from '../../../pool/config/code.js';
+import { checkCodeFitsDisks, defaultCode } from '../../../pool/config/code.js';
 import { storePool } from '../../../pool/config/partition-name.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
 import { checkCertificate, DEFAULT_LISTEN, formatListen, isExposed } from '../../../pool/config/s3-settings.js';
@@ -29,7 +29,7 @@ import {
 import {
   findHost,
   type Host,
-  isSamePlace,
+  isSameAddress,
   knownHosts,
   readHost,
   updateFile,
@@ -38,16 +38,16 @@ import { HOSTS_MIN, MEMBERS_MAX } from '../../../cluster/hosts/machine/limits.js
 import { checkZone } from '../../../pool/members/store-disks.js';
 import { firstSecrets, printRecoveryKey, readPassword } from '../../keys/read-secret.js';
 import { recordSuccess } from '../../shared/audited.js';
-import { command, type Session } from '../../shared/command.js';
+import { command, type CommandSession } from '../../shared/command.js';
 import { type Given, parseSeconds } from '../../shared/parameters.js';
 import { formatTime, nowSeconds } from '../../shared/values.js';
 import { withPool } from '../../shared/with-pool.js';
 import { decryptCredential } from '../mounting/boot-keys.js';
-import { listeningOf } from '../s3/server-options.js';
+import { parseListening } from '../s3/server-options.js';
 import { hostPlace, moveHosts } from './host-address.js';
-import { BOOT_KEY_OPTIONS, type BootKey, bootKeyOf, passKeys, storeBootKey, unlockCluster } from './host-keys.js';
-import { startHost, withConnection } from './host-service.js';
-import { inRange, LEASE_OPTION, leaseSecondsOf, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
+import { BOOT_KEY_OPTIONS, type BootKey, chooseBootKey, passKeys, storeBootKey, unlockCluster } from './host-keys.js';
+import { startHost, withHostConnection } from './host-service.js';
+import { inRange, LEASE_OPTION, parseLeaseSeconds, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
 
 const INVITATION_SECONDS = 3600;
@@ -91,7 +91,7 @@ async function wantedHost(cluster: string, given: HostOptions): Promise<WantedHo
       'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.',
     );
   }
-  const s3 = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
+  const s3 = parseListening({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
   await checkCertificate(s3);
   return {
     cluster,
@@ -145,19 +145,20 @@ function nextLine({ cluster, host, port, s3, disks, zone }: WantedHost, keyOptio
   let listen = '';
   if (s3.host === '0.0.0.0') listen = ` --listen :${s3.port}`;
   else if (s3.host === '::') listen = ` --listen [::]:${s3.port}`;
-  const tls = s3.tls === undefined ? '' : ` --cert ${shellWord(s3.tls.cert)} --key ${shellWord(s3.tls.key)}`;
+  const tls =
+    s3.tls === undefined ? '' : ` --cert ${shellWordForMessage(s3.tls.cert)} --key ${shellWordForMessage(s3.tls.key)}`;
   const zoneOption = zone === undefined ? '' : ' --zone ZONE';
-  const options = `--advertise ${advertise}${zoneOption}${listen}${tls}${keyOptions} --disk ${disks.map(shellWord).join(' ')}`;
+  const options = `--advertise ${advertise}${zoneOption}${listen}${tls}${keyOptions} --disk ${disks.map(shellWordForMessage).join(' ')}`;
   return `ssh ${host} ostraka cluster invite ${cluster} | ostraka cluster join ${cluster} --invite-file - ${options}`;
 }
 
 function keyOptionsOf({ keyFile, credential }: BootKey): string {
-  if (credential !== undefined) return ` --credential ${shellWord(credential)}`;
-  return keyFile === undefined ? ' --key-file FILE' : ` --key-file ${shellWord(keyFile)} --remember-key-file`;
+  if (credential !== undefined) return ` --credential ${shellWordForMessage(credential)}`;
+  return keyFile === undefined ? ' --key-file FILE' : ` --key-file ${shellWordForMessage(keyFile)} --remember-key-file`;
 }
 
 async function firstKeys(
-  session: Session,
+  session: CommandSession,
   { credential }: BootKey,
   recoveryKey: string,
   disks: readonly string[],
@@ -173,16 +174,16 @@ async function firstKeys(
 }
 
 /** Does the work of `cluster create --recover`. */
-async function createAgain(session: Session, wanted: WantedHost, plan: HostList['plan']): Promise<void> {
+async function createAgain(session: CommandSession, wanted: WantedHost, plan: HostList['plan']): Promise<void> {
   const { folders, output, pool: name, title } = session;
   const { prepareFounder } = await import('../../../cluster/hosts/preparation.js');
   const { resumeFounder } = await import('../../../cluster/hosts/returning.js');
   const { foundCluster } = await import('../../../cluster/hosts/set-up.js');
   const { host: prepared, store } = await prepareFounder(folders, { ...wanted, plan });
-  const resume = (client: Client): Promise<Host> => resumeFounder(prepared, client);
+  const resume = (client: DaemonClient): Promise<Host> => resumeFounder(prepared, client);
   const host = prepared.isReturning === true ? await withPool(session, storePool(name), title, resume) : prepared;
   const isService = await startHost(session, host);
-  await withConnection(session, host, (connection) => foundCluster(connection, plan, store, undefined));
+  await withHostConnection(session, host, (connection) => foundCluster(connection, plan, store, undefined));
   await recordSuccess(session, storePool(name), 'cluster-create', { recover: true });
 
   const next = nextLine(wanted, '');
@@ -264,15 +265,15 @@ be installed. If the command is interrupted, repeat it.`,
       'Raise --hosts, or choose a smaller code.',
     );
   }
-  checkCode(code, Array.from({ length: hosts }));
+  checkCodeFitsDisks(code, Array.from({ length: hosts }));
   const partitions = inRange(given.partitions ?? String(hosts), '--partitions', 1, PARTITIONS_MAX);
   const wanted = await wantedHost(name, given);
-  const plan = { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) };
+  const plan = { hosts, code: formatCode(code), partitions, lease: parseLeaseSeconds(given.lease) };
   if (given.recover) return createAgain(context, wanted, { ...plan, recovers: true });
   if (!given.encrypt && (given.keyFile ?? given.credential) !== undefined) {
     refuse('EINVAL', 'a key needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
   }
-  const bootKey = await bootKeyOf(context, given, []);
+  const bootKey = await chooseBootKey(context, given, []);
   const recoveryKey = newRecoveryKey(systemRandom);
   const fresh = given.encrypt ? await firstKeys(context, bootKey, recoveryKey, wanted.disks) : undefined;
   const { prepareFounder } = await import('../../../cluster/hosts/preparation.js');
@@ -281,7 +282,7 @@ be installed. If the command is interrupted, repeat it.`,
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
   const warnings = warningsOf(wanted, store);
   const isService = await startHost(context, host);
-  const hasNewKeys = await withConnection(context, host, async (connection) => {
+  const hasNewKeys = await withHostConnection(context, host, async (connection) => {
     await foundCluster(connection, plan, store, fresh?.slots);
     if (fresh === undefined) return false;
     const slots = await connection.patiently(() => findSlots(connection));
@@ -350,13 +351,18 @@ expires, and then controls the cluster.`,
 });
 
 /** A machine that is a host already, or has the disks of one, keeps that identity at its new address. */
-async function prepareHost(session: Session, wanted: WantedHost, invitation: Invitation, replaces: string | undefined) {
+async function prepareHost(
+  session: CommandSession,
+  wanted: WantedHost,
+  invitation: Invitation,
+  replaces: string | undefined,
+) {
   const { folders, pool: cluster, title } = session;
   const { checkSameCluster, prepareJoiner } = await import('../../../cluster/hosts/preparation.js');
   const earlier = await findHost(folders, cluster);
   const known = earlier && (await knownHosts(earlier));
   if (earlier !== undefined) await checkSameCluster(earlier, invitation);
-  if (earlier !== undefined && known !== undefined && !isSamePlace(earlier, wanted)) {
+  if (earlier !== undefined && known !== undefined && !isSameAddress(earlier, wanted)) {
     const record = presentHosts(known).find(({ id }) => id === earlier.id);
     const isMeant = !wanted.isNamed || wanted.name === earlier.name;
     if (record !== undefined && isMeant) await moveHosts(session, earlier, known, new Map([[record, wanted]]));
@@ -364,18 +370,18 @@ async function prepareHost(session: Session, wanted: WantedHost, invitation: Inv
   const { checkNewcomer } = await import('../../../cluster/hosts/set-up.js');
   const { resumeIdentity } = await import('../../../cluster/hosts/returning.js');
   const check = (newcomer: Host): Promise<void> =>
-    withConnection(session, newcomer, (connection) => checkNewcomer(connection, replaces));
+    withHostConnection(session, newcomer, (connection) => checkNewcomer(connection, replaces));
   const { host, store } = await prepareJoiner(folders, wanted, invitation, check);
   if (host.isReturning !== true) return { host, store, isReturning: false };
-  const resume = (client: Client): Promise<Host> =>
-    withConnection(session, host, (connection) => resumeIdentity(connection, client, wanted));
+  const resume = (client: DaemonClient): Promise<Host> =>
+    withHostConnection(session, host, (connection) => resumeIdentity(connection, client, wanted));
   const resumed = await withPool({ ...session, keyFile: undefined }, storePool(cluster), title, resume);
   return { host: resumed, store, isReturning: true };
 }
 
 /** Does the work of `cluster join --invite-file`. */
 export async function joinInvited(
-  session: Session,
+  session: CommandSession,
   file: string,
   given: HostOptions & { readonly replace: string | undefined; readonly force: true | undefined },
 ): Promise<void> {
@@ -384,12 +390,12 @@ export async function joinInvited(
   if (file === '-' && session.keyFile === '-') {
     refuse('EINVAL', 'standard input cannot bring both the invitation and the key');
   }
-  const bootKey = await bootKeyOf(session, given, wanted.disks);
+  const bootKey = await chooseBootKey(session, given, wanted.disks);
   const invitation = parseInvitation(await readPassword(session, file, '--invite-file', 'once'), name);
   const { enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');
   const { host, store, isReturning } = await prepareHost(session, wanted, invitation, given.replace);
   const warnings = warningsOf(wanted, store);
-  const { isService, serves, list } = await withConnection(session, host, async (connection) => {
+  const { isService, serves, list } = await withHostConnection(session, host, async (connection) => {
     const encryption = await unlockCluster(session, connection, {
       ...host,
       credential: bootKey.credential ?? host.credential,
@@ -461,7 +467,7 @@ retirement.`,
   const { cancelRetirement, retireHost } = await import('../../../cluster/hosts/removal.js');
   const host = await readHost(folders, pool);
   if (cancel) {
-    const cancelled = await withConnection(context, host, (connection) => cancelRetirement(connection, name));
+    const cancelled = await withHostConnection(context, host, (connection) => cancelRetirement(connection, name));
     await recordSuccess(context, pool, 'cluster-retire', { host: name, cancel });
     output.line(
       cancelled
@@ -470,7 +476,7 @@ retirement.`,
     );
     return output.result({ name: pool, host: name, cancelled });
   }
-  await withConnection(context, host, (connection) => retireHost(connection, name, { isDead: dead, force }));
+  await withHostConnection(context, host, (connection) => retireHost(connection, name, { isDead: dead, force }));
   await recordSuccess(context, pool, 'cluster-retire', { host: name, dead });
   output.line(`Host "${name}" has left cluster "${pool}", and is shut out.`);
   if (!dead) {

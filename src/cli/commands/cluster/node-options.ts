@@ -8,7 +8,7 @@ import { parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
 import { LEASE_SECONDS } from '../../../cluster/registry/records.js';
 import { DEFAULT_LISTEN, parseListen } from '../../../pool/config/s3-settings.js';
-import { invalid } from '../../shared/parameters.js';
+import { refuseValue } from '../../shared/parameters.js';
 import { parseServerUrl } from './etcd-options.js';
 
 export const PEER_PORT = 9400;
@@ -30,7 +30,7 @@ export const LEASE_OPTION = {
   },
 } as const;
 
-export const leaseSecondsOf = (text: string): number =>
+export const parseLeaseSeconds = (text: string): number =>
   inRange(text, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, (parseDuration(text) ?? 0) / 1000, ' of seconds');
 
 export function inRange(
@@ -42,7 +42,7 @@ export function inRange(
   unit = '',
 ): number {
   if (value !== undefined && Number.isInteger(value) && value >= min && value <= max) return value;
-  return invalid(option, text, `Give a whole number${unit} from ${min} to ${max}.`);
+  return refuseValue(option, text, `Give a whole number${unit} from ${min} to ${max}.`);
 }
 
 /** @throws OperatingError EINVAL */

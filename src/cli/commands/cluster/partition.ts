@@ -6,14 +6,14 @@ import { parseCount } from '../../../base/values/number.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { newPartitionKey } from '../../../cluster/api/keys.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
-import { partitionsOf, readRegistry } from '../../../cluster/registry/registry.js';
+import { listPartitions, readRegistry } from '../../../cluster/registry/registry.js';
 import { rollbackError } from '../../../cluster/registry/rollback.js';
 import { findDefinition, nameTaken, readDefinition } from '../../../pool/config/pool-definition.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
-import { invalid } from '../../shared/parameters.js';
+import type { CommandContext } from '../../shared/context.js';
+import { refuseValue } from '../../shared/parameters.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { withEtcd } from './etcd-options.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
@@ -26,7 +26,7 @@ function parseTotal(text: string): number {
   const total = parseCount(text) ?? 0;
   return total >= 1 && total <= PARTITIONS_MAX
     ? total
-    : invalid('--total', text, `Give a whole number from 1 to ${PARTITIONS_MAX}.`);
+    : refuseValue('--total', text, `Give a whole number from 1 to ${PARTITIONS_MAX}.`);
 }
 
 async function awaitLeaders(kv: KeyValueStore): Promise<void> {
@@ -34,7 +34,7 @@ async function awaitLeaders(kv: KeyValueStore): Promise<void> {
   for (;;) {
     const { config, leaders, rollback, alive } = await readRegistry(kv);
     if (rollback !== undefined) throw rollbackError(rollback);
-    const waiting = partitionsOf(config).find((each) => (leaders.get(each)?.pid ?? null) === null);
+    const waiting = listPartitions(config).find((each) => (leaders.get(each)?.pid ?? null) === null);
     if (waiting === undefined) return;
     if (alive.size === 0) refuse('ENOTCONN', 'no node is running', `On each node, run: ostraka serve ${config.name}`);
     if (systemClock.monotonicMs() > endMs) {
@@ -49,7 +49,7 @@ async function awaitLeaders(kv: KeyValueStore): Promise<void> {
 }
 
 /** A backup of the whole cluster covers a new partition, but one of a single partition does not. */
-async function withoutBackup(context: Context, name: string): Promise<string[]> {
+async function withoutBackup(context: CommandContext, name: string): Promise<string[]> {
   const status = await askDaemon(context, name, { verb: 'status-all' }).catch(ignoreFailure);
   if (status === undefined) return [];
   return status.partitions.flatMap(({ pool, problems }) => {
@@ -91,7 +91,7 @@ partition cannot be removed. An interrupted command can be repeated, and with
     const total = given.total ?? (isLastFinished ? partitions + 1 : partitions);
     if (total < partitions) refuse('EINVAL', `the cluster has ${partitions} partitions, and none can be removed`);
 
-    const added = partitionsOf({ partitions: total }).slice(partitions);
+    const added = listPartitions({ partitions: total }).slice(partitions);
     for (const taken of added.map((each) => partitionName(name, each))) {
       if (await findDefinition(folders, taken)) throw nameTaken(taken);
     }

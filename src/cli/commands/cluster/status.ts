@@ -15,14 +15,14 @@ import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { findHost, knownHosts, refuseRemoved } from '../../../cluster/hosts/machine/host.js';
 import type { PoolHealth, StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { remoteCommand } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { printCopies } from '../reports.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
 import { formatSize, present } from '../../shared/values.js';
 import { askDaemon, withDaemon } from '../../shared/with-pool.js';
-import { etcdSettingsOf, withEtcd, KNOWN_ETCD, findCluster, type FoundCluster } from './etcd-options.js';
+import { parseEtcdSettings, withEtcd, KNOWN_ETCD, findCluster, type FoundCluster } from './etcd-options.js';
 
 export const status = remoteCommand('status', "show a cluster's disks, nodes, leaders, replicas and health", {
   takes: {
@@ -35,7 +35,7 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
   examples: ['big'],
 }).action(async ({ context, folders, output, pool, remote, send }, { check = false, ...given }) => {
   // With --endpoint, this refuses the other options for etcd.
-  etcdSettingsOf(given);
+  parseEtcdSettings(given);
   const host = remote ? undefined : await findHost(folders, pool);
   if (host !== undefined) refuseRemoved(host, await knownHosts(host));
   const target = remote ? undefined : await findCluster(folders, pool, given);
@@ -75,7 +75,7 @@ interface PartitionHealth extends PartitionReport, Pick<StatusReport, 'backups' 
 
 /** @param hasNode the command can ask a node, and not only etcd */
 async function partitionHealth(
-  context: Context,
+  context: CommandContext,
   { halted }: ClusterReport,
   partition: PartitionReport,
   hasNode: boolean,
@@ -117,7 +117,7 @@ function readReport(output: Output, target: FoundCluster): Promise<ClusterReport
   );
 }
 
-async function partitionStatus({ folders, remote }: Context, pool: string): Promise<StatusReport | undefined> {
+async function partitionStatus({ folders, remote }: CommandContext, pool: string): Promise<StatusReport | undefined> {
   if (remote) return requestStatus(remote(pool));
   const definition = await findDefinition(folders, pool);
   if (definition === undefined) return undefined;

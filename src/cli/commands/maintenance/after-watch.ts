@@ -4,7 +4,7 @@
  */
 import { fanOut } from '../../../admin/api/fan-out.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
-import type { AnswerOf, Client } from '../../../admin/operations.js';
+import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
@@ -13,8 +13,8 @@ import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { storesOverlap } from '../../../data/disk/s3/address.js';
 import type { StatusReport, DiskReport } from '../../../admin/monitoring/api/status-report.js';
 import { survivalSentence } from '../../../admin/monitoring/api/survival-text.js';
-import type { Session } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandSession } from '../../shared/command.js';
+import type { CommandContext } from '../../shared/context.js';
 import { refuseFailed, requestJob, watchJob } from '../../shared/watch-job.js';
 import { withPool } from '../../shared/with-pool.js';
 
@@ -36,7 +36,11 @@ function otherPartitions({ cluster, pool }: Partition): { partition: number; nam
 export type Named = Pick<DiskReport, 'number' | 'path'>;
 
 /** @throws OperatingError unless a drain has found the disks empty, in every partition of a cluster */
-export async function awaitEmpty(context: Context, client: Client, disks: readonly Named[]): Promise<void> {
+export async function awaitEmpty(
+  context: CommandContext,
+  client: DaemonClient,
+  disks: readonly Named[],
+): Promise<void> {
   await watchDrain(context, client, disks);
   const stores = disks.filter(({ path }) => isStoreAddress(path));
   if (stores.length === 0) return;
@@ -51,7 +55,7 @@ export async function awaitEmpty(context: Context, client: Client, disks: readon
   });
 }
 
-async function watchDrain({ output }: Context, client: Client, disks: readonly Named[]): Promise<void> {
+async function watchDrain({ output }: CommandContext, client: DaemonClient, disks: readonly Named[]): Promise<void> {
   const answer = await watchJob(output, client, 'drain');
   refuseFailed(answer);
   const inUse = disks.find(({ number }) => answer.job.result?.emptyDisks.includes(number) !== true);
@@ -68,10 +72,10 @@ async function watchDrain({ output }: Context, client: Client, disks: readonly N
  * @throws OperatingError the first failure, once all have ended
  */
 export async function finishInOtherPartitions(
-  context: Context,
+  context: CommandContext,
   own: Partition,
   kind: 'heal' | 'drain',
-  watch?: (client: Client, partition: number) => Promise<void>,
+  watch?: (client: DaemonClient, partition: number) => Promise<void>,
 ): Promise<void> {
   const names = new Map(otherPartitions(own).map(({ partition, name }) => [partition, name]));
   const finish = (partition: number): Promise<void> => {
@@ -91,7 +95,7 @@ export async function finishInOtherPartitions(
   refuse(code, `pool "${names.get(partition)}": ${message}`, hint);
 }
 
-async function countedStatus({ output }: Context, client: Client): Promise<StatusReport> {
+async function countedStatus({ output }: CommandContext, client: DaemonClient): Promise<StatusReport> {
   let status = await requestStatus(client);
   for (let polls = 0; polls < POLLS_MAX && status.survival?.counting === true; polls++) {
     output.progress('count', { message: 'counting where the blobs lie' });
@@ -103,7 +107,7 @@ async function countedStatus({ output }: Context, client: Client): Promise<Statu
 }
 
 /** Returns undefined if no host is failing, because that status asks every partition. */
-async function statusWithFailingHosts(client: Client): Promise<AnswerOf<'status-all'> | undefined> {
+async function statusWithFailingHosts(client: DaemonClient): Promise<AnswerOf<'status-all'> | undefined> {
   const { hosts } = await client.request({ verb: 'cluster-report' });
   const hasLosses = hosts?.some(({ health }) => health === 'failing') === true;
   return hasLosses ? client.request({ verb: 'status-all' }) : undefined;
@@ -122,7 +126,10 @@ function withLossesOfHosts(status: StatusReport, whole: AnswerOf<'status-all'> |
  * In a cluster, it also names each partition that survives less. It prints nothing for a token that may not read the
  * status.
  */
-export async function printSurvival(context: Context & Pick<Session, 'part'>, client: Client): Promise<void> {
+export async function printSurvival(
+  context: CommandContext & Pick<CommandSession, 'part'>,
+  client: DaemonClient,
+): Promise<void> {
   const { output } = context;
   const counted = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
   if (counted === undefined) return;

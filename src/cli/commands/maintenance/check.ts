@@ -1,6 +1,6 @@
 /** `ostraka check`: verifies the consistency of a pool, like fsck, and repairs it on request. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
-import type { AnswerOf, Client } from '../../../admin/operations.js';
+import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { plural } from '../../../base/plural.js';
 import {
   describeItem,
@@ -10,15 +10,15 @@ import {
 } from '../../../engine/durability/metadata/report.js';
 import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
 import type { ProblemCode } from '../../../admin/monitoring/api/status-report.js';
-import type { CheckResult, FindingList } from '../../../pool/jobs/check-job.js';
+import type { PoolCheckResult, FindingList } from '../../../pool/jobs/check-job.js';
 import type { AuditState } from '../../../metadata/quorum/api/audit.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, inEachPartition } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { printHealth } from '../../shared/health.js';
 import { typedPaths, type Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
-import { jobRequest, resultOf, watchJob } from '../../shared/watch-job.js';
+import { jobRequest, requireJobResult, watchJob } from '../../shared/watch-job.js';
 
 /**
  * Problems with which the check could not examine the whole pool, or that no service of the pool resolves by itself.
@@ -76,10 +76,10 @@ Example:
 }).action(async (session, { repair, dryRun, data, quick }) => {
   const repairs = repair === true && !dryRun;
   const request = jobRequest('check', { options: { depth: depthOf({ data, quick }), repair: repairs, says: repairs } });
-  const examine = async ({ output, pool }: Session, client: Client): Promise<number> => {
+  const examine = async ({ output, pool }: CommandSession, client: DaemonClient): Promise<number> => {
     await client.request(request);
     const printRepairs = repairs ? repairPrinter(client, output) : undefined;
-    const result = resultOf(await watchJob(output, client, 'check', printRepairs));
+    const result = requireJobResult(await watchJob(output, client, 'check', printRepairs));
 
     const found = await fetchFindings(client, 'found');
     const repaired = await fetchFindings(client, 'repaired');
@@ -102,7 +102,7 @@ Example:
     if (result.total === 0) return exitCodes.ok.code;
     return result.left === 0 ? exitCodes.repaired.code : exitCodes.found.code;
   };
-  const show = async (own: Session, client: Client): Promise<void> => {
+  const show = async (own: CommandSession, client: DaemonClient): Promise<void> => {
     process.exitCode = await examine(own, client);
   };
   if (!repairs) return forPartitions(session, request, show, { quiet: true });
@@ -130,7 +130,7 @@ function depthOf({ data, quick }: { data?: true; quick?: true }): 'frames' | 'he
  * Returns a function that prints the planned repairs. The daemon waits until they have been fetched before it makes
  * them.
  */
-function repairPrinter(client: Client, output: Output): () => Promise<void> {
+function repairPrinter(client: DaemonClient, output: Output): () => Promise<void> {
   let printed = 0;
   return async () => {
     const steps = await fetchFindings(client, 'steps', printed);
@@ -142,7 +142,7 @@ function repairPrinter(client: Client, output: Output): () => Promise<void> {
 }
 
 /** Fetches one of the daemon's lists of findings, from index `first` to the end. */
-async function fetchFindings(client: Client, list: FindingList, first = 0): Promise<Finding[]> {
+async function fetchFindings(client: DaemonClient, list: FindingList, first = 0): Promise<Finding[]> {
   const findings: Finding[] = [];
   for (;;) {
     const page = await client.request({ verb: 'findings', list, from: first + findings.length });
@@ -151,7 +151,7 @@ async function fetchFindings(client: Client, list: FindingList, first = 0): Prom
   }
 }
 
-function scopeOf({ rows, position, records }: CheckResult): string {
+function scopeOf({ rows, position, records }: PoolCheckResult): string {
   const index = `${plural(rows, 'row')} of the index (log position ${position})`;
   return records ? `${index}, ${plural(records.blobs, 'blob')} on the disks` : index;
 }
@@ -159,7 +159,7 @@ function scopeOf({ rows, position, records }: CheckResult): string {
 function print(
   output: Output,
   name: string,
-  result: CheckResult,
+  result: PoolCheckResult,
   lists: Record<Exclude<FindingList, 'steps'>, Finding[]>,
   mention: Mention,
 ): void {

@@ -2,22 +2,22 @@
  * `ostraka class`: defines storage classes, gives them to files and directories, and controls the job that converts
  * their data.
  */
-import type { Place } from '../../../admin/api/paths.js';
+import type { FileReference } from '../../../admin/api/paths.js';
 import type { PathClass } from '../../../admin/classes/operations.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatCode, parseCode } from '../../../base/values/code.js';
 import { parseCompression } from '../../../base/values/compression.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../../engine/durability/jobs/progress.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { ClassDescription } from '../../../admin/monitoring/api/class-report.js';
 import { jobReport } from '../../../admin/monitoring/api/status-report.js';
 import { noun, remoteCommand } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, poolPath, onlyOne } from '../../shared/parameters.js';
@@ -33,7 +33,7 @@ import {
   RATE,
   refuseFailed,
   requestJob,
-  waitsFor,
+  shouldWaitForJob,
   watchJob,
 } from '../../shared/watch-job.js';
 import { printSurvival } from './after-watch.js';
@@ -119,7 +119,7 @@ class. The data is then converted in the background.
 A file keeps its class when it is renamed or linked.`,
     examples: ['/srv/photos/2019 ARCHIVE', '/srv/photos/2019/cover.jpg STANDARD --watch', 'photos /2019 ARCHIVE'],
   }).action(({ context }, { pool: named, path, class: name, watch }) => {
-    const requestFor = (place: Place) => ({ verb: 'class-set', ...place, name }) as const;
+    const requestFor = (place: FileReference) => ({ verb: 'class-set', ...place, name }) as const;
     return withPath(context, named, path, requestFor, async ({ session, client, pool, place, unmounted }) => {
       const { output } = session;
       const begun = await client.request(requestFor(place));
@@ -135,7 +135,7 @@ A file keeps its class when it is renamed or linked.`,
     help: '"ostraka where" shows how a file is stored now.',
     examples: ['/srv/photos/2019'],
   }).action(({ context }, { pool, path }) => {
-    const requestFor = (place: Place) => ({ verb: 'class-show', ...place }) as const;
+    const requestFor = (place: FileReference) => ({ verb: 'class-show', ...place }) as const;
     return withPath(context, pool, path, requestFor, async ({ session: { output }, client, place, isDirectory }) => {
       const found = await client.request(requestFor(place));
       const converting = (isDirectory ?? found.is_directory) ? undefined : found.converting;
@@ -184,13 +184,13 @@ If the pool is not mounted, the command opens it and waits for the end.`,
       // A daemon of an earlier version refuses this request, and says what to do.
       if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
       const before = await requestJob(client, 'convert', 'status');
-      const wasActive = isActive(before.job);
+      const wasActive = isJobActive(before.job);
       if (!wasActive && (given.pause ?? given.resume)) {
         refuse('ENOENT', 'no conversion is running', `Start one with: ostraka class convert ${pool}`);
       }
       if (action === 'start' && !wasActive) await client.request({ verb: 'class-search' });
       const watchesStatus = given.status === true && given.watch === true;
-      const waits = watchesStatus || waitsFor(given, opened);
+      const waits = watchesStatus || shouldWaitForJob(given, opened);
       await controlJob(output, client, 'convert', { ...given, waits }, (answer) => printConversion(output, answer));
       if (waits) await printSurvival(context, client);
     });
@@ -213,7 +213,12 @@ function classText({ code, compression, group }: ClassDescription): string {
 }
 
 /** Waits until the class has reached every file. The daemon continues if the command is interrupted. */
-async function awaitApplied(output: Output, client: Client, place: Place, first: PathClass): Promise<PathClass> {
+async function awaitApplied(
+  output: Output,
+  client: DaemonClient,
+  place: FileReference,
+  first: PathClass,
+): Promise<PathClass> {
   let found = first;
   while (found.applying) {
     const { job } = await requestJob(client, 'convert', 'status');
@@ -229,7 +234,7 @@ async function awaitApplied(output: Output, client: Client, place: Place, first:
 
 function printConversion(output: Output, { job }: JobOf<'convert'>): void {
   const { result } = job;
-  if (isActive(job)) return;
+  if (isJobActive(job)) return;
   if (job.state === 'idle') {
     output.line('Nothing has been converted yet.');
   } else if (job.state !== 'done' || result === null) {
@@ -253,8 +258,8 @@ interface Waiting {
  * conversion.
  */
 export async function followConversion(
-  context: Context,
-  client: Client,
+  context: CommandContext,
+  client: DaemonClient,
   pool: string,
   converts: boolean,
   how: Waiting,

@@ -1,10 +1,10 @@
 /** `ostraka compact`: starts, watches and cancels the job that reclaims the space of deleted and overwritten data. */
-import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../../engine/durability/jobs/progress.js';
 import { compactSentences } from '../../../admin/monitoring/api/space-text.js';
 import { remoteCommand } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import { POOL } from '../../shared/parameters.js';
-import { controlJob, jobRequest, RATE, waitsFor } from '../../shared/watch-job.js';
+import { controlJob, jobRequest, RATE, shouldWaitForJob } from '../../shared/watch-job.js';
 
 export const compact = remoteCommand('compact', 'free the space of deleted and overwritten data now', {
   clusterName: 'whole',
@@ -29,9 +29,9 @@ offline disks or damage have kept it from freeing some space.`,
   examples: ['photos --watch', 'photos --rate 50M'],
 }).action((session, given) =>
   forPartitions(session, jobRequest('compact', given), ({ output }, client, opened) =>
-    controlJob(output, client, 'compact', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
+    controlJob(output, client, 'compact', { ...given, waits: shouldWaitForJob(given, opened) }, ({ job }) => {
       if (job.state === 'cancelled') output.line('The run was cancelled.');
-      if (!isActive(job) && job.result !== null) output.lines(compactSentences(job.result));
+      if (!isJobActive(job) && job.result !== null) output.lines(compactSentences(job.result));
     }),
   ),
 );

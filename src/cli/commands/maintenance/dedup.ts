@@ -1,17 +1,25 @@
 /** `ostraka dedup`: starts, watches and controls the job that makes equal data share one copy. */
-import type { Place } from '../../../admin/api/paths.js';
-import type { Client } from '../../../admin/operations.js';
+import type { FileReference } from '../../../admin/api/paths.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { formatDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../../engine/durability/jobs/progress.js';
 import { dedupSentences } from '../../../admin/monitoring/api/dedup-text.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, forEach } from '../../shared/parameters.js';
 import { withPath } from '../../shared/path-on-pool.js';
 import { formatSince, formatSize } from '../../shared/values.js';
-import { controlJob, type JobOf, jobRequest, paceHelp, PRIORITY, RATE, waitsFor } from '../../shared/watch-job.js';
+import {
+  controlJob,
+  type JobOf,
+  jobRequest,
+  paceHelp,
+  PRIORITY,
+  RATE,
+  shouldWaitForJob,
+} from '../../shared/watch-job.js';
 import type { OpenedPool } from '../../shared/with-pool.js';
 
 const CONTROLS = ['pause', 'resume', 'cancel', 'status'];
@@ -56,20 +64,25 @@ Scrub and repairs go before it. It continues after an unmount or a crash.
 "ostraka settings NAME dedup=on" deduplicates new data when the pool is idle.`,
   examples: ['photos --dry-run', 'photos --watch', 'photos --path /laptops --rate 50M', 'photos --status --watch'],
 }).action(({ context }, { path: typed, dryRun, ...given }) => {
-  const work = ({ output, pool }: Session, client: Client, opened: OpenedPool, path?: string): Promise<void> => {
+  const work = (
+    { output, pool }: CommandSession,
+    client: DaemonClient,
+    opened: OpenedPool,
+    path?: string,
+  ): Promise<void> => {
     // A pool runs one such job at a time.
-    const waits = dryRun === true || context.turn?.isLast === false || waitsFor(given, opened);
+    const waits = dryRun === true || context.turn?.isLast === false || shouldWaitForJob(given, opened);
     const controls = { ...given, waits, follows: given.watch, options: { path, dryRun } };
     return controlJob(output, client, 'dedup', controls, (answer) => {
       printOutcome(output, answer, waits);
       if (given.status) {
         printHistory(output, answer);
-      } else if (isActive(answer.job) && !given.pause) {
+      } else if (isJobActive(answer.job) && !given.pause) {
         output.line(`See what it frees with: ostraka dedup ${pool} --status --watch`);
       }
     });
   };
-  const requestFor = ({ path }: Place) => jobRequest('dedup', { ...given, options: { path, dryRun } });
+  const requestFor = ({ path }: FileReference) => jobRequest('dedup', { ...given, options: { path, dryRun } });
   if (typed === undefined) return forPartitions(context, requestFor({}), work);
   return withPath(context, context.pool, typed, requestFor, (found) =>
     work(found.session, found.client, found, found.path),
@@ -78,7 +91,7 @@ Scrub and repairs go before it. It continues after an unmount or a crash.
 
 /** @param waited the command ends with the job's error, which need not be printed twice */
 function printOutcome(output: Output, { job }: JobOf<'dedup'>, waited: boolean): void {
-  if (isActive(job)) return;
+  if (isJobActive(job)) return;
   if (job.result !== null) output.lines(dedupSentences(job.result));
   if (waited) return;
   if (job.state === 'idle') output.line('This pool has never been deduplicated.');

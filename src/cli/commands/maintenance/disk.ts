@@ -17,15 +17,15 @@ import { findMember } from '../../../pool/members/membership-changer.js';
 import { PlannedOutages } from '../../../pool/members/planned-outages.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { noun, remoteCommand } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
-import { statusOf } from '../../shared/health.js';
+import type { CommandContext } from '../../shared/context.js';
+import { fetchPoolStatus } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { serverPath } from '../../shared/path-on-pool.js';
 import { ticking } from '../../shared/progress.js';
 import { diskCells } from '../reports.js';
 import { formatSize, formatLevel, present } from '../../shared/values.js';
-import { paceHelp, PRIORITY, requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
+import { paceHelp, PRIORITY, requestJob, watchJob, refuseFailed, shouldWaitForJob } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { warnOfUnawaitedDisk } from '../mounting/service-control.js';
 import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
@@ -65,7 +65,7 @@ Space on the disk's file system:
 A second table has each disk's model, serial number and SMART state, if the
 system knows them. An offline disk keeps its last device and its bad readings.`,
   }).action(async ({ context, output, pool }) => {
-    const report = await statusOf(context, pool);
+    const report = await fetchPoolStatus(context, pool);
     output.result(report.disks);
     print(output, report);
   }),
@@ -130,7 +130,7 @@ Examples:
         output.line(`${name} is in use again.`);
       } else if (role === 'witness') {
         output.line(`${name} is a witness: it holds no data. Remove it with: ostraka disk remove ${pool} ${number}`);
-      } else if (waitsFor({ watch }, opened)) {
+      } else if (shouldWaitForJob({ watch }, opened)) {
         await awaitEmpty(context, client, [answer.disk]);
         await printSurvival(context, client);
         if (answer.disk.voter) {
@@ -169,7 +169,7 @@ has none, which need not be the new one.`,
 
       const status = await requestStatus(client);
       const leaving = status.disks.filter(({ role, state }) => role === 'data' && state === 'draining');
-      const waits = waitsFor({ watch }, opened);
+      const waits = shouldWaitForJob({ watch }, opened);
       if (waits) {
         const healed = await watchJob(output, client, 'heal');
         // Wait for the drain even if heal failed: until it ends, the old disk may hold the only copy of some data.
@@ -324,7 +324,9 @@ Example:
     const ended = !remote && (await endOutageIfClosed(context, pool, which));
     const { answer, heal } = await open(async (client, opened) => {
       const answer = await client.request({ verb: 'online', disk: which });
-      if (!answer.disk.present || !answer.heals || !waitsFor({ watch }, opened)) return { answer, heal: undefined };
+      if (!answer.disk.present || !answer.heals || !shouldWaitForJob({ watch }, opened)) {
+        return { answer, heal: undefined };
+      }
       await requestJob(client, 'heal', 'start');
       const { job } = await watchJob(output, client, 'heal');
       await printSurvival(context, client);
@@ -356,13 +358,13 @@ const emptyText = (pool: string, named: Named): string =>
   `${diskText(named)} is empty. Remove it with: ostraka disk remove ${pool} ${named.number}`;
 
 /** Returns a directory or the address of a store in the form that the daemon needs. */
-function serverPlace(context: Context, text: string): string {
+function serverPlace(context: CommandContext, text: string): string {
   if (!isStoreAddress(text)) return serverPath(context, text);
   return context.remote ? text : resolvePlace(text);
 }
 
 /** A closed pool may not open without the disk, so the command itself ends the outage. Resolves with whether it did. */
-async function endOutageIfClosed(context: Context, name: string, disk: string): Promise<boolean> {
+async function endOutageIfClosed(context: CommandContext, name: string, disk: string): Promise<boolean> {
   const { folders } = context;
   const definition = await readDefinition(folders, name);
   if (await withDaemon(folders, definition, (client) => client !== undefined)) return false;

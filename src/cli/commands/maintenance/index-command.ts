@@ -2,20 +2,20 @@
 import { open, rm, type FileHandle } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { STOP_SIGNALS } from '../../../pool/process/stop-signals.js';
-import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, command, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
-import { jobRequest, requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
-import { recoverFrom } from './recover.js';
+import { jobRequest, requestJob, requireJobResult, watchJob } from '../../shared/watch-job.js';
+import { runRecovery } from './recover.js';
 
 const PROGRESS_MS = 500;
 const CHECKPOINT = 'checkpoint:';
@@ -36,7 +36,7 @@ not written to a terminal. --json needs FILE.`,
     const path = resolve(file);
     const { rows, bytes, position } = await read(async (client) => {
       await requestJob(client, 'export', 'start', { path });
-      return resultOf(await watchJob(output, client, 'export'));
+      return requireJobResult(await watchJob(output, client, 'export'));
     });
     output.line(`Exported ${plural(rows, 'row')}, as of log position ${position}, to ${path} (${formatBytes(bytes)}).`);
     output.result({ pool, path, position, rows, bytes });
@@ -58,10 +58,10 @@ cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
     if (yes && !ignoreLocks) await refuseLockedPool(context, pool, 'index import');
     const definition = await readDefinition(folders, pool);
     if (definition.cluster === undefined || !file.startsWith(CHECKPOINT)) {
-      return recoverFrom(context, { kind: 'import', path: resolve(file) }, yes);
+      return runRecovery(context, { kind: 'import', path: resolve(file) }, yes);
     }
     const { findCheckpoint } = await import('../../../cluster/node/partition/checkpoint-file.js');
-    return recoverFrom(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
+    return runRecovery(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
   }),
   remoteCommand('backup|snapshot', 'write an index backup to the disks now; by default this happens once a day', {
     clusterName: 'whole',
@@ -73,7 +73,7 @@ index backups. An index backup does not preserve old versions of files.`,
     const request = jobRequest('snapshot', {});
     const show: Show = async ({ output, pool }, client) => {
       await client.request(request);
-      const result = resultOf(await watchJob(output, client, 'snapshot'));
+      const result = requireJobResult(await watchJob(output, client, 'snapshot'));
       const { name, rows, bytes, disks } = result;
       output.line(`Wrote index backup ${name} (${plural(rows, 'row')}, ${formatBytes(bytes)}) to ${disks.join(', ')}.`);
       output.result({ pool, ...result });
@@ -114,7 +114,7 @@ index backup to the other disks.`,
  * The daemon writes a temporary file, which is unlinked before it is read. It therefore disappears however this process
  * ends.
  */
-async function exportToStandardOutput({ folders, output, pool: name, read }: Session): Promise<void> {
+async function exportToStandardOutput({ folders, output, pool: name, read }: CommandSession): Promise<void> {
   const hint = `Give a file name, as in: ostraka index export ${name} ${name}.ostraka`;
   if (output.wantsJson) refuse('EINVAL', 'standard output cannot take both the export and JSON', hint);
   output.refuseBinaryOnTerminal(hint);
@@ -129,7 +129,7 @@ async function exportToStandardOutput({ folders, output, pool: name, read }: Ses
 }
 
 /** A signal cancels the export, because the daemon would otherwise finish it and leave the file behind. */
-async function exportAndUnlink(output: Output, client: Client, path: string): Promise<FileHandle> {
+async function exportAndUnlink(output: Output, client: DaemonClient, path: string): Promise<FileHandle> {
   let interrupted = false;
   const cancel = (): void => {
     interrupted = true;
@@ -140,7 +140,7 @@ async function exportAndUnlink(output: Output, client: Client, path: string): Pr
     await requestJob(client, 'export', 'start', { path });
     const answer = await watchJob(output, client, 'export');
     if (interrupted) refuse('ECANCELED', 'export was cancelled');
-    resultOf(answer);
+    requireJobResult(answer);
     return await open(path);
   } catch (error) {
     throw asOperatingError(error, { path });

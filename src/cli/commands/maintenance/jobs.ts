@@ -4,7 +4,7 @@
  */
 import { InvalidArgumentError } from 'commander';
 import { requestStatus } from '../../../admin/client/pool-status.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, isErrno, orElse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
@@ -12,12 +12,12 @@ import { plural } from '../../../base/plural.js';
 import { formatDuration, parseDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
-import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../../engine/durability/jobs/progress.js';
 import type { FullScrubResult } from '../../../engine/durability/metadata/full-scrub.js';
 import { isWaitingMount } from '../../../frontend/fuse/stale-mount.js';
 import type { DiskReport } from '../../../admin/monitoring/api/status-report.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
+import type { CommandContext } from '../../shared/context.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import { printHealth, requestHealth } from '../../shared/health.js';
 import { type Output, typedPaths } from '../../shared/output.js';
@@ -33,7 +33,7 @@ import {
   paceHelp,
   PRIORITY,
   RATE,
-  waitsFor,
+  shouldWaitForJob,
 } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { finishInOtherPartitions, printSurvival } from './after-watch.js';
@@ -121,7 +121,7 @@ Examples:
           }
         }
 
-        const waits = watching || waitsFor(controls, opened);
+        const waits = watching || shouldWaitForJob(controls, opened);
         const onAccepted = (): void => {
           watching = waits;
         };
@@ -146,7 +146,7 @@ Examples:
 });
 
 /** Waits while the pool's mount waits for its next daemon. Resolves true if one answers. */
-async function nextDaemon({ folders }: Context, name: string): Promise<boolean> {
+async function nextDaemon({ folders }: CommandContext, name: string): Promise<boolean> {
   const definition = await readDefinition(folders, name);
   const { lastMountpoint } = definition;
   const endMs = systemClock.monotonicMs() + NEXT_DAEMON_LIMIT_MS;
@@ -163,7 +163,7 @@ async function nextDaemon({ folders }: Context, name: string): Promise<boolean> 
  * The output of the scheduled scrub goes to the systemd journal, which must not hold the names in an encrypted pool
  * (I13).
  */
-async function hidesNames({ folders, remote }: Context, name: string): Promise<boolean> {
+async function hidesNames({ folders, remote }: CommandContext, name: string): Promise<boolean> {
   if (process.env.JOURNAL_STREAM === undefined || process.stdout.isTTY) return false;
   if (remote !== undefined) return true;
   const { encryption } = await readDefinition(folders, name);
@@ -173,11 +173,11 @@ async function hidesNames({ folders, remote }: Context, name: string): Promise<b
 function printScrub(output: Output, { job, history }: JobOf<'scrub'>, showsNames: boolean): void {
   if (job.state === 'idle') {
     output.line('This pool has never been scrubbed.');
-  } else if (!isActive(job) && job.result !== null) {
+  } else if (!isJobActive(job) && job.result !== null) {
     printResult(output, job.result, job.state === 'done', showsNames);
   } else if (job.state === 'failed') {
     output.line(`The last scrub failed: ${job.message ?? ''}`);
-  } else if (!isActive(job)) {
+  } else if (!isJobActive(job)) {
     output.line('The last scrub was cancelled.');
   }
   if (history.length === 0) return;
@@ -257,7 +257,7 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
 }
 
 /** A heal with the name of a cluster waits for all partitions, whatever the scope is. */
-async function healOtherPartitions(session: Session, client: Client): Promise<void> {
+async function healOtherPartitions(session: CommandSession, client: DaemonClient): Promise<void> {
   const { pool, part } = session;
   if (part !== undefined) return;
   const status = await requestStatus(client).catch(ignoreCodes('EACCES'));
@@ -295,13 +295,13 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
   examples: ['photos --watch', 'photos --priority high'],
 }).action((session, given) =>
   forPartitions(session, jobRequest('heal', given), ({ context, output }, client, opened) => {
-    const waits = waitsFor(given, opened);
+    const waits = shouldWaitForJob(given, opened);
     return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
       if (waits && job.state === 'done') await healOtherPartitions(context, client);
       if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
       if (job.state === 'cancelled') output.line('The heal was cancelled.');
       // While a heal runs, `result` is that of the previous one.
-      if (!isActive(job) && job.result !== null) output.line(countText(job.result));
+      if (!isJobActive(job) && job.result !== null) output.line(countText(job.result));
       if (waits) await printSurvival(context, client);
       return printHealth(output, await requestHealth(client));
     });
@@ -313,7 +313,7 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
  * only at its next periodic attempt. A command on another machine leaves it to the daemon, because its token need not
  * allow it.
  */
-export async function removeRebuiltDisks({ output, remote }: Context, client: Client): Promise<string[]> {
+export async function removeRebuiltDisks({ output, remote }: CommandContext, client: DaemonClient): Promise<string[]> {
   if (remote) return [];
   const { disks } = await requestStatus(client);
   const removed: string[] = [];
@@ -327,7 +327,7 @@ export async function removeRebuiltDisks({ output, remote }: Context, client: Cl
   return removed;
 }
 
-async function remove(client: Client, output: Output, { number }: DiskReport): Promise<boolean> {
+async function remove(client: DaemonClient, output: Output, { number }: DiskReport): Promise<boolean> {
   try {
     const { gone } = await client.request({ verb: 'disk-remove', disk: String(number), force: false });
     return gone;
@@ -366,15 +366,15 @@ pool is not mounted, the command opens it and waits until the rebalance ends.`,
   examples: ['photos --watch', 'photos --rate 50M', 'photos --cancel'],
 }).action((session, given) =>
   forPartitions(session, jobRequest('rebalance', given), async ({ context, output }, client, opened) => {
-    await controlJob(output, client, 'rebalance', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
+    await controlJob(output, client, 'rebalance', { ...given, waits: shouldWaitForJob(given, opened) }, ({ job }) => {
       if (job.state === 'cancelled') output.line('The rebalance was cancelled.');
-      if (isActive(job) || job.result === null) return;
+      if (isJobActive(job) || job.result === null) return;
       const { even, movedBytes, movedShards, levels } = job.result;
       const state = even ? 'The disks are balanced' : 'The disks are as balanced as the code and the zones allow';
       output.line(`${state}; ${formatBytes(movedBytes)} in ${plural(movedShards, 'shard was', 'shards were')} moved.`);
       const rows = levels.map(({ disk, before, after }) => [disk, formatLevel(before), formatLevel(after)]);
       output.table(['DISK', 'BEFORE', 'NOW'], rows, [0, 1, 2]);
     });
-    if (waitsFor(given, opened)) await printSurvival(context, client);
+    if (shouldWaitForJob(given, opened)) await printSurvival(context, client);
   }),
 );

@@ -5,21 +5,21 @@
 import { whileOfflineText } from '../../../base/values/disk-text.js';
 import { meaningNotHere } from '../../../admin/api/fan-out.js';
 import type { ListedLoss, LostList } from '../../../admin/lost/reports.js';
-import type { Client, ControlRequest } from '../../../admin/operations.js';
+import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { SUBCODES } from '../../../base/subcodes.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { respell } from '../../../base/values/spellings.js';
-import type { FileId } from '../../../engine/durability/recover/lost-file.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import type { LostFileId } from '../../../engine/durability/recover/lost-file.js';
+import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, inEachPartition, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { typedPaths } from '../../shared/output.js';
 import { POOL, needsConfirmation, onlyOne, poolPath } from '../../shared/parameters.js';
 import { serverPath } from '../../shared/path-on-pool.js';
-import { outcomeOf, progressBar, incompleteLines } from '../backups/transfers.js';
+import { awaitTransferOutcome, progressBar, incompleteLines } from '../backups/transfers.js';
 
 const FILE_HELP = 'the ID or the path that "lost list" shows';
 
@@ -135,7 +135,7 @@ interface ShownFile extends Pick<ListedLoss, 'bytes' | 'waits_for' | 'path'> {
   readonly id: string;
 }
 
-function showFiles(output: Session['output'], files: readonly ShownFile[], givenUp: boolean): void {
+function showFiles(output: CommandSession['output'], files: readonly ShownFile[], givenUp: boolean): void {
   if (files.length === 0) {
     output.line(givenUp ? 'No data was given up.' : 'No file is known to have lost data.');
     return;
@@ -155,13 +155,13 @@ function showFiles(output: Session['output'], files: readonly ShownFile[], given
 }
 
 async function fromBackup(
-  { output, pool }: Session,
-  client: Client,
+  { output, pool }: CommandSession,
+  client: DaemonClient,
   request: ControlRequest<'lost-from-backup'>,
 ): Promise<void> {
   const { name } = request;
   await client.request(request);
-  const outcome = await outcomeOf(client, progressBar(output));
+  const outcome = await awaitTransferOutcome(client, progressBar(output));
   const result = must(outcome.put_back, 'a finished repair has a result');
   const { files, bytes, incomplete, notes } = result;
   output.warnings(notes);
@@ -181,7 +181,7 @@ async function fromBackup(
   output.result({ pool, name, ...result });
 }
 
-async function allListed(client: Client, givenUp: boolean): Promise<LostList> {
+async function allListed(client: DaemonClient, givenUp: boolean): Promise<LostList> {
   const files: ListedLoss[] = [];
   for (;;) {
     const last = files.at(-1);
@@ -192,13 +192,14 @@ async function allListed(client: Client, givenUp: boolean): Promise<LostList> {
   }
 }
 
-const idText = ({ ino, snapshot }: FileId): string => (snapshot === undefined ? String(ino) : `${ino}@${snapshot}`);
+const idText = ({ ino, snapshot }: LostFileId): string => (snapshot === undefined ? String(ino) : `${ino}@${snapshot}`);
 const pathText = ({ path }: ListedLoss): string | null => (path === null ? null : typedPaths([path]).join());
-const listed = (client: Client, givenUp: boolean): Promise<LostList> => client.request({ verb: 'lost-list', givenUp });
-const idOf = ({ ino, snapshot }: FileId): FileId => ({ ino, snapshot });
+const listed = (client: DaemonClient, givenUp: boolean): Promise<LostList> =>
+  client.request({ verb: 'lost-list', givenUp });
+const idOf = ({ ino, snapshot }: LostFileId): LostFileId => ({ ino, snapshot });
 
 /** @throws OperatingError ENOENT */
-async function findFile(client: Client, text: string): Promise<FileId> {
+async function findFile(client: DaemonClient, text: string): Promise<LostFileId> {
   const [, ino, snapshot] = /^(\d{1,15})(?:@(\d{1,15}))?$/.exec(text) ?? [];
   if (ino !== undefined) return { ino: Number(ino), snapshot: snapshot === undefined ? undefined : Number(snapshot) };
   for (const givenUp of [false, true]) {

@@ -14,11 +14,11 @@ import { findHost, knownHosts, storeAddress } from '../../../cluster/hosts/machi
 import { presentHosts } from '../../../cluster/registry/hosts.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import { findDefinition, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
-import { Progress } from '../../../engine/durability/jobs/progress.js';
+import { JobCounters } from '../../../engine/durability/jobs/progress.js';
 import type { PartitionPlan, RecoveredCluster } from '../../../cluster/node/partition/recover-cluster.js';
 import {
   discardUnknownData,
-  Recovery,
+  PoolRecovery,
   type RecoveryPlan,
   type RecoveryReport,
   type RecoverySource,
@@ -27,8 +27,8 @@ import {
 import { checkDescriptorLimit } from '../../../data/storage/segments/descriptor-budget.js';
 import { unlockToOpen } from '../../keys/unlock-pool.js';
 import { audited } from '../../shared/audited.js';
-import { command, type Session } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import { command, type CommandSession } from '../../shared/command.js';
+import type { CommandContext } from '../../shared/context.js';
 import { inEachPartition } from '../../shared/each-partition.js';
 import { hasUsed } from '../../shared/locked-pool.js';
 import { typedPaths, type Output } from '../../shared/output.js';
@@ -122,12 +122,12 @@ For a cluster:
       'For a pool, run "ostraka import --disk DIR…" first. For a cluster, see "ostraka recover --help".',
     );
   }
-  if (fromIndexBackup === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
-  if (fromIndexBackup === 'latest') return recoverFrom(context, { kind: 'latest' }, yes);
-  return recoverFrom(context, { kind: 'file', path: resolve(fromIndexBackup) }, yes);
+  if (fromIndexBackup === undefined) return runRecovery(context, { kind: 'survivor' }, yes);
+  if (fromIndexBackup === 'latest') return runRecovery(context, { kind: 'latest' }, yes);
+  return runRecovery(context, { kind: 'file', path: resolve(fromIndexBackup) }, yes);
 });
 
-async function discard({ context, folders, output, pool }: Session, yes: boolean): Promise<void> {
+async function discard({ context, folders, output, pool }: CommandSession, yes: boolean): Promise<void> {
   const definition = await takePool(context);
   if (await hasUsed(folders, pool, 'locks')) {
     output.warning('this data may include the content of locked files that the index has lost.');
@@ -150,7 +150,7 @@ const quiet = (): void => undefined;
  * Prepares for opening the pool's disks in this process.
  * @throws OperatingError EBUSY if the pool is mounted or open for another command
  */
-async function takePool({ folders, pool: name, title }: Session): Promise<PoolDefinition> {
+async function takePool({ folders, pool: name, title }: CommandSession): Promise<PoolDefinition> {
   const definition = await readDefinition(folders, name);
   await refuseMountedPool(folders, definition);
   // Other commands that find the disks locked show this title.
@@ -162,7 +162,7 @@ type Access = Omit<RecoveryOptions, 'source' | 'progress'>;
 
 /** Unlocks the pool. If it is a partition of a cluster, this process leads it during `work`. */
 async function withAccess<T>(
-  context: Context,
+  context: CommandContext,
   definition: PoolDefinition,
   work: (access: Access) => Promise<T>,
 ): Promise<T> {
@@ -178,8 +178,8 @@ async function withAccess<T>(
 type TemporaryExport = (keys: Access['keys'], use: (path: string) => Promise<void>) => Promise<void>;
 
 /** Plans a recovery and prints the plan. With `yes` it also carries it out. `index import` uses this too. */
-export async function recoverFrom(
-  context: Session,
+export async function runRecovery(
+  context: CommandSession,
   source: RecoverySource | TemporaryExport,
   yes: boolean,
 ): Promise<void> {
@@ -193,11 +193,16 @@ export async function recoverFrom(
   );
 }
 
-async function recoverWith(context: Context, access: Access, source: RecoverySource, yes: boolean): Promise<void> {
+async function recoverWith(
+  context: CommandContext,
+  access: Access,
+  source: RecoverySource,
+  yes: boolean,
+): Promise<void> {
   const { folders, output } = context;
   const { definition, keys } = access;
   const { name } = definition;
-  const recovery = new Recovery({ ...access, source, progress: stepPrinter(output) });
+  const recovery = new PoolRecovery({ ...access, source, progress: stepPrinter(output) });
   const plan = await recovery.plan();
   printPlan(output, plan);
   for (const warning of plan.warnings) output.warning(`${warning}.`);
@@ -251,12 +256,12 @@ const resultDocument = (report: Pick<RecoveryReport, 'lostFiles'> | undefined): 
 
 function stepPrinter(output: Output): RecoveryOptions['progress'] {
   let last = '';
-  let counters = new Progress(systemClock);
+  let counters = new JobCounters(systemClock);
   return (step, work) => {
     const begins = step !== last;
     if (begins) {
       last = step;
-      counters = new Progress(systemClock);
+      counters = new JobCounters(systemClock);
     }
     if (work === undefined) {
       if (begins) output.note(step);
@@ -397,7 +402,7 @@ async function refuseRunning({ name, etcd, own }: FoundCluster): Promise<void> {
 
 /** Restores a cluster whose etcd is lost or was rolled back. */
 async function recoverWithoutEtcd(
-  context: Context,
+  context: CommandContext,
   target: FoundCluster,
   disk: readonly string[],
   { yes, force }: { readonly yes: boolean; readonly force: boolean },
@@ -522,7 +527,7 @@ function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void
 const isRollback = (plans: readonly PartitionPlan[]): boolean => plans.some(({ rolledBack }) => rolledBack);
 
 async function printClusterReport(
-  context: Context,
+  context: CommandContext,
   name: string,
   plans: readonly PartitionPlan[],
   recovered: RecoveredCluster,

@@ -11,7 +11,7 @@ import type { Log } from '../../../base/log.js';
 import { plural } from '../../../base/plural.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { deliveryReport } from '../../../admin/monitoring/alerts/dispatcher.js';
-import { changing } from '../../../admin/monitoring/alerts/receiver-change.js';
+import { receiverChangeEdit } from '../../../admin/monitoring/alerts/receiver-change.js';
 import {
   readReceivers,
   adding,
@@ -19,11 +19,11 @@ import {
   chooseReceivers,
   receiverReport,
   checkTarget,
-  formatFor,
+  guessWebhookFormat,
   removing,
   shownTarget,
   WEBHOOK_FORMATS,
-  type Receiver,
+  type AlertReceiver,
   readReceiverList,
   type ReceiverEdit,
 } from '../../../admin/monitoring/alerts/receivers.js';
@@ -37,8 +37,8 @@ import {
 } from '../../../admin/monitoring/api/event-report.js';
 import { readEventState } from '../../../admin/monitoring/events/event-store.js';
 import { audited } from '../../shared/audited.js';
-import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import { noun, command, remoteCommand, type CommandSession } from '../../shared/command.js';
+import type { CommandContext } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, onlyOne, repeated } from '../../shared/parameters.js';
 import { runInTurns } from '../../shared/repetitions.js';
@@ -49,7 +49,7 @@ import { nowSeconds, formatSince } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { scheduleRetry } from '../mounting/service-control.js';
 import { noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
-import { MAIL, smtpOf, smtpChangeOf } from './mail-options.js';
+import { MAIL, parseSmtpOptions, parseSmtpChange } from './mail-options.js';
 
 const TARGETS = {
   ...MAIL,
@@ -98,13 +98,13 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
       refuse('EINVAL', '--format applies only to a webhook');
     }
     if (given.smtp !== undefined && given.mail === undefined) refuse('EINVAL', 'only mail goes through an SMTP server');
-    const smtp = await smtpOf(context, given);
+    const smtp = await parseSmtpOptions(context, given);
     const wanted = targets.map(({ type, target }) => ({
       type,
       target,
       level,
       smtp: type === 'mail' ? smtp : undefined,
-      format: type === 'webhook' ? (given.format ?? formatFor(target)) : undefined,
+      format: type === 'webhook' ? (given.format ?? guessWebhookFormat(target)) : undefined,
     }));
     for (const each of wanted) checkTarget(each);
 
@@ -137,12 +137,12 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     if (all && test) usage('--test works only for the receivers of one pool; run "ostraka alert test" afterwards');
     const [to, another] = await targetsOf(context, given);
     if (another !== undefined) usage('a receiver has only one address');
-    const change = { to, level, format, smtp: await smtpChangeOf(context, given, given.unset) };
+    const change = { to, level, format, smtp: await parseSmtpChange(context, given, given.unset) };
     needsChange(context, change, '--level');
-    if (test) await tryChange(context, changing(id, change));
+    if (test) await tryChange(context, receiverChangeEdit(id, change));
     const receiver = all
       ? await withCluster(context, (client) => client.request({ verb: 'alert-set-all', id, ...change }))
-      : await editInPool(context, 'alert-set', { id, level }, changing(id, change));
+      : await editInPool(context, 'alert-set', { id, level }, receiverChangeEdit(id, change));
     output.line(`Changed ${receiverText(receiver)}, level ${receiver.level}`);
     output.result(receiver);
   }),
@@ -233,12 +233,13 @@ Example:
   }),
 ]);
 
-type NewReceiver = Pick<Receiver, 'type' | 'target' | 'format' | 'level' | 'smtp'>;
+type NewReceiver = Pick<AlertReceiver, 'type' | 'target' | 'format' | 'level' | 'smtp'>;
 type Listed = readonly (ReceiverReport & DeliveryReport)[];
 type Tested = readonly (AlertTest & { readonly node?: string })[];
 
-async function addToPool({ context, folders, pool }: Session, wanted: NewReceiver): Promise<ReceiverReport> {
-  const add = (): Promise<Receiver> => changeReceivers(folders, pool, adding({ ...wanted, addedAt: nowSeconds() }));
+async function addToPool({ context, folders, pool }: CommandSession, wanted: NewReceiver): Promise<ReceiverReport> {
+  const add = (): Promise<AlertReceiver> =>
+    changeReceivers(folders, pool, adding({ ...wanted, addedAt: nowSeconds() }));
   const receiver = await audited(
     context,
     pool,
@@ -255,7 +256,7 @@ async function addToPool({ context, folders, pool }: Session, wanted: NewReceive
 }
 
 async function editInPool(
-  { context, folders, pool }: Session,
+  { context, folders, pool }: CommandSession,
   action: string,
   details: Readonly<Record<string, unknown>>,
   edit: ReceiverEdit,
@@ -265,7 +266,7 @@ async function editInPool(
   return receiverReport(receiver);
 }
 
-async function tryChange({ folders, pool }: Session, edit: ReceiverEdit): Promise<void> {
+async function tryChange({ folders, pool }: CommandSession, edit: ReceiverEdit): Promise<void> {
   const definition = await readDefinition(folders, pool);
   const receiver = edit(await readReceiverList(folders, pool));
   const [result] = await sendTest([receiver], definition, 'unknown', new AbortController().signal);
@@ -278,7 +279,7 @@ function receiverText({ id, type, receiver, format }: ReceiverReport): string {
 }
 
 /** The receiver is added even if some nodes cannot use it yet. */
-function addToCluster({ context, output }: Session, wanted: NewReceiver): Promise<ReceiverReport> {
+function addToCluster({ context, output }: CommandSession, wanted: NewReceiver): Promise<ReceiverReport> {
   return withCluster(context, async (client) => {
     const receiver = await client.request({ verb: 'alert-add-all', ...wanted });
     const { missing } = await client.request({ verb: 'alert-list-all' });
@@ -287,7 +288,7 @@ function addToCluster({ context, output }: Session, wanted: NewReceiver): Promis
   });
 }
 
-async function listOfPool({ context, folders, pool }: Session): Promise<Listed> {
+async function listOfPool({ context, folders, pool }: CommandSession): Promise<Listed> {
   const state = await readEventState(folders, await readDefinition(folders, pool));
   await noteOwnPart(context);
   await warnOfImportedServer(context);
@@ -295,13 +296,13 @@ async function listOfPool({ context, folders, pool }: Session): Promise<Listed> 
   return receivers.map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
 }
 
-async function listOfCluster({ context, output }: Session): Promise<Listed> {
+async function listOfCluster({ context, output }: CommandSession): Promise<Listed> {
   const { items, missing } = await withCluster(context, (client) => client.request({ verb: 'alert-list-all' }));
   warnOfMissing(output, missing);
   return items;
 }
 
-async function testPool({ context, folders, pool }: Session, id: number | undefined): Promise<Tested> {
+async function testPool({ context, folders, pool }: CommandSession, id: number | undefined): Promise<Tested> {
   const results = await askDaemon(context, pool, { verb: 'alert-test', id }).catch(warnIfOld(context));
   if (results !== undefined) return results;
   const definition = await readDefinition(folders, pool);
@@ -312,7 +313,7 @@ async function testPool({ context, folders, pool }: Session, id: number | undefi
   });
 }
 
-async function testCluster({ context, output }: Session, id: number | undefined): Promise<Tested> {
+async function testCluster({ context, output }: CommandSession, id: number | undefined): Promise<Tested> {
   const { items, missing } = await withCluster(context, (client) => client.request({ verb: 'alert-test-all', id }));
   warnOfMissing(output, missing);
   return items;
@@ -334,7 +335,11 @@ function parseId(text: string): number {
 
 const mayExecute = (path: string): Promise<boolean> => access(path, constants.X_OK).then(() => true, orElse(false));
 
-async function checkCommand({ output }: Context, { lastMountpoint }: PoolDefinition, path: string): Promise<void> {
+async function checkCommand(
+  { output }: CommandContext,
+  { lastMountpoint }: PoolDefinition,
+  path: string,
+): Promise<void> {
   const found = await stat(path).catch(ignoreAbsent);
   const hint = 'Give the path of a program or script, without arguments.';
   if (found === undefined) throw new OperatingError('ENOENT', 'the command does not exist', { path, hint });
@@ -353,11 +358,11 @@ async function checkCommand({ output }: Context, { lastMountpoint }: PoolDefinit
   }
 }
 
-type Target = Pick<Receiver, 'type' | 'target'>;
+type Target = Pick<AlertReceiver, 'type' | 'target'>;
 type Addresses = Readonly<Record<'mail' | 'webhook' | 'webhookFile' | 'command', string | string[] | undefined>>;
 
 /** @throws OperatingError if one of them is not valid */
-async function targetsOf(session: Session, given: Addresses): Promise<Target[]> {
+async function targetsOf(session: CommandSession, given: Addresses): Promise<Target[]> {
   const definition = await readDefinition(session.folders, session.pool);
   const valuesOf = (key: keyof Addresses): Set<string> => new Set([given[key] ?? []].flat());
   const targets: Target[] = [];
@@ -375,7 +380,7 @@ async function targetsOf(session: Session, given: Addresses): Promise<Target[]> 
 }
 
 /** Returns a handler for the refusal by a daemon of a release without alerts. */
-function warnIfOld({ output, pool, remote }: Session): (error: unknown) => undefined {
+function warnIfOld({ output, pool, remote }: CommandSession): (error: unknown) => undefined {
   return (error) => {
     if (remote || !isErrno(error, 'EPROTO')) throw error;
     output.warning(

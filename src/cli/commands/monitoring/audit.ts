@@ -1,21 +1,27 @@
 /** `ostraka audit`: searches the audit log of a pool. */
 import { BlockList, isIP } from 'node:net';
-import type { Client, ControlRequest } from '../../../admin/operations.js';
+import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
-import { cipherFor } from '../../../base/crypto/message-cipher.js';
+import { createCipher } from '../../../base/crypto/message-cipher.js';
 import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { printable, shellWord } from '../../../base/printable.js';
+import { printable, shellWordForMessage } from '../../../base/printable.js';
 import { formatMoment, parsePast } from '../../../base/values/moment.js';
 import { poolPaths } from '../../../pool/config/folders.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import type { AuditPage, AuditPositions } from '../../../admin/monitoring/api/audit-page.js';
 import type { ClusterAudit } from '../../../admin/monitoring/api/whole-cluster.js';
-import { deletionsOf, fieldsOf, type FoundLine, matches, type AnyOf } from '../../../admin/monitoring/audit/filter.js';
+import {
+  listDeletions,
+  asFields,
+  type FoundLine,
+  matchesAuditFilter,
+  type AnyOf,
+} from '../../../admin/monitoring/audit/filter.js';
 import { AuditSearch, type SearchOptions } from '../../../admin/monitoring/audit/search.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { remoteCommand } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, parseLast, repeated } from '../../shared/parameters.js';
 import { nowMs } from '../../shared/values.js';
@@ -87,14 +93,14 @@ function addressMatcher(text: string): (address: string) => boolean {
   return (address) => isIP(address) !== 0 && list.check(address, familyOf(address));
 }
 
-async function searchFiles(context: Context, name: string, options: SearchOptions): Promise<void> {
+async function searchFiles(context: CommandContext, name: string, options: SearchOptions): Promise<void> {
   const { folders, output } = context;
   const keys = await unlockPool(context, await readDefinition(folders, name));
   const search = new AuditSearch(
     poolPaths(folders, name).audit,
     options,
     systemClock,
-    cipherFor('audit', { keys, random: systemRandom }),
+    createCipher('audit', { keys, random: systemRandom }),
   );
   const follows = options.follow === true;
   let printed = 0;
@@ -133,13 +139,13 @@ type Pages<Cursor> = (
 ) => Promise<Page<Cursor>>;
 type Page<Cursor> = Omit<AuditPage, 'next'> & { readonly next: Cursor | null };
 
-function poolPages(client: Client): Pages<AuditPositions> {
+function poolPages(client: DaemonClient): Pages<AuditPositions> {
   return (filter, from) => client.request({ verb: 'audit-search', filter, from });
 }
 
 function clusterPages(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   partition: number | undefined,
 ): Pages<NonNullable<ClusterAudit['next']>> {
   return async (filter, from) => {
@@ -174,7 +180,7 @@ async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, opti
   let from: Cursor | null | undefined;
   while (from !== null && found.length < last) {
     const page: Page<Cursor> = await pages(filter, from);
-    found.push(...page.items.filter((line) => Date.parse(line.time) < untilMs && matches(options, line)));
+    found.push(...page.items.filter((line) => Date.parse(line.time) < untilMs && matchesAuditFilter(options, line)));
     if (found.length > REMOTE_LINES_MAX) {
       refuse('E2BIG', `more than ${REMOTE_LINES_MAX} lines match`, 'Narrow the search, or give --last.');
     }
@@ -192,7 +198,7 @@ async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, opti
 /** Quotes a value, so that a client's text can pass neither for another field nor for a colour. */
 function word(value: unknown): string {
   if (value === undefined) return '-';
-  return typeof value === 'string' ? shellWord(value) : printable(JSON.stringify(value));
+  return typeof value === 'string' ? shellWordForMessage(value) : printable(JSON.stringify(value));
 }
 
 function labelled(fields: Readonly<Record<string, unknown>>): string[] {
@@ -216,7 +222,7 @@ function describe(line: FoundLine & { readonly node?: unknown; readonly partitio
   if (typeof bucket === 'string') columns.push(word(typeof key === 'string' ? `${bucket}/${key}` : bucket));
   columns.push(
     ...labelled({ sudo_user: line.sudo_user, claimed_key: line.claimed_key, role, version, source }),
-    ...labelled(fieldsOf(line.details)),
+    ...labelled(asFields(line.details)),
     ...labelled({
       status,
       error,
@@ -228,6 +234,8 @@ function describe(line: FoundLine & { readonly node?: unknown; readonly partitio
     }),
   );
 
-  const deletions = deletionsOf(line).map(({ key: deleted, ...rest }) => [word(deleted), ...labelled(rest)].join(' '));
+  const deletions = listDeletions(line).map(({ key: deleted, ...rest }) =>
+    [word(deleted), ...labelled(rest)].join(' '),
+  );
   return [columns.join(' '), ...deletions.map((text) => `    ${text}`)];
 }

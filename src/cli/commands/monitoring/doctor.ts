@@ -1,5 +1,5 @@
 /** `ostraka doctor`: shows what could still lose a pool's files, and what to do about it. */
-import { doctorReport, type DoctorReport, type Point } from '../../../admin/doctor/report.js';
+import { doctorReport, type DoctorReport, type DoctorCheck } from '../../../admin/doctor/report.js';
 import { THREATS } from '../../../admin/doctor/threats.js';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
@@ -11,7 +11,7 @@ import { POOL, repeated } from '../../shared/parameters.js';
 import { warnOfOtherProgram } from '../mounting/service-control.js';
 import { ALL_PARTITIONS } from '../whole-cluster.js';
 
-function printPoint(output: Output, { id, state, message, command, partition }: Point): void {
+function printPoint(output: Output, { id, state, message, command, partition }: DoctorCheck): void {
   const { red, green, yellow, cyan } = output.colours;
   const colour = { open: red, covered: green, dismissed: yellow }[state];
   const place = partition === undefined ? '' : `, partition ${partition}`;
@@ -71,7 +71,7 @@ option has changed one.`,
       // A cluster answers for all partitions. NAME.N selects the points of one, if the answer has such a partition.
       const named = partitionSuffix(pool) ?? (partitions === 'one' ? 0 : undefined);
       const partition = answer.points.find((point) => point.partition === named)?.partition;
-      const own = (): Point[] =>
+      const own = (): DoctorCheck[] =>
         answer.points.filter((point) => partition === undefined || point.partition === partition);
       const unknown = changes.find(({ id }) => !own().some((point) => point.id === id && point.state !== 'covered'));
       if (unknown !== undefined) {

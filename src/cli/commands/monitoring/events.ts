@@ -3,14 +3,14 @@
  * a restart.
  */
 import { stat } from 'node:fs/promises';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { placeText } from '../../../admin/monitoring/api/cluster-text.js';
 import { type EventReport, EVENT_PAGE_MAX } from '../../../admin/monitoring/api/event-report.js';
-import type { ClusterEvents, Missing, Place } from '../../../admin/monitoring/api/whole-cluster.js';
+import type { ClusterEvents, Missing, NodeAndPartition } from '../../../admin/monitoring/api/whole-cluster.js';
 import { eventFile, lastEventId, readEventState } from '../../../admin/monitoring/events/event-store.js';
 import { EVENTS_MAX } from '../../../admin/monitoring/events/limits.js';
 import { remoteCommand } from '../../shared/command.js';
@@ -85,7 +85,7 @@ async function storedEvents(folders: Folders, name: string): Promise<NewEvents> 
   };
 }
 
-function askedEvents(client: Client): NewEvents {
+function askedEvents(client: DaemonClient): NewEvents {
   let after = 0;
   const next: NewEvents = async () => {
     const { items } = await client.request({ verb: 'events', after });
@@ -98,7 +98,7 @@ function askedEvents(client: Client): NewEvents {
 }
 
 /** A node that gives no answer is named once, and its events follow when it is back. */
-function clusterEvents(output: Output, client: Client, partition: number | undefined): NewEvents {
+function clusterEvents(output: Output, client: DaemonClient, partition: number | undefined): NewEvents {
   let known: Omit<ClusterEvents, 'items'> = { next: {}, missing: [] };
   const isNew = (one: Missing): boolean =>
     !known.missing.some((each) => each.node === one.node && each.partition === one.partition);
@@ -113,7 +113,7 @@ function clusterEvents(output: Output, client: Client, partition: number | undef
   return next;
 }
 
-function print(output: Output, event: EventReport | (EventReport & Place)): void {
+function print(output: Output, event: EventReport | (EventReport & NodeAndPartition)): void {
   const { red, yellow, green } = output.colours;
   const { time, severity, message, resolves } = event;
   const word = resolves === null ? severity : 'resolved';

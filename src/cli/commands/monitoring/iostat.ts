@@ -10,14 +10,14 @@ import { formatBytes } from '../../../base/values/size.js';
 import { definedPools, definitionPath, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
 import {
   trafficReport,
-  type Rate,
+  type TrafficRate,
   type Rates,
   type TrafficReport,
   type TrafficSample,
 } from '../../../admin/monitoring/api/traffic-report.js';
 import { remoteCommand } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
-import { exitCodeOf } from '../../shared/exit-codes.js';
+import type { CommandContext } from '../../shared/context.js';
+import { chooseExitCode } from '../../shared/exit-codes.js';
 import { allPools } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
 import { present } from '../../shared/values.js';
@@ -64,13 +64,13 @@ With --json and an interval, each report is one line.`,
 );
 
 /** The first word is the interval if it begins like a number and no pool has that name. */
-async function namesPool({ folders, remote }: Context, word: string): Promise<boolean> {
+async function namesPool({ folders, remote }: CommandContext, word: string): Promise<boolean> {
   if (!/^\d/.test(word)) return true;
   if (remote || !isPoolName(word)) return false;
   return exists(definitionPath(folders, word));
 }
 
-async function scheduleOf(context: Context, words: readonly string[]): Promise<Schedule> {
+async function scheduleOf(context: CommandContext, words: readonly string[]): Promise<Schedule> {
   const { folders, remote } = context;
   const [first] = words;
   const isPool = first !== undefined && (await namesPool(context, first));
@@ -95,7 +95,7 @@ async function scheduleOf(context: Context, words: readonly string[]): Promise<S
   return { pool, intervalMs, count };
 }
 
-async function report(context: Context, { pool, intervalMs, count }: Schedule): Promise<void> {
+async function report(context: CommandContext, { pool, intervalMs, count }: Schedule): Promise<void> {
   const { output } = context;
   const previous = new Map<string, TrafficSample>();
   const warned = new Set<string>();
@@ -125,7 +125,7 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
         // One pool's trouble must not hide the others, and a restart of the daemon only costs a report.
         if (pool !== undefined && !restarts) throw error;
         failed = true;
-        if (!restarts) process.exitCode = exitCodeOf(error);
+        if (!restarts) process.exitCode = chooseExitCode(error);
         const why = restarts
           ? 'its daemon is starting or stopping.'
           : `${error.message}. ${error.hint ?? ''}`.trimEnd();
@@ -147,7 +147,7 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
  * Connects for each sample, because an open connection would keep a daemon without a mount from exiting.
  * @param required throw, instead of returning undefined, if the pool is closed
  */
-async function sample(context: Context, name: string, required: boolean): Promise<TrafficSample | undefined> {
+async function sample(context: CommandContext, name: string, required: boolean): Promise<TrafficSample | undefined> {
   const asked = askDaemon(context, name, { verb: 'traffic' });
   const found = required ? await asked : await asked.catch(ignoreCodes('ECONNRESET'));
   if (found !== undefined || !required) return found;
@@ -157,7 +157,7 @@ async function sample(context: Context, name: string, required: boolean): Promis
   return refuse('ENOTCONN', `pool "${name}" is not mounted, so it has no I/O to report`);
 }
 
-function perSecond({ operations_per_second: rate }: Pick<Rate, 'operations_per_second'>): string {
+function perSecond({ operations_per_second: rate }: Pick<TrafficRate, 'operations_per_second'>): string {
   return rate.toFixed(rate > 0 && rate < 10 ? 1 : 0);
 }
 
@@ -167,7 +167,7 @@ function shortPath(path: string): string {
 }
 
 function cells({ read, write, sync }: Rates): string[] {
-  const latency = ({ mean_latency_us: us }: Rate): string => (us === null ? '-' : formatMicroseconds(us));
+  const latency = ({ mean_latency_us: us }: TrafficRate): string => (us === null ? '-' : formatMicroseconds(us));
   return [
     ...[read, write].flatMap((rate) => [perSecond(rate), formatBytes(rate.bytes_per_second), latency(rate)]),
     perSecond(sync),

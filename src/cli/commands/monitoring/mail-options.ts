@@ -54,7 +54,7 @@ export function parseSmtpServer(text: string, security?: SmtpServer['security'])
 }
 
 /** @throws OperatingError EINVAL */
-export async function smtpOf(context: KeyContext, given: SmtpOptions): Promise<SmtpServer | undefined> {
+export async function parseSmtpOptions(context: KeyContext, given: SmtpOptions): Promise<SmtpServer | undefined> {
   const { smtp, smtpPasswordFile: file, smtpSecurity, smtpHelo: helo, mailFrom: from } = given;
   if (smtp === undefined) {
     if ((file ?? smtpSecurity ?? helo ?? from) !== undefined) refuse('EINVAL', 'this option needs --smtp');
@@ -71,7 +71,7 @@ export async function smtpOf(context: KeyContext, given: SmtpOptions): Promise<S
 }
 
 /** Returns undefined if no option concerns the mail server. @throws OperatingError EINVAL */
-export async function smtpChangeOf(
+export async function parseSmtpChange(
   context: KeyContext,
   given: SmtpOptions,
   unset: readonly string[] | undefined,

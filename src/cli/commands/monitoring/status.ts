@@ -5,7 +5,7 @@ import { formatCompressed } from '../../../base/values/compression.js';
 import { formatMicroseconds } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
-import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { isJobActive } from '../../../engine/durability/jobs/progress.js';
 import { LIMIT_NAMES, resolveLimits } from '../../../frontend/s3/api/load.js';
 import { budgetConditionText } from '../../../admin/monitoring/api/budget-text.js';
 import { clusterFigures, clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
@@ -13,12 +13,12 @@ import type { FrontEndReport } from '../../../admin/monitoring/api/front-end-rep
 import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
 import type { S3Report } from '../../../admin/monitoring/api/server-report.js';
 import { spaceText, spaceUseText } from '../../../admin/monitoring/api/space-text.js';
-import { type StatusReport, jobOf, type JobReport } from '../../../admin/monitoring/api/status-report.js';
+import { type StatusReport, parseJobReport, type JobReport } from '../../../admin/monitoring/api/status-report.js';
 import type { ClusterStatus } from '../../../admin/monitoring/api/whole-cluster.js';
 import { STALL_MS } from '../../../pool/process/loop-delay.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
-import { healthWord, allPools, statusOf } from '../../shared/health.js';
+import { healthWord, allPools, fetchPoolStatus } from '../../shared/health.js';
 import type { Output, Labelled } from '../../shared/output.js';
 import { ignoreNoScope } from '../../shared/partitions.js';
 import { askDaemon } from '../../shared/with-pool.js';
@@ -70,7 +70,8 @@ It is 7 for any other health, and if no pool is known.`,
     const definition = await readDefinition(folders, pool);
     mayBeDown = definition.cluster !== undefined;
   }
-  const fetched = pool === undefined ? allPools(context, true) : statusOf(context, pool).then((report) => [report]);
+  const fetched =
+    pool === undefined ? allPools(context, true) : fetchPoolStatus(context, pool).then((report) => [report]);
   const reports = await fetched.catch(failsCheck(mayBeDown));
   const ofClusters = pool === undefined ? await problemsOfClusters(context, reports) : [];
   const areAllGood = reports.length > 0 && ofClusters.length === 0 && reports.every(({ health }) => health === 'good');
@@ -97,11 +98,11 @@ It is 7 for any other health, and if no pool is known.`,
   }
 });
 
-const clusterStatus = (session: Session): Promise<ClusterStatus> =>
+const clusterStatus = (session: CommandSession): Promise<ClusterStatus> =>
   withCluster(session, (client) => client.request({ verb: 'status-all' }));
 
 /** Returns what is wrong with the clusters among these pools, beyond what the reports of their partitions say. */
-async function problemsOfClusters(session: Session, reports: readonly StatusReport[]): Promise<string[]> {
+async function problemsOfClusters(session: CommandSession, reports: readonly StatusReport[]): Promise<string[]> {
   const found: string[] = [];
   for (const name of new Set(reports.flatMap(({ cluster }) => cluster?.name ?? []))) {
     try {
@@ -305,7 +306,7 @@ function dedupText({ dedup, jobs }: StatusReport): string | undefined {
     saved !== null &&
       countedAt !== null &&
       `shared data saves ${formatBytes(saved)}, counted ${formatSince(countedAt)}`,
-    job !== undefined && isActive(job) && `current run: ${describeJob(jobOf(job))}`,
+    job !== undefined && isJobActive(job) && `current run: ${describeJob(parseJobReport(job))}`,
     job?.state === 'failed' && `the last run failed: ${job.message ?? ''}`,
   );
   if (!enabled && parts.length === 0) return undefined;
@@ -355,7 +356,7 @@ function lastCountText(report: StatusReport): string {
 /** Prints the active and failed jobs, and the outcome of the last scrub. */
 function printJobs(output: Output, jobs: readonly JobReport[]): void {
   for (const job of jobs.filter(({ kind }) => kind !== 'dedup')) {
-    if (isActive(job)) output.field(job.kind, describeJob(jobOf(job)));
+    if (isJobActive(job)) output.field(job.kind, describeJob(parseJobReport(job)));
     else if (job.kind === 'scrub') output.field(job.kind, lastRunText(job));
     else if (job.state === 'failed') output.field(job.kind, output.colours.yellow(`failed: ${job.message ?? ''}`));
   }

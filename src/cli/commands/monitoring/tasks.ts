@@ -1,6 +1,6 @@
 /** `ostraka tasks`: lists the background work of a pool. */
-import type { Client } from '../../../admin/operations.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import type { DaemonClient } from '../../../admin/operations.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import { POOL } from '../../shared/parameters.js';
 import { formatTime } from '../../shared/values.js';
@@ -22,13 +22,13 @@ date is in doubt. "ostraka status" judges the health.`,
     : forPartitions(session, { verb: 'task-list' }, list, { quiet: true }),
 );
 
-async function trust({ output }: Session, client: Client): Promise<void> {
+async function trust({ output }: CommandSession, client: DaemonClient): Promise<void> {
   const { now } = await client.request({ verb: 'clock-trust' });
   output.result({ now });
   output.line(`The pool believes that it is ${formatTime(now)}.`);
 }
 
-async function list({ output }: Session, client: Client): Promise<void> {
+async function list({ output }: CommandSession, client: DaemonClient): Promise<void> {
   const { items } = await client.request({ verb: 'task-list' });
   output.list(items, '', ['TASK', 'STATE', 'LAST SUCCESS'], ({ name, state, last_success_at: at }) => [
     name,

@@ -9,16 +9,16 @@ import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from 
 import { nativeIo } from '../../../base/native/native-io.js';
 import { exists } from '../../../base/owned-files.js';
 import { isInMemory, mountTable } from '../../../frontend/fuse/mount-table.js';
-import { fstabLinesOf } from '../../../pool/config/fstab.js';
+import { readFstabLines } from '../../../pool/config/fstab.js';
 import { isKnownMountOption, parseMountOptions, splitMountOptions } from '../../../pool/config/mount-options.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { credentialName } from '../../keys/key-context.js';
-import { checkKeyFilePlace, pathToRemember, placesOf, readSecretFile } from '../../keys/read-secret.js';
+import { checkKeyFilePlace, pathToRemember, listPoolPlaces, readSecretFile } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
-import { readEncryptedDisks, slotListsOf, unlock } from '../../keys/unlock.js';
-import type { Context } from '../../shared/context.js';
-import { keyIn } from './installed-units.js';
+import { readEncryptedDisks, collectSlotLists, openKeySlots } from '../../keys/unlock.js';
+import type { CommandContext } from '../../shared/context.js';
+import { parseUnitKey } from './installed-units.js';
 import { scope } from './service-control.js';
 import { hostUnitName, type UnitKey } from './service-units.js';
 import { readText } from './system.js';
@@ -52,14 +52,14 @@ function secretOf(pool: string, { file = '', credential }: UnitKey): Promise<Sec
 }
 
 /** @throws OperatingError if the key does not unlock the pool */
-async function verify({ folders }: Context, definition: PoolDefinition, key: UnitKey): Promise<undefined> {
+async function verify({ folders }: CommandContext, definition: PoolDefinition, key: UnitKey): Promise<undefined> {
   const secret = await secretOf(definition.name, key);
   const disks = await readEncryptedDisks(folders, definition);
-  await unlock(definition, slotListsOf(disks), secret);
+  await openKeySlots(definition, collectSlotLists(disks), secret);
 }
 
 /** Returns whether a reboot or the system's clean-up deletes the file. Another program may put it back in time. */
-export async function warnIfTemporary({ output }: Context, file: string): Promise<boolean> {
+export async function warnIfTemporary({ output }: CommandContext, file: string): Promise<boolean> {
   const path = await realpath(file).catch(orElse(file));
   const isTemporary = isInMemory(await mountTable(), path) || /^(\/var)?\/tmp\//.test(path);
   if (isTemporary) output.warning(`the key ${path} is in a temporary place, and may be gone at the next boot.`);
@@ -71,8 +71,8 @@ export async function warnIfTemporary({ output }: Context, file: string): Promis
  * without encryption.
  * @param credential the file of an encrypted systemd credential
  */
-export async function unitKeyOf(
-  context: Context,
+export async function chooseUnitKey(
+  context: CommandContext,
   definition: PoolDefinition,
   credential?: string,
 ): Promise<UnitKey | undefined> {
@@ -85,13 +85,13 @@ export async function unitKeyOf(
     if (context.keyFile !== undefined) refuse('EINVAL', 'give either a key file or a credential, not both');
     const path = await credentialPath(credential);
     await verify(context, definition, { credential: path });
-    await checkKeyFilePlace(context, path, { ...placesOf(definition), directories: [] });
+    await checkKeyFilePlace(context, path, { ...listPoolPlaces(definition), directories: [] });
     return { credential: path, isDoubtful: await warnIfTemporary(context, path) };
   }
   if (context.keyFile !== undefined) {
     const file = await pathToRemember(context.keyFile);
     await unlockPool(context, definition);
-    await checkKeyFilePlace(context, file, placesOf(definition));
+    await checkKeyFilePlace(context, file, listPoolPlaces(definition));
     return { file, isDoubtful: await warnIfTemporary(context, file) };
   }
   if (encryption.keyFile !== undefined) {
@@ -126,17 +126,17 @@ async function bootKeys({ name, encryption }: PoolDefinition): Promise<BootKey[]
   const dropIns = await readdir(`${unit}.d`).catch(orElse<string[]>([]));
   for (const path of [unit, ...dropIns.map((file) => join(`${unit}.d`, file))]) {
     const step = path === unit ? 'run "ostraka systemd install" with a valid key' : `name a valid key in ${path}`;
-    const key = keyIn(await readText(path), name);
+    const key = parseUnitKey(await readText(path), name);
     keys.push({ ...key, title: "the service's key", remedy: `Before the next boot, ${step}.` });
   }
 
   const hostUnit = await readText(join(unitFolder(undefined), hostUnitName(name)));
   keys.push({
-    ...keyIn(hostUnit, name),
+    ...parseUnitKey(hostUnit, name),
     title: "the host's credential",
     remedy: `On every host, run: ostraka cluster start ${name} --credential FILE`,
   });
-  const lines = await fstabLinesOf(name);
+  const lines = await readFstabLines(name);
   for (const { options } of lines) {
     const known = splitMountOptions([options.join(',')]).filter(isKnownMountOption);
     const { keyFile: file } = parseMountOptions(known);
@@ -147,7 +147,11 @@ async function bootKeys({ name, encryption }: PoolDefinition): Promise<BootKey[]
 }
 
 /** Warns of each key that is used at boot and belonged to the removed slot. */
-export async function warnOfBootKeys({ output }: Context, definition: PoolDefinition, removed: KeySlot): Promise<void> {
+export async function warnOfBootKeys(
+  { output }: CommandContext,
+  definition: PoolDefinition,
+  removed: KeySlot,
+): Promise<void> {
   if (definition.cluster !== undefined) {
     output.warning(
       'every other node that unlocks itself with the removed key needs a valid one before its next start.',

@@ -10,11 +10,11 @@ import type { NewKeyReport } from '../../../admin/accounts/reports.js';
 import type { BucketReport } from '../../../admin/buckets/reports.js';
 import { refuseMountedPool, requestStatus } from '../../../admin/client/pool-status.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { isErrno, crashOnBug, OperatingError, asOperatingError } from '../../../base/errors.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
 import { areAllMarked } from '../../../data/disk/identity/unfinished.js';
 import { placeOpener } from '../../../data/disk/places.js';
@@ -32,7 +32,7 @@ import { userFolder } from '../../../pool/config/units.js';
 import { createPool } from '../../../pool/offline/create-pool.js';
 import type { Launched } from '../../../pool/process/launch.js';
 import { command } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { closing } from '../../shared/with-pool.js';
 import { waitInForeground } from './foreground.js';
@@ -94,9 +94,9 @@ function printTour(output: Output, { mountpoint, disks, s3, link, logPath }: Tou
   const ostraka = `${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka`;
   const { bold, cyan } = output.colours;
   const secondDisk = disks[1] ?? '';
-  const drive = shellWord(mountpoint);
-  const disk = shellWord(secondDisk);
-  const away = shellWord(`${secondDisk}.gone`);
+  const drive = shellWordForMessage(mountpoint);
+  const disk = shellWordForMessage(secondDisk);
+  const away = shellWordForMessage(`${secondDisk}.gone`);
   const suggest = (...commands: string[]): void => output.lines(commands.map((text) => `    ${cyan(text)}`));
   output.line();
   output.paragraph(
@@ -123,7 +123,7 @@ function printTour(output: Output, { mountpoint, disks, s3, link, logPath }: Tou
       `export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${server.region}`,
     );
     suggest(`aws s3 cp /etc/os-release s3://${bucket.bucket}/ --endpoint-url ${server.endpoint}`);
-    suggest(`cat ${shellWord(join(mountpoint, bucket.path ?? '', 'os-release'))}`);
+    suggest(`cat ${shellWordForMessage(join(mountpoint, bucket.path ?? '', 'os-release'))}`);
   }
   output.line();
   output.line(`The daemon logs to ${logPath ?? ''}`);
@@ -144,10 +144,10 @@ async function forgetPorts(folders: Folders, s3Port: number, consolePort: number
 
 /** The mount is still of use if this fails, as it does on a read-only pool. */
 async function prepare<T>(
-  { folders, output }: Context,
+  { folders, output }: CommandContext,
   launched: Launched,
   what: string,
-  start: (client: Client) => Promise<T>,
+  start: (client: DaemonClient) => Promise<T>,
 ): Promise<T | undefined> {
   try {
     const client = await ControlClient.connect(poolPaths(folders, DEMO).socket);
@@ -169,7 +169,7 @@ function onFreePort<T>(port: number, enable: (port: number) => Promise<T>): Prom
 }
 
 /** Sets up a server on the loopback address, a bucket, and a new key. */
-async function startS3(client: Client, port: number): Promise<DemoS3> {
+async function startS3(client: DaemonClient, port: number): Promise<DemoS3> {
   const status = await requestStatus(client);
   const server =
     status.s3 ?? (await onFreePort(port, (at) => client.request({ verb: 's3', settings: s3Settings(at) })));
@@ -192,7 +192,7 @@ async function startS3(client: Client, port: number): Promise<DemoS3> {
 }
 
 /** Returns a sign-in link. */
-async function startConsole(client: Client, port: number): Promise<string> {
+async function startConsole(client: DaemonClient, port: number): Promise<string> {
   const status = await requestStatus(client);
   if (status.console === null) {
     await onFreePort(port, (at) => client.request({ verb: 'console', settings: consoleSettings(at) }));
@@ -206,7 +206,7 @@ function parent(disks: readonly string[]): string {
 }
 
 /** Finds, imports or creates the demo pool, and returns its directories. */
-async function preparePool({ folders, output }: Context): Promise<string[]> {
+async function preparePool({ folders, output }: CommandContext): Promise<string[]> {
   const found = await findDefinition(folders, DEMO);
   if (found !== undefined) return found.members.filter(({ role }) => role === 'data').map(({ directory }) => directory);
   const data = userFolder('XDG_DATA_HOME', '.local/share');

@@ -52,7 +52,7 @@ function wordAfter(words: readonly string[], flag: string): string | undefined {
 }
 
 /** Returns the key that a unit or a drop-in gives to the pool. */
-export function keyIn(unit: string, pool: string): UnitKey {
+export function parseUnitKey(unit: string, pool: string): UnitKey {
   const name = credentialName(pool);
   const words = valuesOf(unit, 'ExecStart=').flatMap(wordsOf);
   const file = wordAfter(words, '--key-file') ?? valuesOf(unit, `LoadCredential=${name}:`).at(-1);
@@ -75,7 +75,7 @@ export async function readInstalled(folder: string, pool: string): Promise<Insta
     command: words.slice(0, Math.max(1, verbAt)),
     mountpoint: lastOperand === pool ? undefined : lastOperand,
     mountOptions: wordAfter(words, '-o') ?? '',
-    key: keyIn(service, pool),
+    key: parseUnitKey(service, pool),
     scrub: valuesOf(timer ?? '', 'OnCalendar=').at(-1) ?? 'daemon',
     wants: valuesOf(service, 'Wants='),
     variables: assignments.map((each) => each.replace(/=.*/s, '')),

@@ -19,13 +19,13 @@ import { poolStatus } from '../../../admin/client/pool-status.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
 import { isKnownMountOption, mountOptionWarnings, splitMountOptions } from '../../../pool/config/mount-options.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
-import { mountsAt } from '../../../frontend/fuse/mount-table.js';
+import { listMountsAtPath } from '../../../frontend/fuse/mount-table.js';
 import { mayMount } from '../../../frontend/fuse/stale-mount.js';
 import { command } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { append } from '../../shared/parameters.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
-import { poolsAt } from '../../shared/pool-arguments.js';
+import { findPoolsAtPath } from '../../shared/pool-arguments.js';
 import { mountPool } from './mount.js';
 import { runProgram, readText } from './system.js';
 import { unmountPool } from './unmount.js';
@@ -39,7 +39,7 @@ const MOUNT_ONLY_OPTION =
 /** The options that the kernel can change on an existing mount. */
 const REMOUNTABLE = /^(ro|rw|(no)?(exec|atime|suid|dev))$/;
 
-async function asMountProgram({ output }: Context, work: () => Promise<void>): Promise<void> {
+async function asMountProgram({ output }: CommandContext, work: () => Promise<void>): Promise<void> {
   try {
     await work();
   } catch (error) {
@@ -50,7 +50,7 @@ async function asMountProgram({ output }: Context, work: () => Promise<void>): P
 }
 
 /** mount(8) turns the pool's name into a path if its working directory contains a file of that name. */
-async function poolOf({ folders }: Context, source: string): Promise<string> {
+async function poolOf({ folders }: CommandContext, source: string): Promise<string> {
   if (!source.includes('/')) return source;
   const last = basename(source);
   const pools = await definedPools(folders);
@@ -62,7 +62,7 @@ async function poolOf({ folders }: Context, source: string): Promise<string> {
  * are ignored.
  */
 async function remount(
-  { folders, output }: Context,
+  { folders, output }: CommandContext,
   pool: string,
   directory: string,
   names: readonly string[],
@@ -78,17 +78,17 @@ async function remount(
   }
   output.warnings(mountOptionWarnings(names.filter(isKnownMountOption), { root: mayMount(), byMount8: true }));
   // A remount clears every flag that is not listed.
-  const mounts = await mountsAt(directory);
+  const mounts = await listMountsAtPath(directory);
   const flags = mounts.at(-1)?.flags.split(',');
   const kept = ['nosuid', 'nodev'].filter((flag) => flags === undefined || flags.includes(flag));
   const options = ['remount', ...kept, ...changed].join(',');
   await runProgram('mount', ['-i', '--options-mode', 'ignore', '-o', options, resolve(directory)]);
 }
 
-async function helpUnmount(context: Context, directory: string, lazy: boolean): Promise<void> {
+async function helpUnmount(context: CommandContext, directory: string, lazy: boolean): Promise<void> {
   const physical = await pathResolver();
   const { path } = await physical(directory);
-  const [definition] = await poolsAt(context.folders, path);
+  const [definition] = await findPoolsAtPath(context.folders, path);
   if (definition !== undefined) return unmountPool(context, definition, lazy);
   // The pool is another user's, or is defined elsewhere. Its daemon notices the unmount by itself.
   const flags = lazy ? ['-i', '-l'] : ['-i'];

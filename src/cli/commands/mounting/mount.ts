@@ -7,7 +7,7 @@ import { join, resolve, sep } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError, asOperatingError, ignoreFailure, isErrno } from '../../../base/errors.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import {
   mountOptionNames,
@@ -17,15 +17,15 @@ import {
 } from '../../../pool/config/mount-options.js';
 import { readDefinition, definedPools, definitionPath, findDefinition } from '../../../pool/config/pool-definition.js';
 import { BINDINGS } from '../../../frontend/api/mount.js';
-import { mountsAt, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { listMountsAtPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount } from '../../../frontend/fuse/stale-mount.js';
 import { findBindMountBelow, holdsFiles } from '../../../frontend/fuse/stray-files.js';
 import { becomeDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
-import { serviceManagerOf } from '../../../pool/process/service-manager.js';
-import { takeoverOf } from '../../../pool/process/takeover.js';
+import { findServiceManager } from '../../../pool/process/service-manager.js';
+import { findTakeover } from '../../../pool/process/takeover.js';
 import { unlockPool, unlockService } from '../../keys/unlock-pool.js';
 import { command } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { present } from '../../shared/values.js';
@@ -97,7 +97,7 @@ Example:
 });
 
 const isService = (foreground = false): boolean =>
-  foreground && serviceManagerOf(process.env, process.pid) !== undefined;
+  foreground && findServiceManager(process.env, process.pid) !== undefined;
 
 interface CheckedMount {
   readonly folders: Folders;
@@ -116,7 +116,7 @@ function optionWarnings(lists: readonly string[]): string[] {
  * pool.
  */
 export async function checkMount(
-  context: Context,
+  context: CommandContext,
   pool: string,
   mountpoint: string,
   optionLists: readonly string[],
@@ -132,7 +132,7 @@ export async function checkMount(
   const physical = await pathResolver();
   const { path: target } = await physical(resolve(mountpoint));
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
-  if (takeoverOf(process.env, process.pid) === undefined) {
+  if (findTakeover(process.env, process.pid) === undefined) {
     if (definition.cluster === undefined) await refuseMountedPool(folders, definition, { staysOpen: true });
     const mountsAtBoot = asService || (await isMountedByFstab(pool, target));
     await checkMountpoint(target, nonEmpty).catch(async (error: unknown) => {
@@ -156,7 +156,7 @@ export async function checkMount(
  * usable.
  */
 export async function mountPool(
-  context: Context,
+  context: CommandContext,
   name: string,
   mountpoint: string,
   optionLists: readonly string[],
@@ -226,7 +226,7 @@ async function refuseBoundDirectories(path: string): Promise<void> {
  */
 async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   if (await isStaleMount(path)) return;
-  const mounts = await mountsAt(path);
+  const mounts = await listMountsAtPath(path);
   const mounted = mounts.at(-1);
   if (mounted !== undefined) {
     throw new OperatingError('EBUSY', `another file system is already mounted here (${mounted.type})`, {
@@ -248,7 +248,7 @@ async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
       throw new OperatingError('ENOENT', 'the mount point does not exist', {
         path,
-        hint: `Create it first: mkdir -p ${shellWord(path)}`,
+        hint: `Create it first: mkdir -p ${shellWordForMessage(path)}`,
       });
     }
     throw asOperatingError(error, { path });

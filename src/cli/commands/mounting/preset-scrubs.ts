@@ -4,11 +4,11 @@
  */
 import { asOperatingError } from '../../../base/errors.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
-import type { Context } from '../../shared/context.js';
-import { withPool, type Work } from '../../shared/with-pool.js';
+import type { CommandContext } from '../../shared/context.js';
+import { withPool, type PoolWork } from '../../shared/with-pool.js';
 
 /** Turns off the scrubs that the pool's preset interval starts. It warns if the daemon may go on scrubbing. */
-export async function endPresetScrubs(context: Context, pool: string): Promise<void> {
+export async function endPresetScrubs(context: CommandContext, pool: string): Promise<void> {
   const { folders, output } = context;
   const { settings, synced, cluster } = await readDefinition(folders, pool);
   // A pool gets its first settings when it is first opened.
@@ -21,7 +21,7 @@ export async function endPresetScrubs(context: Context, pool: string): Promise<v
     return;
   }
 
-  const work: Work<void> = async (client) => {
+  const work: PoolWork<void> = async (client) => {
     const { days, is_preset: isPreset } = await client.request({ verb: 'scrub-schedule' });
     if (isPreset === true) {
       await client.request({ verb: 'scrub-schedule', days: 0 });

@@ -4,9 +4,9 @@ import { recordStrayFiles } from '../../../admin/client/crash-report.js';
 import { asOperatingError, ignoreFailure, orElse, type ErrnoName } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { belowMounts } from '../../../base/native/native-fuse.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import { isMountpointLocked, lockMountpoint, unlockMountpoint } from '../../../frontend/fuse/mountpoint-lock.js';
-import { mountsAt } from '../../../frontend/fuse/mount-table.js';
+import { listMountsAtPath } from '../../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount, MOUNT_TYPE } from '../../../frontend/fuse/stale-mount.js';
 import {
   findBindMountBelow,
@@ -16,11 +16,11 @@ import {
   type StrayFiles,
 } from '../../../frontend/fuse/stray-files.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
-import { fstabLinesOf } from '../../../pool/config/fstab.js';
+import { readFstabLines } from '../../../pool/config/fstab.js';
 import type { PoolIdentity } from '../../../pool/config/folders.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
 import { unitFolder } from '../../../pool/config/units.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { readInstalled } from './installed-units.js';
 
 const REMEDIES: Partial<Record<ErrnoName, string>> = {
@@ -31,7 +31,7 @@ const REMEDIES: Partial<Record<ErrnoName, string>> = {
 /** Returns whether fstab(5) mounts the pool, or any pool if none is given, at this path during the boot. */
 export async function isMountedByFstab(pool: string | undefined, path: string): Promise<boolean> {
   const physical = await pathResolver();
-  for (const { mountpoint, options } of await fstabLinesOf(pool)) {
+  for (const { mountpoint, options } of await readFstabLines(pool)) {
     const listed = await physical(mountpoint);
     if (listed.path === path && !options.includes('noauto')) return true;
   }
@@ -42,7 +42,7 @@ export async function isMountedByFstab(pool: string | undefined, path: string): 
  * Sets the lock, or warns. A pool is more useful with an open mount point than without a mount.
  * @param keepsContent the operator has asked to mount over the directory's entries
  */
-async function lockOrWarn({ output }: Context, path: string, keepsContent: boolean): Promise<void> {
+async function lockOrWarn({ output }: CommandContext, path: string, keepsContent: boolean): Promise<void> {
   try {
     await lockMountpoint(path);
   } catch (thrown) {
@@ -67,7 +67,7 @@ async function emptyMountpoint(path: string): Promise<StrayFiles | undefined> {
   };
   // The source of a bind mount must stay. The lock then reports that the directory is not empty.
   if ((await findBindMountBelow(path)) !== undefined) return undefined;
-  const isCovered = (await mountsAt(path)).length > 0;
+  const isCovered = (await listMountsAtPath(path)).length > 0;
   // Only root can look below a mount.
   return isCovered ? belowMounts(path, empty).catch(ignoreFailure) : empty(path);
 }
@@ -77,7 +77,7 @@ async function emptyMountpoint(path: string): Promise<StrayFiles | undefined> {
  * @param keepsContent the operator has asked to mount over it
  */
 export async function reserveMountpoint(
-  context: Context,
+  context: CommandContext,
   pool: PoolIdentity,
   path: string,
   keepsContent: boolean,
@@ -96,14 +96,14 @@ export async function reserveMountpoint(
  * the service will refuse it.
  */
 export async function reserveForService(
-  context: Context,
+  context: CommandContext,
   pool: string,
   mountpoint: string,
   keepsContent: boolean,
 ): Promise<void> {
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
-  const mounted = (await mountsAt(path)).at(-1);
+  const mounted = (await listMountsAtPath(path)).at(-1);
   if (mounted !== undefined && (mounted.type !== MOUNT_TYPE || mounted.source !== pool)) return;
   const hasFiles = mounted === undefined ? await holdsFiles(path).catch(orElse(true)) : false;
   if (hasFiles && !keepsContent) return;
@@ -111,7 +111,7 @@ export async function reserveForService(
 }
 
 /** Returns whether a line in fstab or an installed service mounts any pool at this path. */
-async function isUsedAtBoot({ folders }: Context, path: string): Promise<boolean> {
+async function isUsedAtBoot({ folders }: CommandContext, path: string): Promise<boolean> {
   if (await isMountedByFstab(undefined, path)) return true;
   const physical = await pathResolver();
   for (const pool of await definedPools(folders)) {
@@ -124,21 +124,21 @@ async function isUsedAtBoot({ folders }: Context, path: string): Promise<boolean
 }
 
 /** Sets the lock that a user could not set while a mount covered the directory. */
-export async function lockAfterUnmount(context: Context, path: string): Promise<void> {
-  const isCovered = (await mountsAt(path)).length > 0;
+export async function lockAfterUnmount(context: CommandContext, path: string): Promise<void> {
+  const isCovered = (await listMountsAtPath(path)).length > 0;
   if (mayMount() || isCovered || !(await isUsedAtBoot(context, path))) return;
   await lockOrWarn(context, path, true);
 }
 
 /** Unlocks the mount point of a service or a pool that is gone, unless a pool still belongs there. */
-export async function releaseMountpoint(context: Context, mountpoint: string): Promise<void> {
+export async function releaseMountpoint(context: CommandContext, mountpoint: string): Promise<void> {
   const { output } = context;
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
-  const isMounted = (await mountsAt(path)).some(({ type }) => type === MOUNT_TYPE);
+  const isMounted = (await listMountsAtPath(path)).some(({ type }) => type === MOUNT_TYPE);
   if (isMounted || (await isUsedAtBoot(context, path))) {
     if ((await isMountpointLocked(path)) === false) return;
-    const command = `${mayMount() ? 'chattr -i' : 'chmod +x'} ${shellWord(path)}`;
+    const command = `${mayMount() ? 'chattr -i' : 'chmod +x'} ${shellWordForMessage(path)}`;
     output.note(`${path} stays locked against writes, because it is still used. Once it is not, run: ${command}`);
     return;
   }

@@ -4,12 +4,12 @@ import type { StatusReport } from '../../../admin/monitoring/api/status-report.j
 import { ignoreFailure, orElse, refuse } from '../../../base/errors.js';
 import { packageRoot } from '../../../base/package-root.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
-import { mountsAt, mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { listMountsAtPath, findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import { parseMountOptions } from '../../../pool/config/mount-options.js';
 import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { present } from '../../shared/values.js';
@@ -86,7 +86,7 @@ async function mountDifference(
   if (mountpoint === undefined) return status?.mountpoint ? `is still mounted at ${status.mountpoint}` : undefined;
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
-  const mount = (await mountsAt(path)).at(-1);
+  const mount = (await listMountsAtPath(path)).at(-1);
   if (mount?.source !== pool) return `is not mounted at ${mountpoint}`;
 
   const wanted = parseMountOptions([mountOptions]);
@@ -110,7 +110,11 @@ async function mountDifference(
 }
 
 /** @throws OperatingError if the pool does not run as the units say afterwards */
-export async function enableService(context: Context, options: UnitOptions, units: readonly string[]): Promise<void> {
+export async function enableService(
+  context: CommandContext,
+  options: UnitOptions,
+  units: readonly string[],
+): Promise<void> {
   if (!(await isManaged())) {
     refuse(
       'ENOTCONN',
@@ -176,7 +180,11 @@ export async function scheduleRetry(pool: string, environment: NodeJS.ProcessEnv
 }
 
 /** A service that does not wait for a disk may start without it at the next boot. */
-export async function warnOfUnawaitedDisk({ output, remote }: Context, pool: string, disk: string): Promise<void> {
+export async function warnOfUnawaitedDisk(
+  { output, remote }: CommandContext,
+  pool: string,
+  disk: string,
+): Promise<void> {
   if (remote !== undefined) return;
   const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreFailure);
   if (installed === undefined) return;
@@ -189,6 +197,6 @@ async function unitOfDisk(disk: string): Promise<string | undefined> {
   if (isStoreAddress(disk)) return 'network-online.target';
   const physical = await pathResolver();
   const { path } = await physical(disk);
-  const mountpoint = mountOf(await mountTable(), path)?.mountpoint ?? '/';
+  const mountpoint = findMountOfPath(await mountTable(), path)?.mountpoint ?? '/';
   return mountpoint === '/' ? undefined : mountUnitName(mountpoint);
 }

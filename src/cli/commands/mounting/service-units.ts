@@ -65,7 +65,7 @@ export interface Unit {
 }
 
 /** Returns all units of a pool, with the pool's service first. */
-export function unitsOf(options: UnitOptions): Unit[] {
+export function buildUnits(options: UnitOptions): Unit[] {
   const { service, scrub, timer } = unitNames(options.pool);
   return [
     { name: service, text: serviceText(options) },

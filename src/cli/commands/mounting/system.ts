@@ -65,7 +65,7 @@ export function fstabEntries(text: string): Map<string, readonly string[]> {
  * If a disk's path has no mount point, its own directory is returned, because another program may mount something
  * there.
  */
-export function mountsToWaitFor(
+export function listRequiredMounts(
   disks: readonly PhysicalPath[],
   mounted: ReadonlySet<string>,
   fstab: ReadonlyMap<string, unknown>,

@@ -8,7 +8,7 @@ import { systemClock } from '../../../base/async/clock.js';
 import { crashOnBug, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
-import { printable, shellWord } from '../../../base/printable.js';
+import { printable, shellWordForMessage } from '../../../base/printable.js';
 import { checkCalendar, shortestGapDays } from '../../../base/values/calendar.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import { connectionVariables, secretVariables } from '../../../pool/config/connection-variables.js';
@@ -21,22 +21,22 @@ import {
   type PoolDefinition,
 } from '../../../pool/config/pool-definition.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
-import { mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
+import { mountTable, findMountOfPath } from '../../../frontend/fuse/mount-table.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { noun, command } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
 import { pathResolver, type PhysicalPath } from '../../../frontend/fuse/physical-path.js';
 import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
-import { unitKeyOf } from './boot-keys.js';
+import { chooseUnitKey } from './boot-keys.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { keptMountOptions, readInstalled, type Installed } from './installed-units.js';
 import { endPresetScrubs } from './preset-scrubs.js';
 import { releaseMountpoint, reserveForService } from './reserve-mountpoint.js';
 import { checkRunningService, enableService, LINGER_WARNING, scope, systemctl } from './service-control.js';
-import { unitsOf, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
-import { replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText } from './system.js';
+import { buildUnits, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
+import { replaceFile, listRequiredMounts, ownCommand, fstabEntries, readText } from './system.js';
 
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
@@ -96,7 +96,7 @@ Example:
     if (installed !== undefined) warnOfDropped(context, installed, options);
     const { service, timer } = unitNames(pool);
     const hasTimer = !isNoTimer(options.scrubCalendar);
-    const units = unitsOf(options)
+    const units = buildUnits(options)
       .filter(({ name }) => hasTimer || name !== timer)
       .map(({ name, text }) => ({ path: join(folder, name), text }));
     const result = { pool, mountpoint: options.mountpoint ?? null, units };
@@ -175,7 +175,7 @@ interface Choices {
 
 /** Takes what was not given from the installed units (I20). A key file goes into the context. */
 async function withKept(
-  context: Context,
+  context: CommandContext,
   pool: string,
   installed: Installed,
   given: Choices & { readonly isMounted: boolean },
@@ -186,9 +186,9 @@ async function withKept(
   const options = given.isMounted ? keptMountOptions(installed.mountOptions, given.options) : [];
   const kept = present(
     options.length > 0 && `-o ${options.join(',')}`,
-    key.file !== undefined && `--key-file ${shellWord(key.file)}`,
-    key.credential !== undefined && `--credential ${shellWord(key.credential)}`,
-    given.scrub === undefined && `--scrub ${shellWord(installed.scrub)}`,
+    key.file !== undefined && `--key-file ${shellWordForMessage(key.file)}`,
+    key.credential !== undefined && `--credential ${shellWordForMessage(key.credential)}`,
+    given.scrub === undefined && `--scrub ${shellWordForMessage(installed.scrub)}`,
   );
   if (kept.length > 0) context.output.note(`These options of the installed units stay: ${kept.join(' ')}`);
   context.keyFile ??= key.file;
@@ -199,7 +199,11 @@ async function withKept(
   };
 }
 
-function warnOfDropped({ output }: Context, installed: Installed, { mountOptions, environment }: UnitOptions): void {
+function warnOfDropped(
+  { output }: CommandContext,
+  installed: Installed,
+  { mountOptions, environment }: UnitOptions,
+): void {
   const remaining = splitMountOptions([mountOptions]);
   const options = splitMountOptions([installed.mountOptions]).filter((option) => !remaining.includes(option));
   if (options.length > 0) output.warning(`the service loses these mount options: ${options.join(', ')}.`);
@@ -210,7 +214,7 @@ function warnOfDropped({ output }: Context, installed: Installed, { mountOptions
 }
 
 /** Returns the environment of the units. Keys stay out, because every user can read a unit. */
-function unitEnvironment({ output }: Context, hasStores: boolean): Record<string, string> {
+function unitEnvironment({ output }: CommandContext, hasStores: boolean): Record<string, string> {
   const { env } = process;
   if (hasStores && env.AWS_SECRET_ACCESS_KEY) {
     output.warning(
@@ -233,12 +237,12 @@ function unitEnvironment({ output }: Context, hasStores: boolean): Record<string
   return { ...folders, ...connectionVariables(env) };
 }
 
-function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: boolean): void {
+function warnOfOptions({ output }: CommandContext, lists: readonly string[], byMount8: boolean): void {
   output.warnings(mountOptionWarnings(lists, { root: ownUid() === 0 || byMount8, byMount8 }));
 }
 
 export async function unitOptions(
-  context: Context,
+  context: CommandContext,
   pool: string,
   mountpoint: string | undefined,
   { options: optionLists, scrub: scrubCalendar = 'monthly', credential }: Choices,
@@ -248,7 +252,7 @@ export async function unitOptions(
   const physical = await pathResolver();
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
-  const key = await unitKeyOf(context, definition, credential);
+  const key = await chooseUnitKey(context, definition, credential);
   const places = definition.members.map(({ directory }) => directory);
   const stores = places.some(isStoreAddress);
   const disks = await Promise.all(places.filter((place) => !isStoreAddress(place)).map(physical));
@@ -258,7 +262,9 @@ export async function unitOptions(
   // The file system of the key is wanted like those of the disks.
   const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
   const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
-  const keyMounts = mountsToWaitFor(keyPlaces, mounted, listed).filter((path) => mounted.has(path) || listed.has(path));
+  const keyMounts = listRequiredMounts(keyPlaces, mounted, listed).filter(
+    (path) => mounted.has(path) || listed.has(path),
+  );
   const real = async (path: string): Promise<string> => {
     const resolved = await physical(path);
     return resolved.path;
@@ -277,12 +283,12 @@ export async function unitOptions(
     mountOptions: splitMountOptions(optionLists)
       .filter((option) => parseMountOptions([option]).keyFile === undefined)
       .join(','),
-    diskMounts: [...new Set([...mountsToWaitFor(disks, mounted, listed), ...keyMounts])],
+    diskMounts: [...new Set([...listRequiredMounts(disks, mounted, listed), ...keyMounts])],
     folders: [folders.config, folders.state, ...behindLinks],
     command: ownCommand(),
     environment: unitEnvironment(context, stores),
     stores,
-    onNfs: neededPaths.some((path) => mountOf(table, path)?.type.startsWith('nfs')),
+    onNfs: neededPaths.some((path) => findMountOfPath(table, path)?.type.startsWith('nfs')),
     partitions: await partitionPools(folders, definition, mountpoint),
     scrubCalendar: scrubCalendar.trim(),
     scrubDays,
@@ -339,14 +345,14 @@ async function checkDirectory(path: string): Promise<void> {
     crashOnBug(error);
     throw new OperatingError('ENOENT', 'the mount point does not exist', {
       path,
-      hint: `Create it first: mkdir -p ${shellWord(path)}`,
+      hint: `Create it first: mkdir -p ${shellWordForMessage(path)}`,
       cause: error,
     });
   });
   if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path });
 }
 
-async function uninstall(context: Context, name: string, unitDir: string | undefined): Promise<void> {
+async function uninstall(context: CommandContext, name: string, unitDir: string | undefined): Promise<void> {
   const { output } = context;
   checkPoolName(name);
   const folder = unitFolder(unitDir);

@@ -12,7 +12,7 @@ import { ControlClient, reachDaemon } from '../../../admin/socket/control-client
 import { systemClock } from '../../../base/async/clock.js';
 import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { daemonPaths } from '../../../pool/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
@@ -20,7 +20,7 @@ import { mountTable } from '../../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE, cleanStaleMount } from '../../../frontend/fuse/stale-mount.js';
 import { daemonCommand } from '../../../pool/process/launch.js';
 import { command } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { present } from '../../shared/values.js';
@@ -56,7 +56,7 @@ export const unmount = command(
 });
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
-export function unmountPool(context: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
+export function unmountPool(context: CommandContext, definition: PoolDefinition, lazy: boolean): Promise<void> {
   const { name, cluster } = definition;
   return cluster === undefined
     ? stopDaemon(context, definition, lazy)
@@ -64,7 +64,11 @@ export function unmountPool(context: Context, definition: PoolDefinition, lazy: 
 }
 
 /** Stops the daemon that answers on the pool's socket. In a cluster, that is the node. */
-async function stopDaemon({ folders, output }: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
+async function stopDaemon(
+  { folders, output }: CommandContext,
+  definition: PoolDefinition,
+  lazy: boolean,
+): Promise<void> {
   const { name: pool, lastMountpoint } = definition;
   const client = await reachDaemon(folders, definition);
   if (client === undefined) {
@@ -139,7 +143,7 @@ function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }
  * to sync.
  */
 async function unmountOnNode(
-  { folders, output }: Context,
+  { folders, output }: CommandContext,
   pool: string,
   cluster: string,
   lazy: boolean,
@@ -180,7 +184,7 @@ three seconds to finish.`,
 ).action(async ({ folders, output, pool }) => {
   const definition = await readDefinition(folders, pool);
   const { socket, log } = await daemonPaths(folders, definition);
-  const mount = `mount ${pool} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}`;
+  const mount = `mount ${pool} ${shellWordForMessage(definition.lastMountpoint ?? 'MOUNTPOINT')}`;
   const startMs = systemClock.monotonicMs();
   const mountsBefore = await mountIds(pool);
   const { pid, served } = await withDaemon(folders, definition, async (client) => {

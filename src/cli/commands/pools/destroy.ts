@@ -11,7 +11,7 @@ import { orElse, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { resolvePlace } from '../../../data/disk/places.js';
-import { fstabLinesOf } from '../../../pool/config/fstab.js';
+import { readFstabLines } from '../../../pool/config/fstab.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { beginAction } from '../../shared/audited.js';
@@ -134,7 +134,7 @@ async function bootEntries(name: string): Promise<BootEntries> {
   for (const path of Object.values(unitNames(name)).map((unit) => join(unitFolder(undefined), unit))) {
     if (await exists(path)) units.push(path);
   }
-  const lines = await fstabLinesOf(name);
+  const lines = await readFstabLines(name);
   return { units, fstab_lines: lines.map(({ number }) => number) };
 }
 

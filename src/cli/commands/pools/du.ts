@@ -1,8 +1,8 @@
 /** `ostraka du`: shows which entries of a directory take the space, now and in history. */
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import { SPACE_LIST_MAX } from '../../../admin/limits.js';
-import type { EntrySpaceReport, SpaceReport, SpaceTotals } from '../../../admin/snapshots/history.js';
+import type { EntrySpaceReport, PathSpaceReport, PathSpaceTotals } from '../../../admin/snapshots/history.js';
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -11,7 +11,7 @@ import { forPartitions } from '../../shared/each-partition.js';
 import type { Cell, Output } from '../../shared/output.js';
 import { poolPath } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
-import { historyNames, parseLimit } from './snapshot-paths.js';
+import { historyNames, parseCountLimit } from './snapshot-paths.js';
 
 /** The entries that are listed unless the user asks for another number. */
 const DEFAULT_ENTRIES = 50;
@@ -23,7 +23,7 @@ export const du = remoteCommand('du', 'show the live data and the history of eac
     '[PATH]': poolPath("the directory; the default is the pool's root"),
     '--limit <NUMBER>': {
       about: `list this many entries, and add up the rest; the default is ${DEFAULT_ENTRIES}`,
-      parse: (text: string, option: string) => parseLimit(text, option, SPACE_LIST_MAX),
+      parse: (text: string, option: string) => parseCountLimit(text, option, SPACE_LIST_MAX),
     },
   },
   help: `
@@ -53,11 +53,11 @@ free the history that it has, use "ostraka snapshot purge".`,
 
 async function count(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   request: { readonly verb: 'du'; readonly path: string[]; readonly limit: number },
-): Promise<{ entries: EntrySpaceReport[]; totals: SpaceTotals }> {
+): Promise<{ entries: EntrySpaceReport[]; totals: PathSpaceTotals }> {
   const entries: EntrySpaceReport[] = [];
-  let totals: SpaceTotals | undefined;
+  let totals: PathSpaceTotals | undefined;
   for await (const { items, state, done } of taskPages(client, request)) {
     entries.push(...items);
     totals = state.result ?? undefined;
@@ -66,7 +66,7 @@ async function count(
   return { entries, totals: must(totals, 'the last page has the totals') };
 }
 
-function row(name: string, space: SpaceReport, note = ''): Cell[] {
+function row(name: string, space: PathSpaceReport, note = ''): Cell[] {
   return [name, formatBytes(space.live_bytes), formatBytes(space.history_bytes), space.files, note];
 }
 
@@ -80,7 +80,7 @@ function entryRow(top: string, entry: EntrySpaceReport): Cell[] {
   return row(path, entry, notes.join(', '));
 }
 
-function rowsOf(entries: readonly EntrySpaceReport[], { path, total, rest, unnamed }: SpaceTotals): Cell[][] {
+function rowsOf(entries: readonly EntrySpaceReport[], { path, total, rest, unnamed }: PathSpaceTotals): Cell[][] {
   const rows = entries.map((entry) => entryRow(path, entry));
   if (rest.entries > 0) rows.push(row(`(${rest.entries} more)`, rest));
   if (unnamed !== null && unnamed.live_bytes + unnamed.history_bytes > 0) {

@@ -3,9 +3,9 @@
  * the new slot, and only then contacts or starts the daemon. A wrong key therefore changes nothing.
  */
 import type { Command } from 'commander';
-import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../keys/unlock.js';
+import { readEncryptedDisks, collectSlotLists, openKeySlots, type Unlocked } from '../../keys/unlock.js';
 import type { SlotAction } from '../../../admin/encryption/operations.js';
-import type { AnswerOf, Client } from '../../../admin/operations.js';
+import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import {
@@ -38,15 +38,15 @@ import {
   isTyped,
   readNewSecret,
   pathToRemember,
-  placesOf,
+  listPoolPlaces,
   printRecoveryKey,
 } from '../../keys/read-secret.js';
 import { recordSuccess } from '../../shared/audited.js';
-import { noun, command, type Session } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import { noun, command, type CommandSession } from '../../shared/command.js';
+import type { CommandContext } from '../../shared/context.js';
 import { POOL } from '../../shared/parameters.js';
 import { STANDARD_INPUT } from '../../input/saved-file.js';
-import type { Work } from '../../shared/with-pool.js';
+import type { PoolWork } from '../../shared/with-pool.js';
 import { warnOfBootKeys } from '../mounting/boot-keys.js';
 
 const CIPHER = 'aes-256-gcm';
@@ -124,7 +124,7 @@ works whether or not the pool is mounted, and rewrites no data.`,
     const keyFile = await pathToRemember(context.keyFile);
     // The path is stored only once that file has unlocked the pool.
     const { definition } = await begin(context);
-    await checkKeyFilePlace(context, keyFile, placesOf(definition));
+    await checkKeyFilePlace(context, keyFile, listPoolPlaces(definition));
     await changeDefinition(folders, pool, (known) => ({ ...known, encryption: { keyFile } }));
     await recordSuccess(context, pool, 'encryption-remember-key-file', { keyFile });
     output.line(`Commands now unlock pool "${pool}" with ${keyFile}.`);
@@ -180,7 +180,7 @@ function stateOf(superblock: Superblock | undefined, newest: KeySlotList | undef
 }
 
 /** Shows the key slots in the superblocks. It needs no key, and therefore cannot authenticate them. */
-async function showEncryption({ folders, output }: Context, name: string): Promise<void> {
+async function showEncryption({ folders, output }: CommandContext, name: string): Promise<void> {
   const definition = await readDefinition(folders, name);
   if (definition.encryption === undefined) {
     output.line(`Pool "${name}" is not encrypted.`);
@@ -190,7 +190,7 @@ async function showEncryption({ folders, output }: Context, name: string): Promi
 
   const { keyFile = null } = definition.encryption;
   const superblocks = await readEncryptedDisks(folders, definition);
-  const newest = slotListsOf(superblocks).sort(compareSlotLists).at(-1);
+  const newest = collectSlotLists(superblocks).sort(compareSlotLists).at(-1);
   const slots = newest?.slots ?? [];
   // The key slots of a cluster are those in etcd, and its stores are not read.
   const wasRead = (id: string): boolean => superblocks.some(({ diskId }) => diskId === id);
@@ -224,12 +224,12 @@ async function showEncryption({ folders, output }: Context, name: string): Promi
 
 /** An unlocked pool, with the slots that were in force at that time. */
 interface Keyring extends Unlocked {
-  readonly context: Session;
+  readonly context: CommandSession;
   readonly definition: PoolDefinition;
   readonly list: KeySlotList;
 }
 
-async function readEncrypted({ folders }: Context, name: string): Promise<PoolDefinition> {
+async function readEncrypted({ folders }: CommandContext, name: string): Promise<PoolDefinition> {
   const definition = await readDefinition(folders, name);
   if (definition.encryption !== undefined) return definition;
   throw new OperatingError('EINVAL', `pool "${name}" is not encrypted`, {
@@ -238,9 +238,9 @@ async function readEncrypted({ folders }: Context, name: string): Promise<PoolDe
 }
 
 /** @param selectsSlot the key also selects the slot to remove, so a remembered key file must not stand in for it */
-async function begin(context: Session, selectsSlot = false): Promise<Keyring> {
+async function begin(context: CommandSession, selectsSlot = false): Promise<Keyring> {
   const definition = await readEncrypted(context, context.pool);
-  const lists = slotListsOf(await readEncryptedDisks(context.folders, definition));
+  const lists = collectSlotLists(await readEncryptedDisks(context.folders, definition));
   const unlocked = await unlockSlots(context, selectsSlot ? { ...definition, encryption: {} } : definition, lists);
   return {
     ...unlocked,
@@ -268,13 +268,13 @@ function newSlot({ keys, definition, list }: Keyring, key: Omit<NewSlot, 'number
 /** A key in two slots would still work after one of them was removed, so a key that the pool has is refused. */
 async function readNewSlot(keyring: Keyring, file: string | undefined): Promise<KeySlot> {
   const { context, definition, list } = keyring;
-  const key = await readNewSecret(context, file, '--new-key-file', placesOf(definition));
-  const existing = await unlock(definition, [list], key.secret).catch(ignoreCodes('EACCES'));
+  const key = await readNewSecret(context, file, '--new-key-file', listPoolPlaces(definition));
+  const existing = await openKeySlots(definition, [list], key.secret).catch(ignoreCodes('EACCES'));
   if (existing === undefined) return newSlot(keyring, key);
   return refuse('EEXIST', `the new key is already in slot ${existing.slot.number}`, 'Nothing was changed.');
 }
 
-function refuseTwoInputs(context: Context, newKeyFile: string | undefined): void {
+function refuseTwoInputs(context: CommandContext, newKeyFile: string | undefined): void {
   if (context.keyFile === STANDARD_INPUT && newKeyFile === STANDARD_INPUT && !isTyped(context, STANDARD_INPUT)) {
     refuse('EINVAL', 'only one of the two keys can come from standard input', 'Give a file for the other.');
   }
@@ -283,7 +283,7 @@ function refuseTwoInputs(context: Context, newKeyFile: string | undefined): void
 /** Asks the daemon to replace the slots `from` with `to`, unless another command has changed them. */
 async function send(
   { keys, list }: Keyring,
-  client: Client,
+  client: DaemonClient,
   action: SlotAction,
   from: readonly KeySlot[],
   to: readonly KeySlot[],
@@ -304,7 +304,7 @@ async function send(
 }
 
 function warnOfOutdated(
-  { output }: Context,
+  { output }: CommandContext,
   { outdated_disks: disks, removed_slots: removed }: AnswerOf<'encryption-change'>,
 ): void {
   if (disks.length === 0) return;
@@ -356,7 +356,7 @@ function slotToReplace({ slot, list }: Keyring): KeySlot | undefined {
 }
 
 /** The old recovery key is removed only after the new one works and has been printed. */
-async function replaceRecoveryKey({ context, output, pool: name }: Session): Promise<void> {
+async function replaceRecoveryKey({ context, output, pool: name }: CommandSession): Promise<void> {
   const action = 'replace-recovery-key';
   const keyring = await begin(context);
   const { slots } = keyring.list;
@@ -368,7 +368,7 @@ async function replaceRecoveryKey({ context, output, pool: name }: Session): Pro
   const slot = await newSlot(keyring, { kind: 'recovery', secret: new Secret(recoveryKey) });
   const old = slots.filter(({ kind }) => kind === 'recovery');
   const both = [...slots, slot];
-  const work: Work<void> = async (client) => {
+  const work: PoolWork<void> = async (client) => {
     const added = await send(keyring, client, action, slots, both);
     output.line(`The new recovery key of pool "${name}" is in slot ${slot.number}.`);
     printRecoveryKey(output, recoveryKey);

@@ -2,7 +2,7 @@
  * `ostraka init` and `import`: create a pool from empty directories, or register an existing one from what is on its
  * disks.
  */
-import { slotListsOf } from '../../keys/unlock.js';
+import { collectSlotLists } from '../../keys/unlock.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
 import { systemRandom } from '../../../base/async/clock.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
@@ -20,12 +20,12 @@ import {
   REMEMBER_HELP,
   pathToRemember,
   firstSecrets,
-  placesOf,
+  listPoolPlaces,
   printRecoveryKey,
 } from '../../keys/read-secret.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
-import type { Work } from '../../shared/with-pool.js';
+import type { PoolWork } from '../../shared/with-pool.js';
 import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
 
 export const init = command('init', 'create a pool from empty directories, each on its own disk', {
@@ -83,7 +83,7 @@ Example:
   if (keys !== undefined) context.unlocked = { poolId: definition.poolId, keys };
   await recordSuccess(context, name, 'init', {
     code: definition.code,
-    directories: placesOf(definition).directories,
+    directories: listPoolPlaces(definition).directories,
   });
 
   output.warnings(warnings);
@@ -96,7 +96,7 @@ Example:
   output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
   if (keys !== undefined) printRecoveryKey(output, recoveryKey);
 
-  const assignGroups: Work<void> = async (client) => {
+  const assignGroups: PoolWork<void> = async (client) => {
     for (const [group, numbers] of groups) await client.request({ verb: 'class-group', group, disks: numbers });
   };
   if (groups.size > 0) {
@@ -136,13 +136,13 @@ export const register = command(
     keyFile,
     force,
     verifyKey: async (pool, superblocks) => {
-      if (pool.encryption !== undefined) await unlockSlots(context, pool, slotListsOf(superblocks));
+      if (pool.encryption !== undefined) await unlockSlots(context, pool, collectSlotLists(superblocks));
       else if (context.keyFile !== undefined) throw notEncrypted(pool);
       if (keyFile !== undefined) await checkKeyFilePlace(context, keyFile, { directories });
     },
   });
   const { name, code, members, settings } = definition;
-  await recordSuccess(context, name, 'import', { directories: placesOf(definition).directories });
+  await recordSuccess(context, name, 'import', { directories: listPoolPlaces(definition).directories });
   for (const directory of missing) {
     output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
   }

@@ -2,9 +2,9 @@
 import { Buffer } from 'node:buffer';
 import { realpath, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
-import type { Place } from '../../../admin/api/paths.js';
+import type { FileReference } from '../../../admin/api/paths.js';
 import type { LockReport } from '../../../admin/locks/operations.js';
-import type { ControlRequest, Client } from '../../../admin/operations.js';
+import type { ControlRequest, DaemonClient } from '../../../admin/operations.js';
 import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { encodeName } from '../../../base/printable.js';
@@ -70,7 +70,7 @@ until the end. A legal hold lasts until it is turned off.`,
   const isHeld = legalHold === undefined ? undefined : legalHold === 'on';
   const wanted = { retention, legalHold: isHeld, bypassGovernance };
 
-  const requestFor = (place: Place): ControlRequest =>
+  const requestFor = (place: FileReference): ControlRequest =>
     changes ? { verb: 'lock-set', ...place, lock: wanted } : { verb: 'lock-show', ...place };
   await withPath(
     context,
@@ -116,7 +116,7 @@ async function nameOf(path: string): Promise<SetRequest['name']> {
 
 async function change(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   path: string,
   request: SetRequest,
   before: LockReport,

@@ -2,8 +2,8 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { ignoreFailure, refuse } from '../../../base/errors.js';
-import type { Context } from '../../shared/context.js';
-import { invalid, parseOwnerId, type Given } from '../../shared/parameters.js';
+import type { CommandContext } from '../../shared/context.js';
+import { refuseValue, parseUidOrGid, type Given } from '../../shared/parameters.js';
 
 const HOLDER = { replacesPath: true } as const;
 
@@ -33,7 +33,7 @@ export const HOLDERS = {
   },
 } as const;
 
-export interface Holder {
+export interface QuotaHolder {
   readonly kind: 'bucket' | 'user' | 'uid' | 'gid';
   readonly name: string;
   /** Names an owner in a request. */
@@ -41,22 +41,25 @@ export interface Holder {
 }
 
 /** getent also knows the names of a directory service. */
-async function unixId({ remote }: Context, kind: 'uid' | 'gid', text: string): Promise<number> {
+async function unixId({ remote }: CommandContext, kind: 'uid' | 'gid', text: string): Promise<number> {
   const option = `--${kind}`;
-  if (/^\s*[-+]?\d*\s*$/.test(text)) return parseOwnerId(text, option);
+  if (/^\s*[-+]?\d*\s*$/.test(text)) return parseUidOrGid(text, option);
   if (remote !== undefined) {
-    invalid(option, text, 'With --endpoint, give a number: the other machine may have other names.');
+    refuseValue(option, text, 'With --endpoint, give a number: the other machine may have other names.');
   }
   const database = kind === 'uid' ? 'passwd' : 'group';
   const found = await promisify(execFile)('getent', [database, '--', text]).catch(ignoreFailure);
   const id = found?.stdout.split(':')[2];
-  if (id !== undefined) return parseOwnerId(id, option);
+  if (id !== undefined) return parseUidOrGid(id, option);
   const hint = kind === 'uid' ? 'Give the uid as a number, or use --user for an S3 user.' : 'Give the gid as a number.';
   return refuse('ENOENT', `this machine has no ${kind === 'uid' ? 'user' : 'group'} "${text}"`, hint);
 }
 
 /** Returns undefined if the command names a directory. @throws OperatingError EINVAL, ENOENT */
-export async function holderOf(context: Context, given: Given<typeof HOLDERS>): Promise<Holder | undefined> {
+export async function parseQuotaHolder(
+  context: CommandContext,
+  given: Given<typeof HOLDERS>,
+): Promise<QuotaHolder | undefined> {
   const { bucket, user } = given;
   if (bucket !== undefined) return { kind: 'bucket', name: bucket, fields: {} };
   if (user !== undefined) return { kind: 'user', name: user, fields: { user } };

@@ -2,8 +2,8 @@
  * `ostraka quota`: sets, shows and clears limits on the bytes and inodes of a directory tree, a bucket, an S3 user, a
  * uid or a gid.
  */
-import type { Place } from '../../../admin/api/paths.js';
-import type { Client } from '../../../admin/operations.js';
+import type { FileReference } from '../../../admin/api/paths.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { allPages, directoryQuotas } from '../../../admin/paging.js';
 import type { QuotaReport } from '../../../admin/quotas/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -12,16 +12,16 @@ import { plural } from '../../../base/plural.js';
 import { isUnlimited, parseCount } from '../../../base/values/number.js';
 import { formatBytes, parseSize } from '../../../base/values/size.js';
 import type { QuotaUsage } from '../../../admin/monitoring/api/quota-report.js';
-import { isNearlyFull, usedShare } from '../../../admin/monitoring/api/quota-share.js';
+import { isNearlyFull, quotaUsedShare } from '../../../admin/monitoring/api/quota-share.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
-import { noun, remoteCommand, type Session, sessionOf } from '../../shared/command.js';
+import { noun, remoteCommand, type CommandSession, createSession } from '../../shared/command.js';
 import { forPartitions, inEachPartition } from '../../shared/each-partition.js';
 import { allPools } from '../../shared/health.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { invalid, poolPath } from '../../shared/parameters.js';
+import { refuseValue, poolPath } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { withPool } from '../../shared/with-pool.js';
-import { HOLDERS, holderOf, type Holder } from './quota-holders.js';
+import { HOLDERS, parseQuotaHolder, type QuotaHolder } from './quota-holders.js';
 
 /** How often to poll while the daemon counts the existing usage. */
 const POLL_MS = 200;
@@ -31,7 +31,7 @@ function limit(
   parse: (text: string) => number | undefined,
   hint: string,
 ): (text: string, option: string) => number | null {
-  return (text, option) => (isUnlimited(text) ? null : (parse(text) ?? invalid(option, text, hint)));
+  return (text, option) => (isUnlimited(text) ? null : (parse(text) ?? refuseValue(option, text, hint)));
 }
 
 type Shown = QuotaReport | QuotaUsage;
@@ -107,7 +107,7 @@ hard link from one quota into another also fails with EXDEV.`,
     if (bytes === undefined && inodes === undefined) {
       refuse('EINVAL', 'no limit is given', 'Give --bytes, --inodes, or both.');
     }
-    const holder = await holderOf(context, given);
+    const holder = await parseQuotaHolder(context, given);
     const limits = { bytes, inodes };
     if (holder === undefined) return setDirectory(context, pool, dir, limits, wait);
     return forHolder(context, async (own) => printSet(own.output, await setHolder(own, holder, limits, wait)));
@@ -121,14 +121,14 @@ hard link from one quota into another also fails with EXDEV.`,
       examples: ['/srv/photos/raw', 'photos --user ann'],
     },
   ).action(async ({ context }, { pool, dir = '', ...given }) => {
-    const holder = await holderOf(context, given);
+    const holder = await parseQuotaHolder(context, given);
     if (holder !== undefined) {
       return forHolder(context, async ({ output, read }) => {
         const usage = await read((client) => usageOf(client, holder));
         print(output, usage, `There is no quota for ${holder.kind} ${holder.name}.`);
       });
     }
-    const requestFor = (place: Place) => ({ verb: 'quota-show', ...place }) as const;
+    const requestFor = (place: FileReference) => ({ verb: 'quota-show', ...place }) as const;
     await withPath(context, pool, dir, requestFor, async ({ session, client, place }) => {
       const { quotas } = await client.request(requestFor(place));
       print(session.output, quotas, `No quota applies to ${dir}.`);
@@ -139,11 +139,12 @@ hard link from one quota into another also fails with EXDEV.`,
     takes: { '[NAME]': 'the pool', '--all': 'with --json: add the quotas that have no path, as the table does' },
     examples: ['photos', 'photos --all --json'],
   }).action(async ({ context, output, remote, title }, { pool, all: wantsAll = !output.wantsJson }) => {
-    const read = async (client: Client): Promise<readonly Shown[]> =>
+    const read = async (client: DaemonClient): Promise<readonly Shown[]> =>
       wantsAll ? allQuotas(client, output) : directoryQuotas(client);
     const empty = 'There are no quotas. Create one with "ostraka quota set".';
     if (pool !== undefined) {
-      const show = async (own: Session, client: Client): Promise<void> => print(own.output, await read(client), empty);
+      const show = async (own: CommandSession, client: DaemonClient): Promise<void> =>
+        print(own.output, await read(client), empty);
       return forPartitions(context, { verb: 'quota-list', from: 0 }, show, { quiet: true });
     }
     const found: Shown[] = [];
@@ -162,9 +163,9 @@ hard link from one quota into another also fails with EXDEV.`,
     help: 'Enclosing and nested quotas stay in force.',
     examples: ['/srv/photos/raw', 'photos --bucket scans'],
   }).action(async ({ context }, { pool: named, dir = '', ...given }) => {
-    const holder = await holderOf(context, given);
+    const holder = await parseQuotaHolder(context, given);
     if (holder !== undefined) return forHolder(context, (own) => clearHolder(own, holder));
-    const requestFor = (place: Place) => ({ verb: 'quota-clear', ...place }) as const;
+    const requestFor = (place: FileReference) => ({ verb: 'quota-clear', ...place }) as const;
     await withPath(context, named, dir, requestFor, async ({ session: { output }, client, pool, place, path }) => {
       const { directory = place.ino } = await client.request(requestFor(place));
       output.line(`Removed the quota of ${dir}.`);
@@ -179,19 +180,19 @@ function printSet(output: Output, set: Shown): void {
 }
 
 /** Partition 0 answers for the whole cluster. */
-function forHolder(session: Session, work: (session: Session) => Promise<void>): Promise<void> {
+function forHolder(session: CommandSession, work: (session: CommandSession) => Promise<void>): Promise<void> {
   const whole = session.whole && { ...session.whole, partitions: 1 };
-  return whole === undefined ? work(session) : inEachPartition(sessionOf({ ...session, whole }), work);
+  return whole === undefined ? work(session) : inEachPartition(createSession({ ...session, whole }), work);
 }
 
 function setDirectory(
-  session: Session,
+  session: CommandSession,
   pool: string | undefined,
   dir: string,
   limits: Limits,
   wait: boolean,
 ): Promise<void> {
-  const requestFor = (place: Place) => ({ verb: 'quota-set', ...place, ...limits }) as const;
+  const requestFor = (place: FileReference) => ({ verb: 'quota-set', ...place, ...limits }) as const;
   return withPath(session, pool, dir, requestFor, async ({ session: { output }, client, place, isDirectory }) => {
     if (isDirectory === false) {
       throw new OperatingError('ENOTDIR', `${dir} is not a directory`, {
@@ -214,13 +215,18 @@ function setDirectory(
   });
 }
 
-async function usageOf(client: Client, { kind, name }: Holder): Promise<readonly QuotaUsage[]> {
+async function usageOf(client: DaemonClient, { kind, name }: QuotaHolder): Promise<readonly QuotaUsage[]> {
   const { items } = await client.request({ verb: 'quota-usage', after: '', kind, name });
   return items;
 }
 
-function setHolder({ open, output }: Session, holder: Holder, limits: Limits, wait: boolean): Promise<QuotaUsage> {
-  const work = async (client: Client): Promise<QuotaUsage> => {
+function setHolder(
+  { open, output }: CommandSession,
+  holder: QuotaHolder,
+  limits: Limits,
+  wait: boolean,
+): Promise<QuotaUsage> {
+  const work = async (client: DaemonClient): Promise<QuotaUsage> => {
     if (holder.kind === 'bucket') await client.request({ verb: 'quota-set', bucket: holder.name, ...limits });
     else await client.request({ verb: 'quota-owner-set', ...holder.fields, ...limits });
     for (;;) {
@@ -234,7 +240,7 @@ function setHolder({ open, output }: Session, holder: Holder, limits: Limits, wa
   return open(work, { quiet: { verb: 'quota-owner-set' } }).finally(() => output.endProgress());
 }
 
-async function clearHolder({ send, output, pool }: Session, { kind, name, fields }: Holder): Promise<void> {
+async function clearHolder({ send, output, pool }: CommandSession, { kind, name, fields }: QuotaHolder): Promise<void> {
   if (kind === 'bucket') {
     await send({ verb: 'quota-clear', bucket: name });
   } else {
@@ -245,7 +251,7 @@ async function clearHolder({ send, output, pool }: Session, { kind, name, fields
   output.result({ pool, kind, name });
 }
 
-async function allQuotas(client: Client, output: Output): Promise<Shown[]> {
+async function allQuotas(client: DaemonClient, output: Output): Promise<Shown[]> {
   const directories = await directoryQuotas(client);
   const buckets = new Set(directories.map(({ bucket }) => bucket));
   const others = await allPages(client, 'quota-usage').catch((thrown: unknown) => {
@@ -270,7 +276,7 @@ function print(output: Output, quotas: readonly Shown[], empty: string): void {
   };
   const state = (each: Shown): string => {
     if (each.state !== 'active' || !isNearlyFull(each)) return each.state;
-    return usedShare(each) >= 1 ? output.colours.red('full') : output.colours.yellow('nearly full');
+    return quotaUsedShare(each) >= 1 ? output.colours.red('full') : output.colours.yellow('nearly full');
   };
   const rowOf = (each: Shown): Cell[] => [
     holder(each),

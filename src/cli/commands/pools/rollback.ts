@@ -1,11 +1,11 @@
 /** `ostraka snapshot rollback`: shows what it will undo, asks, and returns a tree to a snapshot. */
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import type { RollbackItem, RollbackState } from '../../../admin/snapshots/rollback.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { remoteCommand, type Session, sessionOf } from '../../shared/command.js';
+import { remoteCommand, type CommandSession, createSession } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
@@ -82,7 +82,11 @@ function subjectOf(pool: string, { path }: SnapshotPath): string {
   return path.length === 0 ? `pool "${pool}"` : `/${path.join('/')} in pool "${pool}"`;
 }
 
-async function printSummary({ output, pool }: Session, client: Client, target: SnapshotPath): Promise<void> {
+async function printSummary(
+  { output, pool }: CommandSession,
+  client: DaemonClient,
+  target: SnapshotPath,
+): Promise<void> {
   const what = subjectOf(pool, target);
   let counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   for await (const { state, done } of taskPages(client, { verb: 'snapshot-rollback-summary', ...target })) {
@@ -101,10 +105,10 @@ async function printSummary({ output, pool }: Session, client: Client, target: S
 }
 
 /** The summary goes to standard error with the question. @throws OperatingError EINVAL without a terminal; ECANCELED */
-async function confirm(session: Session, target: SnapshotPath): Promise<void> {
+async function confirm(session: CommandSession, target: SnapshotPath): Promise<void> {
   const { output } = session;
   // The JSON document and the exit code are those of the rollback.
-  const summary = sessionOf({ ...session, output: output.forPart() });
+  const summary = createSession({ ...session, output: output.forPart() });
   await forPartitions(summary, { verb: 'snapshot-rollback-summary', ...target }, (own, client) =>
     printSummary(own, client, target),
   );
@@ -126,7 +130,7 @@ const totalsText = ({ restored, removed, moved }: RollbackState): string[] => [
 
 async function rollBack(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   target: SnapshotPath,
 ): Promise<{ state: RollbackState; failures: RollbackItem[]; omissions: RollbackItem[] }> {
   const startMs = systemClock.monotonicMs();

@@ -4,7 +4,7 @@ import { asOperatingError, refuse } from '../../../base/errors.js';
 import { changeDefinition, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import {
   effectiveSettings,
-  settingKey,
+  findSetting,
   settingKeys,
   settingsByName,
   type StoredSettings,
@@ -13,10 +13,10 @@ import {
 } from '../../../pool/config/settings.js';
 import { ownCaches } from '../../../pool/process/own-memory.js';
 import { audited } from '../../shared/audited.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { POOL } from '../../shared/parameters.js';
 import { wrapWords } from '../../shared/terminal.js';
-import type { Work } from '../../shared/with-pool.js';
+import type { PoolWork } from '../../shared/with-pool.js';
 
 const HELP_TEXT_COLUMNS = 76;
 
@@ -36,7 +36,7 @@ Settings:
 ${settingKeys.map(settingHelp).join('\n')}`,
 }).action(async ({ context, output }, { key: words }) => {
   const changes = words.filter((text) => text.includes('='));
-  const shown = words.filter((text) => !text.includes('=')).map((text) => settingKey(text));
+  const shown = words.filter((text) => !text.includes('=')).map((text) => findSetting(text));
   let changed = parseChanges(changes, {});
   // Only the daemon knows the defaults of the caches.
   if (changes.some((text) => text.endsWith('=default')) && CACHE_FIELDS.some((field) => field in changed)) {
@@ -71,7 +71,7 @@ function parseChanges(changes: readonly string[], defaults: StoredSettings): Sto
   const changed: StoredSettings = {};
   for (const text of changes) {
     const at = text.indexOf('=');
-    const key = settingKey(text.slice(0, at));
+    const key = findSetting(text.slice(0, at));
     const value = text.slice(at + 1);
     const wanted = value === 'default' ? key.format(effectiveSettings(defaults)) : value;
     Object.assign(changed, key.parse(wanted));
@@ -85,7 +85,7 @@ function parseChanges(changes: readonly string[], defaults: StoredSettings): Sto
  * @throws OperatingError if a mounted pool refuses the change
  */
 async function exchange(
-  { context, folders, output, pool: name, remote, open, send }: Session,
+  { context, folders, output, pool: name, remote, open, send }: CommandSession,
   changed: StoredSettings,
 ): Promise<Partial<AnswerOf<'settings'>>> {
   const request = { verb: 'settings', settings: changed } as const;
@@ -108,7 +108,7 @@ async function exchange(
     return stored.settings;
   };
   const pool = { mounted: false, reached: false };
-  const work: Work<AnswerOf<'settings'>> = (client, { unmounted }) => {
+  const work: PoolWork<AnswerOf<'settings'>> = (client, { unmounted }) => {
     pool.reached = true;
     pool.mounted = !unmounted;
     return client.request(request);

@@ -4,13 +4,13 @@ import { taskPages } from '../../../admin/paging.js';
 import type { ExcludedReport, FileVersionReport, FoundPathReport } from '../../../admin/snapshots/history.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import type { Cell } from '../../shared/output.js';
 import { onlyOne, poolPath } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { formatTime, present } from '../../shared/values.js';
-import { historyNames, parseLimit } from './snapshot-paths.js';
+import { historyNames, parseCountLimit } from './snapshot-paths.js';
 
 function versionRow({ type, size, modified_at: modified, ...version }: FileVersionReport): Cell[] {
   const shownSize = type === 'file' ? formatBytes(size) : type;
@@ -48,7 +48,7 @@ export const find = remoteCommand('find', 'search the pool and all snapshots for
     '--path <DIR>': { ...onlyOne('search only below this directory'), inPool: true },
     '--limit <NUMBER>': {
       about: `list at most this many paths; the default is ${FOUND_PATHS_MAX}`,
-      parse: (text: string, option: string) => parseLimit(text, option, FOUND_PATHS_MAX),
+      parse: (text: string, option: string) => parseCountLimit(text, option, FOUND_PATHS_MAX),
     },
   },
   help: `
@@ -70,7 +70,7 @@ A path counts as deleted if only snapshots have it, as after a rename too.`,
   await forPartitions(session, request, show, { quiet: request });
 });
 
-function listExcluded(session: Session): Promise<void> {
+function listExcluded(session: CommandSession): Promise<void> {
   const request = { verb: 'snapshot-exclusions' } as const;
   const rowOf = ({ path, obstacle }: ExcludedReport): Cell[] => [
     path,
@@ -84,7 +84,7 @@ function listExcluded(session: Session): Promise<void> {
   return forPartitions(session, request, show, { quiet: request });
 }
 
-async function mark(session: Session, given: string, excluded: boolean): Promise<void> {
+async function mark(session: CommandSession, given: string, excluded: boolean): Promise<void> {
   const request = { verb: 'snapshot-exclude', path: await historyNames(session, given), excluded } as const;
   await forPartitions(session, request, async ({ output, pool }, client) => {
     const { path, changed } = await client.request(request);

@@ -8,8 +8,8 @@ import { parseCount } from '../../../base/values/number.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
-import type { Session } from '../../shared/command.js';
-import { invalid } from '../../shared/parameters.js';
+import type { CommandSession } from '../../shared/command.js';
+import { refuseValue } from '../../shared/parameters.js';
 import { inPool, lastMountpoint } from '../../shared/path-on-pool.js';
 import { askDaemon } from '../../shared/with-pool.js';
 
@@ -25,7 +25,10 @@ export async function sourceNames(text: string, mountpoint: string | undefined, 
   throw new OperatingError('EINVAL', `${text} is not in snapshot "${snapshot}"`, { path: text });
 }
 
-async function namesAndSnapshot(session: Session, text: string): Promise<{ names: string[]; snapshot?: string }> {
+async function namesAndSnapshot(
+  session: CommandSession,
+  text: string,
+): Promise<{ names: string[]; snapshot?: string }> {
   const mountpoint = (await presentMountpoint(session)) ?? (await lastMountpoint(session));
   const { names } = await inPool(text, mountpoint);
   const [control, snapshots, snapshot, ...inside] = names;
@@ -36,13 +39,13 @@ async function namesAndSnapshot(session: Session, text: string): Promise<{ names
 /**
  * Returns a path of the pool, which may also be given in the directory of any snapshot. @throws OperatingError EINVAL
  */
-export async function historyNames(session: Session, text: string): Promise<string[]> {
+export async function historyNames(session: CommandSession, text: string): Promise<string[]> {
   const { names } = await namesAndSnapshot(session, text);
   return names;
 }
 
 /** Whoever gives a path in one snapshot does not expect the others to change. @throws OperatingError EINVAL */
-export async function purgedNames(session: Session, text: string): Promise<string[]> {
+export async function purgedNames(session: CommandSession, text: string): Promise<string[]> {
   const { names, snapshot } = await namesAndSnapshot(session, text);
   if (snapshot === undefined) return names;
   throw new OperatingError('EINVAL', `the path is in snapshot "${snapshot}", but a purge changes all snapshots`, {
@@ -50,9 +53,9 @@ export async function purgedNames(session: Session, text: string): Promise<strin
   });
 }
 
-export function parseLimit(text: string, option: string, most: number): number {
+export function parseCountLimit(text: string, option: string, most: number): number {
   const count = parseCount(text) ?? 0;
-  return count >= 1 && count <= most ? count : invalid(option, text, `Give a number from 1 to ${most}.`);
+  return count >= 1 && count <= most ? count : refuseValue(option, text, `Give a number from 1 to ${most}.`);
 }
 
 /** Returns the path that `--to` names. @throws OperatingError EINVAL */
@@ -74,7 +77,7 @@ export async function targetNames(text: string, mountpoint: string | undefined, 
 }
 
 /** Returns the name that this partition's part of a snapshot has. */
-export function ownName({ part, output }: Session, name: string): string {
+export function ownName({ part, output }: CommandSession, name: string): string {
   const own = part?.fields?.name;
   if (typeof own !== 'string' || own === name) return name;
   output.note(`Its schedule has named that snapshot "${own}".`);
@@ -82,7 +85,7 @@ export function ownName({ part, output }: Session, name: string): string {
 }
 
 /** Returns where the pool is mounted on this machine. It does not open the pool. */
-export async function presentMountpoint(session: Session): Promise<string | undefined> {
+export async function presentMountpoint(session: CommandSession): Promise<string | undefined> {
   if (session.remote !== undefined) return undefined;
   const { folders, pool } = session;
   const { cluster } = await readDefinition(folders, pool);

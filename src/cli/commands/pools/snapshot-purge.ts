@@ -1,12 +1,12 @@
 /** `ostraka snapshot purge`: shows what it will free, asks, and removes a path from all snapshots. */
-import type { Client, ControlRequest } from '../../../admin/operations.js';
+import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import type { PurgedCopy, PurgedSnapshot, PurgeOutcome, PurgeState } from '../../../admin/snapshots/purge.js';
 import { must } from '../../../base/assert.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { remoteCommand, type Session, sessionOf } from '../../shared/command.js';
+import { remoteCommand, type CommandSession, createSession } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { poolPath } from '../../shared/parameters.js';
@@ -55,7 +55,7 @@ has begun, the daemon completes it, also after a crash.`,
 });
 
 function showSummary(
-  session: Session,
+  session: CommandSession,
   request: PurgeRequest,
   say: (output: Output, text: string) => void,
 ): Promise<void> {
@@ -76,10 +76,10 @@ function showSummary(
 }
 
 /** The summary goes to standard error with the question. @throws OperatingError EINVAL without a terminal; ECANCELED */
-async function confirm(session: Session, request: PurgeRequest, isConfirmed: boolean): Promise<void> {
+async function confirm(session: CommandSession, request: PurgeRequest, isConfirmed: boolean): Promise<void> {
   const { output } = session;
   // The JSON document is that of the purge.
-  const summary = sessionOf({ ...session, output: output.forPart() });
+  const summary = createSession({ ...session, output: output.forPart() });
   await showSummary(summary, request, (own, text) => {
     if (!isConfirmed) own.note(text);
   });
@@ -127,7 +127,7 @@ function remainsText({ is_present: isPresent, kept, elsewhere, copies, ...result
   );
 }
 
-async function follow(output: Output, client: Client, request: PurgeRequest): Promise<PurgeResult> {
+async function follow(output: Output, client: DaemonClient, request: PurgeRequest): Promise<PurgeResult> {
   const listed: PurgedSnapshot[] = [];
   let last: PurgeState | undefined;
   try {

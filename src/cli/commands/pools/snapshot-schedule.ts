@@ -6,11 +6,11 @@ import { parseCount } from '../../../base/values/number.js';
 import { type BudgetChange, DEFAULT_BUDGET, parseAmount } from '../../../pool/jobs/snapshot-budget.js';
 import { NO_SCHEDULE, PERIODS, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
-import { invalid, parseSwitch } from '../../shared/parameters.js';
+import { refuseValue, parseSwitch } from '../../shared/parameters.js';
 import { scheduleText } from '../reports.js';
 
 interface Change {
@@ -97,7 +97,7 @@ function printSchedule(output: Output, pool: string, answer: AnswerOf<'snapshot-
   if (isChange(change)) process.exitCode = exitCodes.failed.code;
 }
 
-async function scheduleAll(session: Session, change: Change): Promise<void> {
+async function scheduleAll(session: CommandSession, change: Change): Promise<void> {
   // The default comes first, so that a partition that is added meanwhile gets the change in one way or the other.
   if (isChange(change)) {
     await session.send({ verb: 'snapshot-schedule-default', counts: change.counts ?? {}, budget: change.budget });
@@ -115,5 +115,5 @@ function parseKept(text: string, option: string): number {
   const count = parseCount(text) ?? Infinity;
   return count <= SCHEDULE_COUNT_MAX
     ? count
-    : invalid(option, text, `Give the number of snapshots to keep, from 0 to ${SCHEDULE_COUNT_MAX}.`);
+    : refuseValue(option, text, `Give the number of snapshots to keep, from 0 to ${SCHEDULE_COUNT_MAX}.`);
 }

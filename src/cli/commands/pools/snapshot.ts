@@ -1,6 +1,6 @@
 /** `ostraka snapshot`: takes, compares, restores, holds, schedules and deletes the snapshots of a pool. */
 import { isNotHere } from '../../../admin/api/fan-out.js';
-import type { ControlRequest, Client } from '../../../admin/operations.js';
+import type { ControlRequest, DaemonClient } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import { partFinder } from '../../../admin/snapshots/identity.js';
 import type {
@@ -14,9 +14,9 @@ import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { Progress } from '../../../engine/durability/jobs/progress.js';
+import { JobCounters } from '../../../engine/durability/jobs/progress.js';
 import type { RestoreProgress } from '../../../engine/namespace/api/snapshots.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
@@ -243,7 +243,7 @@ function lackingIn({ pool, partition, snapshots }: PartitionList, lists: readonl
   return names.size === 0 ? [] : [`pool "${pool}" has no part of these snapshots: ${[...names].join(', ')}`];
 }
 
-async function listAll(session: Session): Promise<ListedSnapshot[]> {
+async function listAll(session: CommandSession): Promise<ListedSnapshot[]> {
   const lists: PartitionList[] = [];
   const collect: Show = async ({ output, pool, part }, client) => {
     const snapshots = await listSnapshots(output, client);
@@ -262,10 +262,10 @@ async function listAll(session: Session): Promise<ListedSnapshot[]> {
  * be repeated.
  */
 async function whereFound(
-  session: Session,
+  session: CommandSession,
   request: ControlRequest<'snapshot-delete' | 'snapshot-hold'>,
   outcome: string,
-  work: (client: Client, output: Output) => Promise<object>,
+  work: (client: DaemonClient, output: Output) => Promise<object>,
 ): Promise<void> {
   let wasFound = false;
   const show: Show = async ({ output, pool, part }, client) => {
@@ -313,8 +313,8 @@ function gapLines(snapshots: readonly ListedSnapshot[]): string[] {
 }
 
 /** Returns all snapshots, oldest first. */
-async function listSnapshots(output: Output, client: Client): Promise<ListedSnapshot[]> {
-  const progress = new Progress(systemClock);
+async function listSnapshots(output: Output, client: DaemonClient): Promise<ListedSnapshot[]> {
+  const progress = new JobCounters(systemClock);
   const found: ListedSnapshot[] = [];
   for await (const { items, state: total, done } of taskPages(client, { verb: 'snapshot-list', sizes: true })) {
     found.push(...items);
@@ -328,8 +328,8 @@ async function listSnapshots(output: Output, client: Client): Promise<ListedSnap
   return found;
 }
 
-async function deleteSnapshot(output: Output, client: Client, name: string): Promise<DeletionState> {
-  const progress = new Progress(systemClock);
+async function deleteSnapshot(output: Output, client: DaemonClient, name: string): Promise<DeletionState> {
+  const progress = new JobCounters(systemClock);
   let last: DeletionState = { deleted: false, done_bytes: 0, total_bytes: null };
   try {
     for await (const { state, done } of taskPages(client, { verb: 'snapshot-delete', name })) {
@@ -363,7 +363,7 @@ function differenceLine({ change, type, path, from }: DifferenceReport): string 
 }
 
 /** Prints as it goes, so that its memory does not grow with the number of files. */
-async function diff(output: Output, client: Client, from: string, to: string | undefined): Promise<void> {
+async function diff(output: Output, client: DaemonClient, from: string, to: string | undefined): Promise<void> {
   let count = 0;
   try {
     for await (const { items, state, done } of taskPages(client, { verb: 'snapshot-diff', from, to })) {
@@ -392,7 +392,7 @@ function totalsText({ files, bytes, unchanged, versions, omitted }: RestoreProgr
 
 async function restore(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   request: ControlRequest<'snapshot-restore'>,
 ): Promise<RestoreProgress & { failures: RestoreFailure[]; omissions: RestoreOmission[] }> {
   const startMs = systemClock.monotonicMs();

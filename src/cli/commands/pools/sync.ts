@@ -12,8 +12,8 @@ import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { decodeName } from '../../../base/printable.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
-import { Progress } from '../../../engine/durability/jobs/progress.js';
-import { command, type Session } from '../../shared/command.js';
+import { JobCounters } from '../../../engine/durability/jobs/progress.js';
+import { command, type CommandSession } from '../../shared/command.js';
 import { inEachPartition } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
@@ -28,7 +28,7 @@ export const sync = command('sync', 'wait until everything written so far is dur
   takes: POOL,
 }).action((session) => inEachPartition(session, syncPool));
 
-async function syncPool({ folders, output, pool }: Session): Promise<void> {
+async function syncPool({ folders, output, pool }: CommandSession): Promise<void> {
   const definition = await readDefinition(folders, pool);
   await withDaemon(folders, definition, async (client) => {
     if (client === undefined) {
@@ -56,7 +56,7 @@ async function fsyncAll(output: Output, mountpoint: string, paths: readonly stri
   const failures: OperatingError[] = [];
   // The workers share this iterator, so each path goes to one of them.
   const remaining = paths.values();
-  const progress = new Progress(systemClock);
+  const progress = new JobCounters(systemClock);
   progress.totalItems = paths.length;
   const work = async (): Promise<void> => {
     for (const path of remaining) {

@@ -1,7 +1,7 @@
 /** `ostraka where FILE`: shows the blobs of a file and the disk that holds each shard. */
-import type { Place } from '../../../admin/api/paths.js';
+import type { FileReference } from '../../../admin/api/paths.js';
 import type { BlobPlace, WhereAnswer } from '../../../admin/files/where.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { plural } from '../../../base/plural.js';
 import { parseCode } from '../../../base/values/code.js';
 import { compressionRatio, formatCompressed } from '../../../base/values/compression.js';
@@ -23,7 +23,7 @@ export const where = remoteCommand('where', 'show which disks a file is on, shar
   },
   examples: ['/srv/photos/film.mkv', 'photos /film.mkv'],
 }).action(async ({ context }, { pool: named, file }) => {
-  const requestFor = (place: Place) => ({ verb: 'where', ...place, from: 0 }) as const;
+  const requestFor = (place: FileReference) => ({ verb: 'where', ...place, from: 0 }) as const;
   await withPath(context, named, file, requestFor, async ({ session: { output }, client, pool, place }) => {
     const found = await ask(client, place);
     const { fileBytes, storedBytes } = sizesOf(found.blobs);
@@ -33,7 +33,7 @@ export const where = remoteCommand('where', 'show which disks a file is on, shar
 });
 
 /** Fetches all pages and merges them into one answer. */
-async function ask(client: Client, place: Place): Promise<Omit<WhereAnswer, 'next'>> {
+async function ask(client: DaemonClient, place: FileReference): Promise<Omit<WhereAnswer, 'next'>> {
   const blobs = new Map<number, BlobPlace>();
   const disks = new Map<number, string>();
   let merged: WhereAnswer | undefined;

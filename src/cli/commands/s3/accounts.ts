@@ -18,7 +18,15 @@ import { formatDuration } from '../../../base/values/duration.js';
 import { type Declared, remoteCommand, noun } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { names, parseOwnerId, type Given, POOL, parseExpiry, parseSeconds, repeated } from '../../shared/parameters.js';
+import {
+  names,
+  parseUidOrGid,
+  type Given,
+  POOL,
+  parseExpiry,
+  parseSeconds,
+  repeated,
+} from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { readSecretText } from '../../input/saved-file.js';
 import { noneYet, formatNames, formatTime, formatDay } from '../../shared/values.js';
@@ -31,8 +39,8 @@ const USER_OPTIONS = {
   '--group <GROUP>': names('add the user to this group'),
   '--admin': 'attach the policy "admin", which allows everything',
   '--no-admin': 'detach it; a user with no other policy or group then gets own-buckets',
-  '--uid <NUMBER>': { about: 'the owner of the files that the user stores', parse: parseOwnerId },
-  '--gid <NUMBER>': { about: 'the group of those files', parse: parseOwnerId },
+  '--uid <NUMBER>': { about: 'the owner of the files that the user stores', parse: parseUidOrGid },
+  '--gid <NUMBER>': { about: 'the group of those files', parse: parseUidOrGid },
 } as const;
 const NEW_USER = {
   '<USER>': 'a name of your choice; it need not be a user of this machine',
@@ -84,7 +92,7 @@ is root, they belong to uid and gid 65534 (nobody).`,
       '--replace': 'overwrite the accounts that differ from those in the archive',
       '--disable-missing': 'disable the keys of imported users that the archive lacks',
       '--dry-run': 'say what would happen, and change nothing',
-      '--uid <NUMBER>': { about: 'the owner of the files that the new users store', parse: parseOwnerId },
+      '--uid <NUMBER>': { about: 'the owner of the files that the new users store', parse: parseUidOrGid },
       '--gid <NUMBER>': USER_OPTIONS['--gid <NUMBER>'],
     },
     help: `

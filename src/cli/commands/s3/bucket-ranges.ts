@@ -3,8 +3,8 @@ import type { RangesReport } from '../../../admin/buckets/ranges.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
-import { invalid, POOL, onlyOne } from '../../shared/parameters.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
+import { refuseValue, POOL, onlyOne } from '../../shared/parameters.js';
 
 const POLL_MS = 250;
 /** The errors that end when a leader or etcd returns. */
@@ -29,7 +29,7 @@ const TAKES = {
 /** Accepts 2, and the name of that partition's pool, such as big.2. */
 function parsePartition(text: string, option: string): number {
   const digits = /^(?:[a-z].*\.)?(\d{1,5})$/i.exec(text.trim())?.[1];
-  if (digits === undefined) invalid(option, text, 'Give the number of a partition, such as 2.');
+  if (digits === undefined) refuseValue(option, text, 'Give the number of a partition, such as 2.');
   return Number(digits);
 }
 
@@ -47,7 +47,7 @@ export function rangeLines({ ranges, move }: Omit<RangesReport, 'bucket'>): stri
   return [...lines, `Partition ${move.to} is receiving ${keysText(move)}${obstacle}.`];
 }
 
-async function untilMoved({ output, pool, read }: Session, started: RangesReport): Promise<RangesReport> {
+async function untilMoved({ output, pool, read }: CommandSession, started: RangesReport): Promise<RangesReport> {
   const name = started.bucket;
   let report = started;
   let goodMs = systemClock.monotonicMs();
@@ -72,7 +72,7 @@ async function untilMoved({ output, pool, read }: Session, started: RangesReport
   return report;
 }
 
-async function finish(session: Session, started: RangesReport, waits: boolean): Promise<void> {
+async function finish(session: CommandSession, started: RangesReport, waits: boolean): Promise<void> {
   const { output, pool } = session;
   const to = started.move?.to;
   const report = waits ? await untilMoved(session, started) : started;

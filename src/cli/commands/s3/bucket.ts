@@ -4,7 +4,7 @@ import { posix, resolve } from 'node:path';
 import type { VersioningRequest } from '../../../admin/buckets/operations.js';
 import type { BucketReport } from '../../../admin/buckets/reports.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { DAY_MS } from '../../../base/limits.js';
@@ -13,9 +13,9 @@ import { encodeName } from '../../../base/printable.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../../engine/namespace/limits.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { POOL, parseOwnerId, invalid, type Given, onlyOne } from '../../shared/parameters.js';
+import { POOL, parseUidOrGid, refuseValue, type Given, onlyOne } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { warnIfUnreadable } from '../../shared/single-changes.js';
 import { uploadsText } from '../reports.js';
@@ -55,9 +55,9 @@ export const bucket = noun('bucket', 'manage the buckets of the S3 API', {
       '--owner <USER>': 'the user who owns the bucket (default: none)',
       '--uid <NUMBER>': {
         about: 'the owner of all files stored in it (default: the uid of the user who stores them)',
-        parse: parseOwnerId,
+        parse: parseUidOrGid,
       },
-      '--gid <NUMBER>': { about: 'the group of those files', parse: parseOwnerId },
+      '--gid <NUMBER>': { about: 'the group of those files', parse: parseUidOrGid },
       ...VERSIONING,
     },
     help: `
@@ -94,8 +94,8 @@ Buckets cannot be nested.`,
       '--no-private': "switch the bucket's Block Public Access off",
       '--acls': 'apply ACLs, also in a bucket from MinIO',
       '--no-acls': 'ignore all ACLs, as MinIO does',
-      '--uid <NUMBER>': { about: 'the owner of all files that are stored in it from now on', parse: parseOwnerId },
-      '--gid <NUMBER>': { about: 'the group of those files', parse: parseOwnerId },
+      '--uid <NUMBER>': { about: 'the owner of all files that are stored in it from now on', parse: parseUidOrGid },
+      '--gid <NUMBER>': { about: 'the group of those files', parse: parseUidOrGid },
       ...VERSIONING,
       '--governance': { about: 'with --retention: return from compliance mode', conflicts: ['compliance'] },
       '--suspend-versioning': {
@@ -219,13 +219,17 @@ multipart uploads are aborted.`,
   }),
 ]);
 
-async function hasComplianceMode(session: Session, client: Client, name: string): Promise<boolean> {
+async function hasComplianceMode(session: CommandSession, client: DaemonClient, name: string): Promise<boolean> {
   const found = await client.request({ verb: 'bucket-show', name }).catch(warnIfUnreadable(session));
   return found?.object_lock?.default_retention?.mode === 'compliance';
 }
 
 /** Returns the inode number of a directory in the pool's mount, or else a path from the root of the pool. */
-async function locate({ context, pool, remote }: Session, client: Client, path: string): Promise<number | string> {
+async function locate(
+  { context, pool, remote }: CommandSession,
+  client: DaemonClient,
+  path: string,
+): Promise<number | string> {
   // An unset shell variable must not publish the whole pool.
   if (path === '') refuse('EINVAL', 'the value of --path is empty', 'Give / to publish the whole pool.');
   const status = remote ? undefined : await requestStatus(client);
@@ -265,7 +269,7 @@ export function parsePeriod(text: string, option: string): { count: number; unit
   // A number without a unit would count seconds.
   const days = /[a-z]/i.test(text) ? (parseDuration(text) ?? NaN) / DAY_MS : NaN;
   if (!Number.isInteger(days) || days < 1 || days > DEFAULT_RETENTION_MAX.days) {
-    invalid(
+    refuseValue(
       option,
       text,
       `Give whole days from 1d to ${DEFAULT_RETENTION_MAX.years}y, such as 30d, 6w or 7y, or give "none".`,

@@ -11,9 +11,9 @@ import { LIMIT_NAMES, resolveLimits } from '../../../frontend/s3/api/load.js';
 import { nodeNotRunning } from '../../../pool/config/cluster-settings.js';
 import { changeDefinition, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { checkCertificate, isExposed } from '../../../pool/config/s3-settings.js';
-import { withChange, type ServerChange } from '../../../pool/config/server-change.js';
+import { withServerChange, type ServerChange } from '../../../pool/config/server-change.js';
 import { audited } from '../../shared/audited.js';
-import type { Session } from '../../shared/command.js';
+import type { CommandSession } from '../../shared/command.js';
 import { storeOnDisks } from '../../shared/server-copy.js';
 import { present } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
@@ -34,11 +34,14 @@ export interface ServerKind<Settings extends AnySettings, Report extends object>
   readonly defaults: () => Settings;
   /** Returns the settings in force, or the defaults. */
   readonly read: (definition: PoolDefinition) => Settings | Promise<Settings>;
-  readonly apply: (session: Session, settings: Settings | undefined) => Promise<Report | null>;
+  readonly apply: (session: CommandSession, settings: Settings | undefined) => Promise<Report | null>;
 }
 
 /** Runs `work` with the definition, while no other command of this machine changes a server of the pool. */
-export async function exclusively<T>(session: Session, work: (definition: PoolDefinition) => Promise<T>): Promise<T> {
+export async function exclusively<T>(
+  session: CommandSession,
+  work: (definition: PoolDefinition) => Promise<T>,
+): Promise<T> {
   const { folders, pool } = session;
   // An unknown pool must leave no lock behind.
   await readDefinition(folders, pool);
@@ -77,13 +80,13 @@ function optionsOnlyIn(settings: AnySettings, other: AnySettings): string[] {
 
 /** Returns the options that are gone although the change did not name them. Those may be items of a replaced list. */
 function droppedOptions(before: AnySettings, change: ServerChange, after: AnySettings): string[] {
-  const named = withChange(before, { ...change, domains: undefined, trustedProxies: undefined });
+  const named = withServerChange(before, { ...change, domains: undefined, trustedProxies: undefined });
   return optionsOnlyIn(named, after);
 }
 
 /** Prints the warnings and the JSON result. `set` keeps all that is not named, and `enable` only the lasting part. */
 export async function changeServer<Settings extends AnySettings, Report extends object>(
-  session: Session,
+  session: CommandSession,
   kind: ServerKind<Settings, Report>,
   how: 'enable' | 'set',
   change: ServerChange,
@@ -98,12 +101,12 @@ export async function changeServer<Settings extends AnySettings, Report extends 
     }
     const before = await kind.read(definition);
     const base = how === 'set' ? before : lastingPart(before, kind.defaults());
-    const settings = withChange(base, change);
+    const settings = withServerChange(base, change);
     await checkCertificate(settings);
     const report = await kind.apply(session, settings);
 
     const dropped = droppedOptions(before, change, settings);
-    const kept = optionsOnlyIn(settings, withChange(kind.defaults(), change));
+    const kept = optionsOnlyIn(settings, withServerChange(kind.defaults(), change));
     const warnings = present(
       isExposed(settings) &&
         `this is plain HTTP, so others on the network can ${kind.risk}. Use --cert and --key for HTTPS.`,
@@ -118,7 +121,7 @@ export async function changeServer<Settings extends AnySettings, Report extends 
 
 /** Prints the warnings and the JSON result. */
 export function disableServer<Settings extends AnySettings, Report extends object>(
-  session: Session,
+  session: CommandSession,
   kind: ServerKind<Settings, Report>,
 ): Promise<void> {
   const { output, pool } = session;
@@ -141,7 +144,7 @@ export function disableServer<Settings extends AnySettings, Report extends objec
 
 /** Sends a server's settings to the pool's daemon. If none runs, it stores them and returns undefined. */
 export async function configure<R extends ControlRequest<Verb>>(
-  { context, folders, pool }: Session,
+  { context, folders, pool }: CommandSession,
   request: R,
 ): Promise<AnswerOf<R['verb']> | undefined> {
   const answer = await askDaemon(context, pool, request);

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { decodeText } from '../../../base/values/text.js';
 import { ACCOUNT_LIMITS } from '../../../engine/namespace/limits.js';
-import { pathOfFile, readUpTo, refuseEncoding, STANDARD_INPUT } from '../../input/saved-file.js';
+import { pathOfFile, readLimited, refuseEncoding, STANDARD_INPUT } from '../../input/saved-file.js';
 
 function refuseSize(file: string, what: string, bytesMax: number): never {
   throw new OperatingError('EFBIG', `a ${what} can have at most ${bytesMax} bytes`, { path: pathOfFile(file) });
@@ -11,7 +11,7 @@ function refuseSize(file: string, what: string, bytesMax: number): never {
 
 /** Reads a file, or standard input. */
 export async function readBytes(file: string, what: string, bytesMax: number): Promise<Buffer> {
-  const data = await readUpTo(file, `the ${what}`, bytesMax);
+  const data = await readLimited(file, `the ${what}`, bytesMax);
   return data.length <= bytesMax ? data : refuseSize(file, what, bytesMax);
 }
 
@@ -29,7 +29,7 @@ export async function readDocument(
   }
   const file = given ?? STANDARD_INPUT;
   const utf16BytesMax = 2 * (bytesMax + 1);
-  const data = await readUpTo(file, `the ${what}`, utf16BytesMax);
+  const data = await readLimited(file, `the ${what}`, utf16BytesMax);
   const text = decodeText(data);
   if (data.length > utf16BytesMax || Buffer.byteLength(text ?? data) > bytesMax) refuseSize(file, what, bytesMax);
   return text ?? refuseEncoding(file, `the ${what}`);

@@ -4,8 +4,8 @@ import { OperatingError } from '../../../base/errors.js';
 import { DAY_MS } from '../../../base/limits.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { parseSize } from '../../../base/values/size.js';
-import { filterOf, type Moment, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
-import { repeated, type Given, invalid } from '../../shared/parameters.js';
+import { ruleFilter, type Moment, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
+import { repeated, type Given, refuseValue } from '../../shared/parameters.js';
 
 export const RULE = {
   '--prefix <PREFIX>': 'select the keys that begin with this text',
@@ -26,7 +26,7 @@ export type RuleArguments = Partial<Given<typeof RULE>>;
 /** A number without a unit counts days, as it does in S3. */
 function daysOf(option: string, text: string): number {
   const days = /^\s*\d+\s*$/.test(text) ? Number(text) : (parseDuration(text) ?? NaN) / DAY_MS;
-  return Number.isSafeInteger(days) ? days : invalid(option, text, 'Give whole days, such as 30d, 6w or 1y.');
+  return Number.isSafeInteger(days) ? days : refuseValue(option, text, 'Give whole days, such as 30d, 6w or 1y.');
 }
 
 function momentOf(option: string, text: string): Moment {
@@ -36,17 +36,19 @@ function momentOf(option: string, text: string): Moment {
 function split(option: string, text: string, separator: RegExp, example: string): [string, string] {
   const at = text.search(separator);
   return at < 1
-    ? invalid(option, text, `Give it as in ${option} ${example}.`)
+    ? refuseValue(option, text, `Give it as in ${option} ${example}.`)
     : [text.slice(0, at), text.slice(at + 1)];
 }
 
 function sizeOf(option: string, text: string | undefined): number | undefined {
-  return text === undefined ? undefined : (parseSize(text) ?? invalid(option, text, 'Give a size such as 500K or 2G.'));
+  return text === undefined
+    ? undefined
+    : (parseSize(text) ?? refuseValue(option, text, 'Give a size such as 500K or 2G.'));
 }
 
 function filterOfOptions({ prefix, tag = [], largerThan, smallerThan }: RuleArguments): Rule['Filter'] {
   // An unset shell variable must not select the whole bucket.
-  if (prefix === '') invalid('--prefix', prefix, 'To select all objects, omit the option.');
+  if (prefix === '') refuseValue('--prefix', prefix, 'To select all objects, omit the option.');
   const Tags = tag.map((each) => split('--tag', each, /=/, 'kind=log')).map(([Key, Value]) => ({ Key, Value }));
   const conditions = {
     Prefix: prefix,
@@ -65,12 +67,12 @@ function expirationOf({ expire, expireMarkers }: RuleArguments): Rule['Expiratio
 }
 
 /** The daemon validates the result. @throws OperatingError EINVAL */
-export function ruleOf(id: string, options: RuleArguments): Rule {
+export function buildRule(id: string, options: RuleArguments): Rule {
   const { expireNoncurrent, keepNoncurrent, abortUploads } = options;
   const moves = (option: string, texts: readonly string[] | undefined): [string, string][] | undefined =>
     texts?.map((text) => split(option, text, /[:=]/, '30d:ARCHIVE'));
   if (keepNoncurrent !== undefined && !/^\s*\d+\s*$/.test(keepNoncurrent)) {
-    invalid('--keep-noncurrent', keepNoncurrent, 'Give a number.');
+    refuseValue('--keep-noncurrent', keepNoncurrent, 'Give a number.');
   }
   if (keepNoncurrent !== undefined && expireNoncurrent === undefined && options.transitionNoncurrent !== undefined) {
     throw new OperatingError('EINVAL', '--keep-noncurrent would remove the other versions before they are moved', {
@@ -103,9 +105,9 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
   };
 }
 
-/** The inverse of `ruleOf`. */
-export function optionsOf(rule: Rule | undefined): RuleArguments {
-  const filter = rule && filterOf(rule);
+/** The inverse of `buildRule`. */
+export function ruleToOptions(rule: Rule | undefined): RuleArguments {
+  const filter = rule && ruleFilter(rule);
   const older = rule?.NoncurrentVersionExpiration;
   const age = (days: number | undefined): string | undefined => (days === undefined ? undefined : `${days}d`);
   const moment = ({ Days, Date }: Moment = {}): string | undefined => Date?.slice(0, 10) ?? age(Days);
@@ -128,9 +130,9 @@ export function optionsOf(rule: Rule | undefined): RuleArguments {
 }
 
 /** The text TAG=VALUE cannot show that the name of a stored tag has an equals sign. */
-export function withTagsOf(old: Rule | undefined, rule: Rule): Rule {
-  if (old === undefined || !isDeepStrictEqual(optionsOf(old).tag, optionsOf(rule).tag)) return rule;
-  const { tags } = filterOf(old);
+export function keepStoredTags(old: Rule | undefined, rule: Rule): Rule {
+  if (old === undefined || !isDeepStrictEqual(ruleToOptions(old).tag, ruleToOptions(rule).tag)) return rule;
+  const { tags } = ruleFilter(old);
   const { Filter = {} } = rule;
   if (Filter.And?.Tags !== undefined) return { ...rule, Filter: { And: { ...Filter.And, Tags: tags } } };
   return { ...rule, Filter: { ...Filter, Tag: tags[0] } };

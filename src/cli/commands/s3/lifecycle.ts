@@ -1,12 +1,12 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ControlRequest, Client } from '../../../admin/operations.js';
+import type { ControlRequest, DaemonClient } from '../../../admin/operations.js';
 import { refuse, ignoreFailure } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseEnd } from '../../../base/values/moment.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { filterOf, type Moment, type Noncurrent, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
+import { ruleFilter, type Moment, type Noncurrent, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { heldText } from '../../../engine/namespace/api/lifecycle.js';
 import { BUCKET_SETTINGS_BYTES_MAX } from '../../../engine/namespace/limits.js';
 import {
@@ -16,7 +16,7 @@ import {
   type LifecycleReport,
   type LifecycleTotals,
 } from '../../../pool/lifecycle/lifecycle-report.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, POOL, forEach, onlyOne } from '../../shared/parameters.js';
@@ -24,7 +24,7 @@ import { chooseRule, siblingWarnings } from '../../shared/rule-names.js';
 import { changedOptions, replacedOptions, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 import { nowMs, formatTime, present } from '../../shared/values.js';
 import { readDocument } from './document.js';
-import { optionsOf, RULE, type RuleArguments, ruleOf, withTagsOf } from './lifecycle-options.js';
+import { ruleToOptions, RULE, type RuleArguments, buildRule, keepStoredTags } from './lifecycle-options.js';
 
 const DRY_RUN = {
   '-n, --dry-run': 'change nothing, and list what the rules would do',
@@ -81,7 +81,7 @@ exist already. They take effect within a minute: try --dry-run first.`,
     ],
   }).action(async (session, { bucket, rule, file, ...given }) => {
     const dryRun = dryRunOf(given);
-    const describesRule = Object.keys(optionsOf(undefined)).some((key) => key in given);
+    const describesRule = Object.keys(ruleToOptions(undefined)).some((key) => key in given);
     if (file === undefined && rule) {
       return store(session, bucket, dryRun, (rules) => {
         const { id, warnings } = chooseRule(session, rule, given, rules.map(namedRule));
@@ -116,7 +116,7 @@ exist already. They take effect within a minute: try --dry-run first.`,
     store(session, bucket, dryRunOf(given), (rules) => {
       const old = rules.find(({ ID }) => ID === id) ?? refuse('ENOENT', `the bucket has no lifecycle rule "${id}"`);
       const warnings = siblingWarnings(id, rules.map(namedRule));
-      const earlier = optionsOf(old);
+      const earlier = ruleToOptions(old);
       const options = changedOptions(session, earlier, given, given.unset);
       const losesAge = earlier.expireNoncurrent !== undefined && options.expireNoncurrent === undefined;
       if (losesAge && options.keepNoncurrent !== undefined && given.keepNoncurrent === undefined) {
@@ -126,7 +126,7 @@ exist already. They take effect within a minute: try --dry-run first.`,
           'Unset it too, or give it again.',
         );
       }
-      const rule = withTagsOf(old, ruleOf(id, options));
+      const rule = keepStoredTags(old, buildRule(id, options));
       if (options.transitionNoncurrent !== earlier.transitionNoncurrent) return merging(rule, warnings);
       // A document can say more about these than the option.
       return merging({ ...rule, NoncurrentVersionTransitions: old.NoncurrentVersionTransitions }, warnings);
@@ -182,7 +182,7 @@ function dryRunOf({ dryRun, at }: Given<typeof DRY_RUN>): DryRun {
   return { atMs: at === undefined ? undefined : parseEnd(at, nowMs()) };
 }
 
-const namedRule = (rule: Rule): { id: string; prefix: string } => ({ id: rule.ID, prefix: filterOf(rule).prefix });
+const namedRule = (rule: Rule): { id: string; prefix: string } => ({ id: rule.ID, prefix: ruleFilter(rule).prefix });
 
 interface Change {
   readonly document: string;
@@ -204,20 +204,20 @@ function replacing(rules: readonly Rule[], id: string, given: RuleArguments): Ch
   if (given.expireNoncurrent !== undefined) protections.push('keepNoncurrent');
   if (given.keepNoncurrent !== undefined) protections.push('expireNoncurrent');
   // A command that repeats a disabled rule can only mean to enable it.
-  const asDisabled = ruleOf(id, { ...given, disabled: true });
-  if (!isDeepStrictEqual(optionsOf(old), optionsOf(asDisabled))) protections.push('disabled');
-  const { options, warnings } = replacedOptions(optionsOf(old), given, protections, 'ostraka lifecycle change');
-  return merging(withTagsOf(old, ruleOf(id, options)), warnings);
+  const asDisabled = buildRule(id, { ...given, disabled: true });
+  if (!isDeepStrictEqual(ruleToOptions(old), ruleToOptions(asDisabled))) protections.push('disabled');
+  const { options, warnings } = replacedOptions(ruleToOptions(old), given, protections, 'ostraka lifecycle change');
+  return merging(keepStoredTags(old, buildRule(id, options)), warnings);
 }
 
 function store(
-  session: Session,
+  session: CommandSession,
   bucket: string,
   dryRun: DryRun,
   changeOf: (rules: readonly Rule[]) => Change,
 ): Promise<void> {
   const { output, pool } = session;
-  const work = async (client: Client): Promise<void> => {
+  const work = async (client: DaemonClient): Promise<void> => {
     const before = await client.request({ verb: 'lifecycle-show', bucket }).catch(warnIfUnreadable(session));
     const earlier = before?.rules ?? [];
     const { warnings, ...change } = changeOf(earlier);
@@ -235,7 +235,7 @@ function store(
   return dryRun === undefined ? session.open(work) : session.read(work);
 }
 
-async function bucketsOf(client: Client, bucket: string | undefined): Promise<readonly string[]> {
+async function bucketsOf(client: DaemonClient, bucket: string | undefined): Promise<readonly string[]> {
   return bucket === undefined ? client.request({ verb: 'lifecycle-list' }) : [bucket];
 }
 
@@ -280,7 +280,7 @@ function actionLine({ bucket, action, key, id, rule, storage_class: target, erro
   return error === null ? line : `${line}: ${error}`;
 }
 
-async function run(output: Output, client: Client, name: string | undefined, dryRun: DryRun): Promise<void> {
+async function run(output: Output, client: DaemonClient, name: string | undefined, dryRun: DryRun): Promise<void> {
   // A daemon of an older release refuses `withUploads`, and expires no uploads without a rule.
   const all =
     name === undefined
@@ -313,7 +313,7 @@ async function run(output: Output, client: Client, name: string | undefined, dry
 }
 
 function selectionText(rule: Rule): string {
-  const { prefix, tags, above, below } = filterOf(rule);
+  const { prefix, tags, above, below } = ruleFilter(rule);
   const parts = present(
     prefix !== '' && `prefix "${prefix}"`,
     ...tags.map(({ Key, Value }) => `tag ${Key}=${Value}`),

@@ -1,16 +1,16 @@
 /** `ostraka migrate`: starts, follows and reports the copying of buckets from another S3 server. */
 import { allPages } from '../../../admin/paging.js';
-import type { Client, ControlRequest } from '../../../admin/operations.js';
+import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { readAuthorities } from '../../../base/crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { Progress } from '../../../engine/durability/jobs/progress.js';
-import { keysOf, PROFILE_NAME, type SourceAccess } from '../../../copies/migration/access.js';
-import { fractionOf, isRunning } from '../../../copies/migration/progress.js';
-import { normaliseSource, type Migration, type Problem } from '../../../copies/migration/reports.js';
-import { remoteCommand, type Session } from '../../shared/command.js';
+import { JobCounters } from '../../../engine/durability/jobs/progress.js';
+import { loadSourceKeys, PROFILE_NAME, type SourceAccess } from '../../../copies/migration/access.js';
+import { migrationFraction, isMigrationRunning } from '../../../copies/migration/progress.js';
+import { normaliseSource, type Migration, type MigrationProblem } from '../../../copies/migration/reports.js';
+import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { names } from '../../shared/parameters.js';
@@ -36,15 +36,19 @@ interface Refused {
 const sum = (runs: readonly Migration[], field: (run: Migration) => number | null): number =>
   runs.reduce((total, run) => total + (field(run) ?? 0), 0);
 
-async function lastRuns(client: Client, buckets: readonly string[] | undefined): Promise<Migration[]> {
+async function lastRuns(client: DaemonClient, buckets: readonly string[] | undefined): Promise<Migration[]> {
   const runs = await allPages(client, 'migrate-list');
   if (buckets === undefined) return runs;
   const wanted = new Set(buckets);
   return runs.filter(({ bucket }) => wanted.has(bucket));
 }
 
-async function watched(client: Client, output: Output, buckets: readonly string[] | undefined): Promise<Migration[]> {
-  const rate = new Progress(systemClock);
+async function watched(
+  client: DaemonClient,
+  output: Output,
+  buckets: readonly string[] | undefined,
+): Promise<Migration[]> {
+  const rate = new JobCounters(systemClock);
   /** The first look at which the total was known. */
   let first: { readonly fraction: number; readonly atMs: number } | undefined;
   let pauseMs = POLL_MS_MIN;
@@ -53,20 +57,20 @@ async function watched(client: Client, output: Output, buckets: readonly string[
       const { code, message } = asOperatingError(thrown);
       throw new OperatingError(code, message, { hint: AGAIN });
     });
-    const active = runs.filter((run) => isRunning(run) && run.state !== 'waiting');
-    if (!runs.some(isRunning)) return runs;
+    const active = runs.filter((run) => isMigrationRunning(run) && run.state !== 'waiting');
+    if (!runs.some(isMigrationRunning)) return runs;
     const bytes = sum(runs, (run) => run.done_bytes);
     if (rate.doneBytes === 0) rate.restart(bytes, 0);
     else if (bytes > rate.doneBytes) rate.advance(bytes - rate.doneBytes);
-    const whole = fractionOf(runs);
+    const whole = migrationFraction(runs);
     if (whole !== null) first ??= { fraction: whole, atMs: systemClock.monotonicMs() };
     const gained = (whole ?? 0) - (first?.fraction ?? 0);
     const seconds = (systemClock.monotonicMs() - (first?.atMs ?? 0)) / 1000;
     const versions = sum(runs, (run) => run.done_versions);
     const isVerifying = active.length > 0 && active.every(({ state }) => state === 'verifying');
-    const finished = runs.filter((run) => !isRunning(run));
+    const finished = runs.filter((run) => !isMigrationRunning(run));
     output.progress(isVerifying ? 'verifying' : 'migrating', {
-      fraction: whole ?? fractionOf(active) ?? undefined,
+      fraction: whole ?? migrationFraction(active) ?? undefined,
       secondsLeft: whole !== null && gained > 0 && seconds > 2 ? Math.round(((1 - whole) / gained) * seconds) : null,
       details: present(
         runs.length > 1 && `${finished.length} of ${runs.length} buckets done`,
@@ -82,8 +86,11 @@ async function watched(client: Client, output: Output, buckets: readonly string[
   }
 }
 
-async function problemsOf(client: Client, { id, failures, left_out: leftOut }: Migration): Promise<Problem[]> {
-  const problems: Problem[] = [];
+async function problemsOf(
+  client: DaemonClient,
+  { id, failures, left_out: leftOut }: Migration,
+): Promise<MigrationProblem[]> {
+  const problems: MigrationProblem[] = [];
   while (problems.length < failures + leftOut) {
     const { items } = await client.request({ verb: 'migrate-problems', id, skip: problems.length });
     if (items.length === 0) break;
@@ -97,7 +104,7 @@ function verdictOf(runs: readonly Migration[], refused: readonly Refused[]): { t
   if (refused.length > 0 || has('failed', 'interrupted')) {
     return { text: `The migration is not finished. ${AGAIN}`, code: exitCodes.failed.code };
   }
-  if (runs.some(isRunning)) {
+  if (runs.some(isMigrationRunning)) {
     return { text: 'The migration is running. Add --watch to follow it.', code: exitCodes.ok.code };
   }
   if (runs.length === 0) return { text: 'There is no bucket to show.', code: exitCodes.ok.code };
@@ -110,8 +117,8 @@ function verdictOf(runs: readonly Migration[], refused: readonly Refused[]): { t
 }
 
 async function report(
-  { output, pool }: Session,
-  client: Client,
+  { output, pool }: CommandSession,
+  client: DaemonClient,
   runs: readonly Migration[],
   refused: readonly Refused[],
 ): Promise<void> {
@@ -119,7 +126,7 @@ async function report(
   if (runs.some((run) => run.from_minio)) {
     for (const line of await minioDifferences(client, pool)) output.line(line);
   }
-  const buckets: (Migration & { readonly problems: readonly Problem[] })[] = [];
+  const buckets: (Migration & { readonly problems: readonly MigrationProblem[] })[] = [];
   for (const run of runs) buckets.push({ ...run, problems: await problemsOf(client, run) });
 
   const rows = runs.map((run) => [
@@ -161,7 +168,7 @@ async function report(
   }
 
   const { text, code } = verdictOf(runs, refused);
-  if (runs.some((run) => run.from_minio && !isRunning(run))) output.line(HIDDEN_KEYS);
+  if (runs.some((run) => run.from_minio && !isMigrationRunning(run))) output.line(HIDDEN_KEYS);
   output.line(text);
   output.result({ pool, buckets, refused });
   process.exitCode = code;
@@ -169,7 +176,7 @@ async function report(
 
 /** If the only bucket is refused, or the source cannot be used at all, that is the command's error. */
 async function start(
-  client: Client,
+  client: DaemonClient,
   request: Start,
   buckets: readonly string[],
 ): Promise<{ begun: Migration[]; refused: Refused[] }> {
@@ -283,10 +290,10 @@ were left out, and 1 if something has failed that another run may copy.`,
 });
 
 async function ownKeys(
-  { output }: Session,
+  { output }: CommandSession,
   access: SourceAccess,
 ): Promise<Pick<SourceAccess, 'credentials' | 'profile'>> {
-  const credentials = await keysOf(access, systemClock);
+  const credentials = await loadSourceKeys(access, systemClock);
   if (credentials.sessionToken === undefined) return { credentials };
   const profile = access.profile ?? (process.env.AWS_PROFILE || 'default');
   const isRenewable = credentials.expiresSeconds !== undefined && PROFILE_NAME.test(profile);

@@ -19,7 +19,7 @@ import {
   type S3Settings,
 } from '../../../pool/config/s3-settings.js';
 import type { ServerChange } from '../../../pool/config/server-change.js';
-import { invalid, repeated, type Given } from '../../shared/parameters.js';
+import { refuseValue, repeated, type Given } from '../../shared/parameters.js';
 import { unsetKeys, type UNSET } from '../../shared/single-changes.js';
 import { present } from '../../shared/values.js';
 
@@ -89,7 +89,7 @@ function tlsOf({ cert, key }: Certificate): Listening['tls'] {
 }
 
 /** @throws OperatingError EINVAL */
-export function listeningOf(given: Certificate & { readonly listen: string }): Listening {
+export function parseListening(given: Certificate & { readonly listen: string }): Listening {
   const tls = tlsOf(given);
   const address = parseListen(given.listen);
   return tls === undefined ? address : { ...address, tls };
@@ -181,11 +181,11 @@ export function parseLimits(texts: readonly string[]): Partial<Record<LimitName,
     const [, given = '', value = ''] = /^([^=]*)=(.*)$/.exec(text) ?? [];
     const name = LIMIT_NAMES.find((each) => isWord(spelled(given), spelled(each)));
     if (name === undefined) {
-      invalid('--limit', text, `Give NAME=COUNT, where NAME is one of ${LIMIT_NAMES.map(spelled).join(', ')}.`);
+      refuseValue('--limit', text, `Give NAME=COUNT, where NAME is one of ${LIMIT_NAMES.map(spelled).join(', ')}.`);
     }
     const count = isWord(value, 'default') ? null : (parseCount(value) ?? 0);
     if (count !== null && (count < 1 || count > limitMax(name))) {
-      invalid('--limit', text, `Give ${spelled(name)} a count from 1 to ${limitMax(name)}, or "default".`);
+      refuseValue('--limit', text, `Give ${spelled(name)} a count from 1 to ${limitMax(name)}, or "default".`);
     }
     limits[name] = count;
   }
@@ -193,16 +193,20 @@ export function parseLimits(texts: readonly string[]): Partial<Record<LimitName,
 }
 
 function parseCompat(text: string): 'minio' {
-  return isWord(text, 'minio') ? 'minio' : invalid('--compat', text, 'Give "minio" or "none".');
+  return isWord(text, 'minio') ? 'minio' : refuseValue('--compat', text, 'Give "minio" or "none".');
 }
 
 function parseWorkers(text: string): number {
   const count = parseCount(text) ?? 0;
   if (count >= 1 && count <= WORKERS_MAX) return count;
-  return invalid('--workers', text, `Give a number from 1 to ${WORKERS_MAX}, or "default".`);
+  return refuseValue('--workers', text, `Give a number from 1 to ${WORKERS_MAX}, or "default".`);
 }
 
 export function parseProxy(text: string): string {
   if (parseNetwork(text.trim()) !== undefined) return text.trim();
-  return invalid('--trusted-proxy', text, 'Give an address or a network, such as 127.0.0.1, 10.0.0.0/8 or fd00::/8.');
+  return refuseValue(
+    '--trusted-proxy',
+    text,
+    'Give an address or a network, such as 127.0.0.1, 10.0.0.0/8 or fd00::/8.',
+  );
 }

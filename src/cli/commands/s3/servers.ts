@@ -13,7 +13,7 @@ import {
   DEFAULT_LISTEN,
 } from '../../../pool/config/s3-settings.js';
 import { LINK_SECONDS } from '../../../frontend/console/api/limits.js';
-import { digestOf, newSecret } from '../../../frontend/console/api/secrets.js';
+import { digestSecret, newSecret } from '../../../frontend/console/api/secrets.js';
 import { LIMIT_NAMES, resolveLimits } from '../../../frontend/s3/api/load.js';
 import {
   s3Report,
@@ -23,7 +23,7 @@ import {
 } from '../../../admin/monitoring/api/server-report.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { readPassword } from '../../keys/read-secret.js';
-import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, command, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { POOL } from '../../shared/parameters.js';
 import { UNSET } from '../../shared/single-changes.js';
 import { askDaemon } from '../../shared/with-pool.js';
@@ -202,7 +202,7 @@ new token replaces the previous one, and is shown only once.`,
       if (settings === undefined) {
         refuse('EINVAL', `the console of pool "${pool}" is not enabled`, `Run "ostraka console enable ${pool}".`);
       }
-      return CONSOLE.apply(context, { ...settings, metricsTokenSha256: digestOf(token) });
+      return CONSOLE.apply(context, { ...settings, metricsTokenSha256: digestSecret(token) });
     });
     output.line(token);
     output.result({ pool, token });
@@ -223,7 +223,7 @@ async function readS3Settings({ s3: own = S3.defaults(), cluster }: PoolDefiniti
   return withSharedSettings(own, registry);
 }
 
-function printS3({ output, pool }: Session, report: S3Report | null): void {
+function printS3({ output, pool }: CommandSession, report: S3Report | null): void {
   if (typeof report?.endpoint === 'string') {
     output.line(`Pool "${pool}" serves S3 at ${report.endpoint}`);
   } else {
@@ -231,7 +231,7 @@ function printS3({ output, pool }: Session, report: S3Report | null): void {
   }
 }
 
-function printConsole({ output, pool }: Session, report: ConsoleReport | null): void {
+function printConsole({ output, pool }: CommandSession, report: ConsoleReport | null): void {
   if (typeof report?.url === 'string') {
     output.line(`Pool "${pool}" serves its console at ${report.url}`);
     output.line(

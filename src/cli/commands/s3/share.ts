@@ -6,12 +6,12 @@ import { realpath, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import type { ShareReport } from '../../../admin/access/reports.js';
 import type { ObjectPlace } from '../../../admin/api/paths.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { PRESIGNED_SECONDS_MAX } from '../../../frontend/s3/protocol/limits.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { parseSeconds, invalid } from '../../shared/parameters.js';
+import { parseSeconds, refuseValue } from '../../shared/parameters.js';
 import { ON_POOL, withPath } from '../../shared/path-on-pool.js';
 import { formatTime } from '../../shared/values.js';
 
@@ -39,7 +39,7 @@ revokes it. Only the URL goes to standard output.`,
 }).action(
   async ({ context, output, read, usage }, { pool: named, file, expires: seconds, user, accessKey, endpoint }) => {
     if (endpoint?.includes('@')) usage("option '--endpoint <URL>' takes no user name or password");
-    const sign = (client: Client, place: ObjectPlace): Promise<ShareReport> =>
+    const sign = (client: DaemonClient, place: ObjectPlace): Promise<ShareReport> =>
       client.request({ verb: 'share', ...place, seconds, user, accessKey, endpoint });
     const [, bucket, key = ''] = /^s3:\/\/([^/]*)\/?(.*)$/s.exec(file) ?? [];
     if (bucket !== undefined && named === undefined) {
@@ -75,7 +75,7 @@ function parseLifetime(text: string, option: string): number {
   const seconds = parseSeconds(text, option);
   return seconds >= 1 && seconds <= PRESIGNED_SECONDS_MAX
     ? seconds
-    : invalid(option, text, 'A URL can last from 1s to 7d.');
+    : refuseValue(option, text, 'A URL can last from 1s to 7d.');
 }
 
 /** Follows symbolic links to a file of this machine. */

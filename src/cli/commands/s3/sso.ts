@@ -6,7 +6,7 @@ import { plural } from '../../../base/plural.js';
 import { SSO_CALLBACK_PATH } from '../../../frontend/console/api/messages.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { invalid, names, parseOwnerId, POOL, repeated, type Given } from '../../shared/parameters.js';
+import { refuseValue, names, parseUidOrGid, POOL, repeated, type Given } from '../../shared/parameters.js';
 import { readSecretText } from '../../input/saved-file.js';
 import { formatNames } from '../../shared/values.js';
 
@@ -28,8 +28,8 @@ const OPTIONS = {
   '--console': 'offer the provider on the sign-in page (the default)',
   '--no-console': 'use the provider only for STS',
   '--client-auth <METHOD>': { about: 'how the client secret is sent (default: basic)', choices: ['basic', 'post'] },
-  '--uid <NUMBER>': { about: 'the owner of the files that persons store', parse: parseOwnerId },
-  '--gid <NUMBER>': { about: 'the group of those files', parse: parseOwnerId },
+  '--uid <NUMBER>': { about: 'the owner of the files that persons store', parse: parseUidOrGid },
+  '--gid <NUMBER>': { about: 'the group of those files', parse: parseUidOrGid },
 } as const;
 
 /** A value may contain "=", as the name of an LDAP group does. */
@@ -37,7 +37,7 @@ function parseMapping(text: string): { value: string; group: string } {
   const [, value, group] = /^(.+)=([^=]+)$/s.exec(text) ?? [];
   return value !== undefined && group !== undefined
     ? { value, group }
-    : invalid('--map-group', text, 'Write VALUE=GROUP.');
+    : refuseValue('--map-group', text, 'Write VALUE=GROUP.');
 }
 
 /** An empty name stands for an empty file, which removes the setting. */

@@ -1,5 +1,5 @@
 /** `ostraka upload`: lists and aborts the unfinished multipart uploads of S3 clients. */
-import type { Client, AnswerOf } from '../../../admin/operations.js';
+import type { DaemonClient, AnswerOf } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import type { UploadReport } from '../../../admin/uploads/operations.js';
 import { refuse, isErrno } from '../../../base/errors.js';
@@ -8,7 +8,7 @@ import { parseDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/readable.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Cell } from '../../shared/output.js';
-import { POOL, invalid, forEach } from '../../shared/parameters.js';
+import { POOL, refuseValue, forEach } from '../../shared/parameters.js';
 import { nowSeconds, formatTime } from '../../shared/values.js';
 
 export const upload = noun('upload', 'list and abort unfinished multipart uploads', { examples: ['list photos'] }).of([
@@ -81,15 +81,15 @@ that is still sending them has to start again.`,
 
 function parseIdle(text: string, option: string): number {
   const ms = Math.round(parseDuration(text) ?? NaN);
-  return Number.isSafeInteger(ms) ? ms : invalid(option, text, 'Give a time such as 12h or 2d.');
+  return Number.isSafeInteger(ms) ? ms : refuseValue(option, text, 'Give a time such as 12h or 2d.');
 }
 
-async function bucketNames(client: Client): Promise<string[]> {
+async function bucketNames(client: DaemonClient): Promise<string[]> {
   const buckets = await allPages(client, 'bucket-list');
   return buckets.map(({ bucket }) => bucket);
 }
 
-async function* uploadsOf(client: Client, bucket: string, prefix: string): AsyncGenerator<UploadReport> {
+async function* uploadsOf(client: DaemonClient, bucket: string, prefix: string): AsyncGenerator<UploadReport> {
   let from: AnswerOf<'upload-list'>['next'] | undefined;
   while (from !== null) {
     const page: AnswerOf<'upload-list'> = await client.request({ verb: 'upload-list', bucket, prefix, from });

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { open, realpath, stat, unlink, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { ObjectPlace } from '../../../admin/api/paths.js';
-import type { Client, Verb } from '../../../admin/operations.js';
+import type { DaemonClient, Verb } from '../../../admin/operations.js';
 import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -98,7 +98,7 @@ async function splitPath(file: string): Promise<{ directory: string; rest: strin
   }
 }
 
-async function fetchAll(client: Client, place: ObjectPlace, below: boolean): Promise<VersionReport[]> {
+async function fetchAll(client: DaemonClient, place: ObjectPlace, below: boolean): Promise<VersionReport[]> {
   const found: VersionReport[] = [];
   for (;;) {
     const last = found.at(-1);
@@ -110,7 +110,7 @@ async function fetchAll(client: Client, place: ObjectPlace, below: boolean): Pro
 }
 
 /** A path may have been a file at one time and a directory at another. */
-async function versionsAt(client: Client, { bucket, key }: ObjectPlace): Promise<VersionReport[]> {
+async function versionsAt(client: DaemonClient, { bucket, key }: ObjectPlace): Promise<VersionReport[]> {
   const own = key === '' ? [] : await fetchAll(client, { bucket, key }, false);
   const prefix = key === '' ? '' : `${key}/`;
   const below = await fetchAll(client, { bucket, key: prefix }, true);
@@ -145,7 +145,7 @@ function print(output: Output, key: string, versions: readonly VersionReport[]):
  */
 async function copyOut(
   output: Output,
-  client: Client,
+  client: DaemonClient,
   version: VersionName,
   to: string,
   name: string,

@@ -4,9 +4,9 @@ import { refuse } from '../../../base/errors.js';
 import { DEFAULT_WEBSITE_LISTEN, type WebsiteSettings, parseListen } from '../../../pool/config/s3-settings.js';
 import { WEBSITE_XML_BYTES_MAX } from '../../../frontend/s3/protocol/limits.js';
 import { websiteServerReport, type WebsiteServerReport } from '../../../admin/monitoring/api/server-report.js';
-import { command, noun, remoteCommand, type Session } from '../../shared/command.js';
+import { command, noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { type Given, invalid, POOL } from '../../shared/parameters.js';
+import { type Given, refuseValue, POOL } from '../../shared/parameters.js';
 import { changedOptions, replacedOptions, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 import { changeServer, configure, disableServer, type ServerKind } from './change-server.js';
 import { readDocument } from './document.js';
@@ -150,7 +150,7 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
 ]);
 
 async function changeWebsites(
-  session: Session,
+  session: CommandSession,
   how: 'enable' | 'set',
   given: Given<typeof WEBSITE_OPTIONS>,
 ): Promise<void> {
@@ -190,7 +190,7 @@ function siteOf({ index = 'index.html', error, redirectTo }: Given<typeof PAGES>
   }
   const [, protocol, HostName] =
     /^(?:(https?):\/\/)?([^/].*?)\/?$/i.exec(redirectTo) ??
-    invalid('--redirect-to', redirectTo, 'Give a host, such as https://example.org.');
+    refuseValue('--redirect-to', redirectTo, 'Give a host, such as https://example.org.');
   return { RedirectAllRequestsTo: { HostName, Protocol: protocol?.toLowerCase() } };
 }
 

@@ -1,6 +1,6 @@
 /** Reads and applies the file of `ostraka server --config`, at the start and at each reload. */
 import { stat } from 'node:fs/promises';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { pathOfFile } from '../../input/saved-file.js';
@@ -15,7 +15,7 @@ export async function readServerFile(output: Output, file: string, env: NodeJS.P
 }
 
 /** Returns warnings. @throws OperatingError if the server must not serve with what the pool has refused */
-export async function applyAtStart(output: Output, client: Client, config: Config): Promise<string[]> {
+export async function applyAtStart(output: Output, client: DaemonClient, config: Config): Promise<string[]> {
   const { applyConfig } = await import('../apply/apply-config.js');
   const { report, error, stopsServer } = await applyConfig(output, client, config, { atStart: true });
   if (error === undefined) return report.warnings;
@@ -26,7 +26,12 @@ export async function applyAtStart(output: Output, client: Client, config: Confi
 }
 
 /** Prints warnings. @throws OperatingError unless the pool has taken the whole file */
-export async function applyAgain(output: Output, client: Client, file: string, env: NodeJS.ProcessEnv): Promise<void> {
+export async function applyAgain(
+  output: Output,
+  client: DaemonClient,
+  file: string,
+  env: NodeJS.ProcessEnv,
+): Promise<void> {
   const path = pathOfFile(file);
   const found = path === undefined ? undefined : await stat(path).catch(ignoreAbsent);
   // A pipe that was read to its end would look like an empty file.

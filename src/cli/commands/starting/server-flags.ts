@@ -6,7 +6,14 @@ import { refuse } from '../../../base/errors.js';
 import { DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js';
 import { DEFAULT_LISTEN, parseListen } from '../../../pool/config/s3-settings.js';
 import type { ServerOptions } from '../../../pool/config/server-settings.js';
-import { parseSwitch, repeated, type Given, type Parameter, type Takes, onlyOne } from '../../shared/parameters.js';
+import {
+  parseSwitch,
+  repeated,
+  type Given,
+  type CommandParameter,
+  type Takes,
+  onlyOne,
+} from '../../shared/parameters.js';
 import { expandHome, takesPath } from '../../input/typed-paths.js';
 import { CONSOLE_OPTIONS, consoleChange, S3_OPTIONS, s3Change } from '../s3/server-options.js';
 
@@ -15,7 +22,8 @@ type Prefixed = {
   [K in keyof ConsoleOptions as K extends `--${infer Rest}` ? `--console-${Rest}` : never]: ConsoleOptions[K];
 };
 
-const parameterOf = (each: string | Parameter): Parameter => (typeof each === 'string' ? { about: each } : each);
+const parameterOf = (each: string | CommandParameter): CommandParameter =>
+  typeof each === 'string' ? { about: each } : each;
 
 function prefixedConsoleOptions(): Prefixed {
   const options = Object.entries(CONSOLE_OPTIONS).filter(([spelling]) => !spelling.startsWith('--listen '));
@@ -100,7 +108,7 @@ export function withVariables(given: ServerFlags, env: NodeJS.ProcessEnv): { fla
 }
 
 /** The certificate of S3 is also that of the console, unless the console's own options say otherwise. */
-export function serverOptionsOf(flags: ServerFlags): ServerOptions {
+export function parseServerOptions(flags: ServerFlags): ServerOptions {
   const { tls, ...forS3 } = s3Change(flags);
   const forConsole = consoleChange({
     listen: undefined,

@@ -30,7 +30,7 @@ import { createPool, type NewEncryption } from '../../../pool/offline/create-poo
 import { findForeignDisks } from '../../../pool/pool-disks.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { credentialFile } from '../../keys/unlock-pool.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 
 const DEFAULT_NAME = 'main';
 
@@ -93,7 +93,7 @@ const ownState = (): string | undefined =>
   process.env.OSTRAKA_STATE_DIR ? resolve(process.env.OSTRAKA_STATE_DIR) : undefined;
 
 /** A damaged definition must not keep another pool from being served, so it counts as undefined. */
-async function knownDefinitions(folders: Context['folders']): Promise<(PoolDefinition | undefined)[]> {
+async function knownDefinitions(folders: CommandContext['folders']): Promise<(PoolDefinition | undefined)[]> {
   const names = await definedPools(folders);
   return Promise.all(names.map((name) => findDefinition(folders, name).catch(ignoreFailure)));
 }
@@ -123,14 +123,14 @@ async function refuseInsideDisk(directories: readonly string[]): Promise<void> {
 }
 
 /** A server's output is a log that others read and keep, so the pool gets no recovery key yet. */
-async function encryptionOf(context: Context, name: string): Promise<NewEncryption | undefined> {
+async function encryptionOf(context: CommandContext, name: string): Promise<NewEncryption | undefined> {
   const file = context.keyFile ?? (await credentialFile(name));
   if (file === undefined) return undefined;
   return { secrets: async (directories) => [await readNewSecret(context, file, '--key-file', { directories })] };
 }
 
 async function create(
-  context: Context,
+  context: CommandContext,
   { directories, name = DEFAULT_NAME, code, witness = [] }: WantedPool,
 ): Promise<PoolDefinition> {
   const { folders, output } = context;
@@ -189,7 +189,7 @@ async function create(
 }
 
 async function adopt(
-  { folders, output }: Context,
+  { folders, output }: CommandContext,
   wanted: WantedPool,
   { membership, found }: FoundPool,
 ): Promise<PoolDefinition> {
@@ -223,7 +223,7 @@ function isUnfinished({ found }: FoundPool): Promise<boolean> {
 }
 
 /** @throws OperatingError */
-export async function serverPool(context: Context, wanted: WantedPool): Promise<PoolDefinition> {
+export async function serverPool(context: CommandContext, wanted: WantedPool): Promise<PoolDefinition> {
   const all = [...wanted.directories, ...(wanted.witness ?? [])];
   // The daemon has another pid than this process, so it learns of the container from the environment.
   if (isContainer()) process.env.container ||= 'oci';

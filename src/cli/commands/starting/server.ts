@@ -6,7 +6,7 @@ import { resolve } from 'node:path';
 import { checkOperator } from '../../../admin/access/operator-account.js';
 import { ROOT_USER } from '../../../admin/accounts/names.js';
 import { refuseMountedPool, requestStatus } from '../../../admin/client/pool-status.js';
-import type { Client } from '../../../admin/operations.js';
+import type { DaemonClient } from '../../../admin/operations.js';
 import { reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
@@ -28,7 +28,7 @@ import { launchDaemon, SERVE, type Launched } from '../../../pool/process/launch
 import { onStopSignal } from '../../../pool/process/stop-signals.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
-import { command, type Session } from '../../shared/command.js';
+import { command, type CommandSession } from '../../shared/command.js';
 import { askDaemon, closing, warnOfStart, withDaemon } from '../../shared/with-pool.js';
 import type { Config } from '../apply/config-file.js';
 import { waitInForeground } from '../mounting/foreground.js';
@@ -36,7 +36,7 @@ import { checkMount } from '../mounting/mount.js';
 import { ignoredVariables } from './ignored-variables.js';
 import { Reloads } from './reloads.js';
 import { applyAgain, applyAtStart, readServerFile } from './server-file.js';
-import { SERVER_FLAGS, serverOptionsOf, withVariables, type ServerFlags } from './server-flags.js';
+import { SERVER_FLAGS, parseServerOptions, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
 
 const PREFIXES = ['OSTRAKA', 'MINIO'];
@@ -62,7 +62,7 @@ interface Wanted {
 }
 
 /** Reads the first variable with this ending that is set, and adds its name to `used`. */
-async function variable(session: Session, ending: string, used: string[]): Promise<string | undefined> {
+async function variable(session: CommandSession, ending: string, used: string[]): Promise<string | undefined> {
   for (const name of PREFIXES.map((prefix) => `${prefix}_${ending}`)) {
     const value = process.env[name];
     const file = process.env[`${name}_FILE`];
@@ -74,7 +74,7 @@ async function variable(session: Session, ending: string, used: string[]): Promi
   return undefined;
 }
 
-async function readRoot(session: Session, used: string[]): Promise<Root> {
+async function readRoot(session: CommandSession, used: string[]): Promise<Root> {
   const user = await variable(session, 'ROOT_USER', used);
   const password = await variable(session, 'ROOT_PASSWORD', used);
   if (user === undefined || password === undefined) {
@@ -89,11 +89,11 @@ async function readRoot(session: Session, used: string[]): Promise<Root> {
 }
 
 /** Makes all checks that need no pool, and removes the variables with secrets, so that the daemon does not get them. */
-async function takeWanted(session: Session, given: ServerFlags): Promise<Wanted> {
+async function takeWanted(session: CommandSession, given: ServerFlags): Promise<Wanted> {
   const { flags, warnings } = withVariables(given, process.env);
   const used: string[] = [];
   const root = await readRoot(session, used);
-  const options = serverOptionsOf(flags);
+  const options = parseServerOptions(flags);
   const servers = withServerOptions({}, options);
   await checkCertificate(servers.s3);
   await checkCertificate(servers.console);
@@ -114,7 +114,7 @@ function withOwnOptions(hint: string | undefined): string | undefined {
   return hint?.replace(/--listen of "ostraka (s3|console) .*"/, '--listen or --console');
 }
 
-async function ensureBucket(client: Client, name: string): Promise<void> {
+async function ensureBucket(client: DaemonClient, name: string): Promise<void> {
   const bucket = await client.request({ verb: 'bucket-show', name }).catch(ignoreCodes('ENOENT'));
   if (bucket !== undefined) return;
   const root = await client.request({ verb: 'user-show', name: ROOT_USER }).catch(ignoreCodes('ENOENT'));
@@ -129,7 +129,7 @@ async function ensureBucket(client: Client, name: string): Promise<void> {
 }
 
 /** The ports open last, so that every probe of them also vouches for the users and the buckets. */
-async function startServing(session: Session, client: Client, wanted: Wanted): Promise<void> {
+async function startServing(session: CommandSession, client: DaemonClient, wanted: Wanted): Promise<void> {
   const { output } = session;
   const { root, options, config, flags } = wanted;
   const started = await client.request({ verb: 'server-start', ...root, options });
@@ -163,7 +163,7 @@ async function startServing(session: Session, client: Client, wanted: Wanted): P
 }
 
 /** The certificates and the file do not depend on each other. A failure of either is only a warning. */
-async function reload(session: Session, client: Client, { flags, env }: Wanted): Promise<void> {
+async function reload(session: CommandSession, client: DaemonClient, { flags, env }: Wanted): Promise<void> {
   const failures = await client.request({ verb: 'server-reload' }).then(
     ({ warnings }) => [...warnings],
     (thrown: unknown) => [`the certificates were not loaded again: ${asOperatingError(thrown).message}`],
@@ -184,7 +184,7 @@ async function withNextDaemon(
   folders: Folders,
   definition: PoolDefinition,
   ending: AbortSignal,
-  work: (client: Client) => Promise<void>,
+  work: (client: DaemonClient) => Promise<void>,
 ): Promise<void> {
   while (!ending.aborted) {
     const client = await reachDaemon(folders, definition).catch(ignoreFailure);

@@ -8,18 +8,18 @@ import { poolStatus } from '../../../admin/client/pool-status.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { refuse, asOperatingError } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
-import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
+import { destinationKind, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { ownUid } from '../../../pool/config/folders.js';
-import { readReceivers, type Receiver } from '../../../admin/monitoring/alerts/receivers.js';
+import { readReceivers, type AlertReceiver } from '../../../admin/monitoring/alerts/receivers.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
-import { fstabLinesOf } from '../../../pool/config/fstab.js';
+import { readFstabLines } from '../../../pool/config/fstab.js';
 import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { readPassword } from '../../keys/read-secret.js';
-import type { Session } from '../../shared/command.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandSession } from '../../shared/command.js';
+import type { CommandContext } from '../../shared/context.js';
 import { parseSmtpServer } from '../monitoring/mail-options.js';
 import { LINGER_WARNING } from '../mounting/service-control.js';
 import { isOff, type Answers, type Present, parseSnapshots } from './setup-questions.js';
@@ -36,7 +36,7 @@ export interface Command {
 }
 
 /** If a command fails, the rest of its step is skipped. */
-export interface Step {
+export interface SetupStep {
   readonly title: string;
   readonly commands: readonly Command[];
   /** No later step can do without it. */
@@ -49,8 +49,8 @@ const option = (name: string, value: string | undefined): string[] => (value ===
 
 async function newKey(file: string): Promise<Command[]> {
   if (await exists(file)) return [];
-  const path = shellWord(file);
-  const folder = shellWord(join(file, '..'));
+  const path = shellWordForMessage(file);
+  const folder = shellWordForMessage(join(file, '..'));
   const steps = [
     `mkdir -p ${folder}`,
     'umask 077',
@@ -61,9 +61,9 @@ async function newKey(file: string): Promise<Command[]> {
 }
 
 async function poolStep(
-  { folders, keyFile }: Context,
+  { folders, keyFile }: CommandContext,
   { name, existing, disk = [], code, encrypt }: Answers,
-): Promise<Step> {
+): Promise<SetupStep> {
   if (keyFile !== undefined && existing === undefined && !encrypt) refuse('EINVAL', '--key-file needs --encrypt');
   const key = encrypt ? resolve(keyFile ?? join(folders.config, `${name}.key`)) : undefined;
   const encryption = key === undefined ? [] : ['--encrypt', '--key-file', key, '--remember-key-file'];
@@ -73,9 +73,9 @@ async function poolStep(
 }
 
 async function mountStep(
-  { folders, output, keyFile }: Context,
+  { folders, output, keyFile }: CommandContext,
   { name, existing, mount, boot }: Answers,
-): Promise<Step> {
+): Promise<SetupStep> {
   const status = existing === undefined ? undefined : await poolStatus(folders, existing);
   const runs = status !== undefined && status.state !== 'unmounted' && status.state !== 'dead';
   if (runs && status.mountpoint !== mount) {
@@ -85,7 +85,7 @@ async function mountStep(
 
   const key = existing === undefined ? [] : option('--key-file', keyFile);
   const directory = (await exists(mount)) ? [] : [run('mkdir', '-p', mount)];
-  const fstab = await fstabLinesOf(name);
+  const fstab = await readFstabLines(name);
   const isInFstab = fstab.length > 0;
   if (!boot || isInFstab || !(await isManaged())) {
     if (boot && !isInFstab) output.warning('systemd is not running, so the pool will not be mounted at boot.');
@@ -115,7 +115,7 @@ async function mountStep(
   return { title: 'Mount it, now and at every boot', commands: runs && isEnabled ? [] : commands, isEssential: true };
 }
 
-function snapshotStep({ name, snapshots }: Answers): Step {
+function snapshotStep({ name, snapshots }: Answers): SetupStep {
   const title = 'Take snapshots';
   if (snapshots === undefined) return { title, commands: [] };
   const counts = isOff(snapshots) ? undefined : parseSnapshots(snapshots);
@@ -127,7 +127,7 @@ function snapshotStep({ name, snapshots }: Answers): Step {
 }
 
 /** A receiver that exists is changed only once a test message has arrived with the new options. */
-function mailCommands({ output }: Context, answers: Answers, receivers: readonly Receiver[]): Command[] {
+function mailCommands({ output }: CommandContext, answers: Answers, receivers: readonly AlertReceiver[]): Command[] {
   const { name, mail = [], smtp, smtpPasswordFile, smtpSecurity, smtpHelo, mailFrom, usesSendmail } = answers;
   const server = [
     ...option('--smtp', smtp),
@@ -153,7 +153,7 @@ function mailCommands({ output }: Context, answers: Answers, receivers: readonly
   return commands;
 }
 
-async function alertStep(context: Context, answers: Answers): Promise<Step> {
+async function alertStep(context: CommandContext, answers: Answers): Promise<SetupStep> {
   const { name, mail, smtpPasswordFile, webhook, webhookFile } = answers;
   if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile))) {
     refuse('ENOENT', `${smtpPasswordFile} does not exist`, 'Nothing was changed.');
@@ -197,7 +197,11 @@ async function keyForBackup(address: string, file: string): Promise<Command[]> {
 }
 
 /** The key that an earlier run has written may have been replaced since, perhaps because it has leaked. */
-async function usualKeyFile({ folders, output }: Context, pool: string, present: Present['backups']): Promise<string> {
+async function usualKeyFile(
+  { folders, output }: CommandContext,
+  pool: string,
+  present: Present['backups'],
+): Promise<string> {
   const usual = join(folders.config, `${pool}.backup-key`);
   if (!(await exists(usual))) return usual;
   const real = await realpath(usual);
@@ -222,7 +226,7 @@ async function usualKeyFile({ folders, output }: Context, pool: string, present:
  * Plans the setup step that defines a daily backup. It never changes a backup, because another retention would delete
  * its points.
  */
-async function backupStep(session: Session, answers: Answers, present: Present['backups']): Promise<Step> {
+async function backupStep(session: CommandSession, answers: Answers, present: Present['backups']): Promise<SetupStep> {
   const { name, backup, backupKeyFile } = answers;
   const title = 'Back up every day';
   if (backup === undefined) return { title, commands: [] };
@@ -230,7 +234,7 @@ async function backupStep(session: Session, answers: Answers, present: Present['
   const isDefined = present.some(({ target }) => target === address);
   if (isDefined && answers.restore !== true) return { title, commands: [] };
 
-  const kind = kindOf(address);
+  const kind = destinationKind(address);
   refuseUnused(kind, { keyFile: backupKeyFile });
   const key = kind.needsKey ? resolve(backupKeyFile ?? (await usualKeyFile(session, name, present))) : undefined;
   const makeKey = key === undefined ? [] : await keyForBackup(address, key);
@@ -248,9 +252,9 @@ async function backupStep(session: Session, answers: Answers, present: Present['
 }
 
 function consoleStep(
-  { output }: Context,
+  { output }: CommandContext,
   { name, existing, console: listen, consolePasswordFile: file, yes }: Answers,
-): Step {
+): SetupStep {
   const verb = existing?.console === undefined ? 'enable' : 'set';
   const asks = listen !== undefined && output.interactive && yes === undefined;
   const commands: Command[] = [];
@@ -262,7 +266,11 @@ function consoleStep(
 }
 
 /** @param backups those that the pool has */
-export async function planOf(context: Session, answers: Answers, backups: Present['backups']): Promise<Step[]> {
+export async function planSetup(
+  context: CommandSession,
+  answers: Answers,
+  backups: Present['backups'],
+): Promise<SetupStep[]> {
   const { name, scrub } = answers;
   const steps = [
     await poolStep(context, answers),

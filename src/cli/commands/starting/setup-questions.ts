@@ -14,10 +14,10 @@ import {
   type PoolDefinition,
 } from '../../../pool/config/pool-definition.js';
 import { parseListen } from '../../../pool/config/s3-settings.js';
-import { settingKey } from '../../../pool/config/settings.js';
+import { findSetting } from '../../../pool/config/settings.js';
 import { checkTarget } from '../../../admin/monitoring/alerts/receivers.js';
 import { previewPool } from '../../../pool/offline/create-pool.js';
-import type { Context } from '../../shared/context.js';
+import type { CommandContext } from '../../shared/context.js';
 import { formatSize, present } from '../../shared/values.js';
 import { MAIL, parseSmtpServer } from '../monitoring/mail-options.js';
 import { refuseBareDirectories } from '../../../admin/disks/bare-directories.js';
@@ -74,7 +74,7 @@ type Settle = <T>(
   read?: (answer: string) => string,
 ) => Promise<T>;
 
-export function settler({ output }: Context, asks: boolean): Settle {
+export function settler({ output }: CommandContext, asks: boolean): Settle {
   return async (given, question, usual, check, read = (answer) => answer) => {
     if (given !== undefined || !asks) return check(given ?? usual);
     const prompt = usual === '' ? `${question}: ` : `${question} [${usual}]: `;
@@ -119,7 +119,7 @@ const unlessOff =
     text === '' || isOff(text) ? undefined : checked(check)(text);
 
 async function checkDisks(
-  { folders, output }: Context,
+  { folders, output }: CommandContext,
   name: string,
   words: readonly string[],
   code?: string,
@@ -214,8 +214,8 @@ export interface Present {
 }
 
 /** @param inspect is called for a pool that exists. @throws OperatingError for an option that is not valid */
-export async function answersOf(
-  context: Context,
+export async function collectSetupAnswers(
+  context: CommandContext,
   given: Given<typeof SETUP_OPTIONS>,
   inspect: (pool: PoolDefinition) => Promise<Present>,
 ): Promise<Answers> {
@@ -254,7 +254,7 @@ export async function answersOf(
     settle(given.snapshots, 'The snapshots to keep, or "off"', DEFAULT_SNAPSHOTS, checked(unlessOff(parseSnapshots))),
   );
   const scrub = given.scrub ?? (has?.scrub === true ? undefined : DEFAULT_SCRUB);
-  if (scrub !== undefined) settingKey('scrub-interval').parse(scrub);
+  if (scrub !== undefined) findSetting('scrub-interval').parse(scrub);
 
   const alert = await alertAnswers(settle, given, has?.alerts !== true);
   const mailOption = given.smtpPasswordFile ?? given.smtpSecurity ?? given.smtpHelo ?? given.mailFrom;

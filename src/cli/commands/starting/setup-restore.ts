@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { asOperatingError, orElse, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import type { PointReport } from '../../../copies/backup/common/results.js';
 import { withDestination } from '../../../copies/backup/destinations/open-destination.js';
 import { listPoints } from '../../../copies/backup/restore/points/list-points.js';
@@ -16,9 +16,9 @@ import {
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { timeName } from '../../../pool/jobs/snapshot-schedule.js';
-import type { Session } from '../../shared/command.js';
+import type { CommandSession } from '../../shared/command.js';
 import { askDaemon } from '../../shared/with-pool.js';
-import { accessTo, directOptions } from '../backups/direct.js';
+import { readDestinationAccess, directOptions } from '../backups/direct.js';
 import { type Answers, settler, yesOrNo } from './setup-questions.js';
 
 /** A destination that is slower is left to `backup add`, which looks again. */
@@ -33,13 +33,13 @@ export interface RestoreOffer {
 
 /** Returns the points of other pools. */
 async function foreignPoints(
-  session: Session,
+  session: CommandSession,
   { existing }: Answers,
   address: string,
   keyFile: string | undefined,
 ): Promise<PointReport[]> {
   if (keyFile !== undefined && !(await exists(keyFile))) return [];
-  const access = await accessTo(session, address, keyFile);
+  const access = await readDestinationAccess(session, address, keyFile);
   const options = { ...directOptions(), signal: AbortSignal.timeout(LOOK_MS) };
   const { points } = await withDestination(access, options, (destination) => listPoints(destination));
   return points.filter(({ pool }) => pool !== existing?.poolId);
@@ -54,7 +54,7 @@ async function isRestored({ existing, mount }: Answers, points: readonly PointRe
 }
 
 /** A restore marks the ranges that the backup did not return as given up. @throws OperatingError ENODATA */
-async function refuseIncomplete(session: Session, pool: string): Promise<void> {
+async function refuseIncomplete(session: CommandSession, pool: string): Promise<void> {
   const lost = await askDaemon(session, pool, { verb: 'lost-list', givenUp: true });
   if (lost === undefined || lost.files.length === 0) return;
   refuse(
@@ -77,7 +77,7 @@ async function isOccupied({ existing, mount }: Answers, { choice }: Predecessor)
  * @throws OperatingError if `--restore` cannot be obeyed
  */
 export async function offerRestore(
-  session: Session,
+  session: CommandSession,
   answers: Answers,
   address: string,
   keyFile: string | undefined,
@@ -111,7 +111,7 @@ export async function offerRestore(
     return ['backup', 'restore', name, '--from', address, ...restoreWords(predecessor, into), ...repositoryWords];
   };
   if (await isOccupied(answers, predecessor)) {
-    const line = ['ostraka', ...restoreInto('restored')].map(shellWord).join(' ');
+    const line = ['ostraka', ...restoreInto('restored')].map(shellWordForMessage).join(' ');
     const hint = `Nothing was changed. Remove them, or restore into a new directory: ${line}`;
     refuse('ENOTEMPTY', 'the pool has files already, so the backup cannot be restored in their place', hint);
   }
@@ -120,7 +120,7 @@ export async function offerRestore(
 
   output.warning(`${predecessorText(predecessor)}.`);
   if (!output.interactive || yes !== undefined) {
-    const line = ['ostraka', ...restore].map(shellWord).join(' ');
+    const line = ['ostraka', ...restore].map(shellWordForMessage).join(' ');
     output.note(`If this pool replaces that one, give --restore, or run this after setup: ${line}`);
     return { isDeclined: true };
   }

@@ -5,25 +5,25 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
-import { shellWord } from '../../../base/printable.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
 import { readReceivers } from '../../../admin/monitoring/alerts/receivers.js';
 import { activePeriods } from '../../../pool/jobs/snapshot-schedule.js';
-import { command, type Session } from '../../shared/command.js';
+import { command, type CommandSession } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { askDaemon, withPool, type Work } from '../../shared/with-pool.js';
+import { askDaemon, withPool, type PoolWork } from '../../shared/with-pool.js';
 import { printDoctor } from '../monitoring/doctor.js';
 import { ownCommand } from '../mounting/system.js';
-import { planOf, type Command, type Step } from './setup-plan.js';
-import { answersOf, SETUP_OPTIONS, type Present } from './setup-questions.js';
+import { planSetup, type Command, type SetupStep } from './setup-plan.js';
+import { collectSetupAnswers, SETUP_OPTIONS, type Present } from './setup-questions.js';
 
-const lineOf = ({ words }: Command): string => words.map(shellWord).join(' ');
+const lineOf = ({ words }: Command): string => words.map(shellWordForMessage).join(' ');
 
-async function inspect(session: Session, { name }: PoolDefinition): Promise<Present> {
+async function inspect(session: CommandSession, { name }: PoolDefinition): Promise<Present> {
   const context = { ...session, folders: await foldersOfPool(session.folders, name) };
   const receivers = await readReceivers(context.folders, name);
-  const work: Work<Present> = async (client) => {
+  const work: PoolWork<Present> = async (client) => {
     const { schedule } = await client.request({ verb: 'snapshot-schedule' });
     const { settings } = await client.request({ verb: 'settings', settings: {} });
     const { is_preset: isPreset } = await client.request({ verb: 'scrub-schedule' });
@@ -52,7 +52,7 @@ async function succeeds(output: Output, { words, input }: Command): Promise<bool
 }
 
 /** Resolves with the titles of the steps that failed or were not reached. */
-async function carryOut(output: Output, steps: readonly Step[]): Promise<string[]> {
+async function carryOut(output: Output, steps: readonly SetupStep[]): Promise<string[]> {
   const undone: string[] = [];
   for (const [at, { title, commands, isEssential }] of steps.entries()) {
     for (const each of commands) {
@@ -82,13 +82,13 @@ For a pool that exists, it adds what is missing. Run it again after a failure.`,
 }).action(async (session, given) => {
   const { output } = session;
   let backups: Present['backups'] = [];
-  const answers = await answersOf(session, given, async (pool) => {
+  const answers = await collectSetupAnswers(session, given, async (pool) => {
     const present = await inspect(session, pool);
     backups = present.backups;
     return present;
   });
   const pool = answers.name;
-  const steps = await planOf(session, answers, backups);
+  const steps = await planSetup(session, answers, backups);
   const plan = steps.map(({ title, commands }) => ({ title, commands: commands.map(lineOf) }));
   output.remark('');
   for (const { title, commands } of plan) {

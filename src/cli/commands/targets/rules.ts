@@ -3,9 +3,9 @@ import type { NotificationRule, ReplicationRule } from '../../../engine/namespac
 import type { AnswerOf, ControlRequest } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { ruleDetailText, ruleKeysText } from '../../../admin/monitoring/api/targets-text.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { invalid, names, POOL, repeated, forEach, type Given, onlyOne } from '../../shared/parameters.js';
+import { refuseValue, names, POOL, repeated, forEach, type Given, onlyOne } from '../../shared/parameters.js';
 import { chooseRule, siblingWarnings } from '../../shared/rule-names.js';
 import { changedOptions, replacedOptions, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 
@@ -94,7 +94,7 @@ function listAndRemove(kind: Kind) {
 
 function tagOf(text: string): { key: string; value: string } {
   const [, key, value] = /^([^=]+)=(.*)$/s.exec(text) ?? [];
-  return key === undefined || value === undefined ? invalid('--tag', text, 'Give TAG=VALUE.') : { key, value };
+  return key === undefined || value === undefined ? refuseValue('--tag', text, 'Give TAG=VALUE.') : { key, value };
 }
 
 const targetOf = ({ target }: Texts<'target'>): string => target ?? refuse('EINVAL', 'a rule needs a target');
@@ -146,7 +146,7 @@ function replicationOptions(rule: ReplicationRule): ReplicationOptions {
 
 /** Stores the rule that `edit` makes of the present one with this name. */
 function storeRule<K extends Kind>(
-  session: Session,
+  session: CommandSession,
   kind: K,
   { bucket, name, filter }: { readonly bucket: string; readonly name: string; readonly filter?: Texts<'prefix'> },
   edit: (old: Report[K][number] | undefined, id: string) => { rule: Report[K][number]; warnings?: readonly string[] },

@@ -1,15 +1,15 @@
 /** `ostraka target`: defines the servers to which notifications and replication go, and shows their backlogs. */
 import { resolve } from 'node:path';
-import type { Client, ControlRequest } from '../../../admin/operations.js';
+import type { DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { spanText } from '../../../admin/monitoring/api/copies-text.js';
+import { formatTimeSpan } from '../../../admin/monitoring/api/copies-text.js';
 import { behindText, droppedText, refusedText, lacksText } from '../../../admin/monitoring/api/targets-text.js';
 import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import { BACKLOG_DEFAULT } from '../../../copies/targets/limits.js';
 import { warnOfReaders } from '../../keys/read-secret.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
-import { type Given, invalid, names, POOL, onlyOne } from '../../shared/parameters.js';
+import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
+import { type Given, refuseValue, names, POOL, onlyOne } from '../../shared/parameters.js';
 import { readSecretText } from '../../input/saved-file.js';
 import { needsChange, UNSET, unsetKeys } from '../../shared/single-changes.js';
 import { formatNames, present } from '../../shared/values.js';
@@ -17,7 +17,7 @@ import { ownCredentials, NEW_CREDENTIALS, newCredentials } from '../backups/plac
 
 function parseCount(text: string, option: string): number {
   const digits = text.trim().replace(/[,_]/g, '');
-  return /^\d{1,15}$/.test(digits) ? Number(digits) : invalid(option, text, 'Give a whole number.');
+  return /^\d{1,15}$/.test(digits) ? Number(digits) : refuseValue(option, text, 'Give a whole number.');
 }
 
 const TARGET = { ...POOL, '<TARGET>': 'the name of the target' } as const;
@@ -52,14 +52,18 @@ const REMOVABLE = {
 
 const refuseAddresses = (): never => refuse('EINVAL', 'give one of --webhook, --webhook-file, --nats and --s3');
 
-async function readSecret(session: Session, file: string | undefined, what: string): Promise<string | undefined> {
+async function readSecret(
+  session: CommandSession,
+  file: string | undefined,
+  what: string,
+): Promise<string | undefined> {
   if (file === undefined || file === '') return file;
   await warnOfReaders(session, file);
   return readSecretText(file, what);
 }
 
 async function addressOf(
-  session: Session,
+  session: CommandSession,
   given: Given<typeof OPTIONS>,
 ): Promise<Pick<ControlRequest<'target-add'>, 'kind' | 'url'> | undefined> {
   const { webhook, webhookFile, nats, s3 } = given;
@@ -71,7 +75,11 @@ async function addressOf(
   return url === undefined ? undefined : { kind: 'webhook', url };
 }
 
-async function fieldsOf(session: Session, given: Given<typeof OPTIONS>, credentials: StoreCredentials | undefined) {
+async function fieldsOf(
+  session: CommandSession,
+  given: Given<typeof OPTIONS>,
+  credentials: StoreCredentials | undefined,
+) {
   const { batch, subject, jetstream, bucket: buckets, backlog } = given;
   if (credentials?.sessionToken !== undefined) {
     session.output.warning('the keys in the environment are temporary, so the replication will fail once they expire.');
@@ -81,7 +89,12 @@ async function fieldsOf(session: Session, given: Given<typeof OPTIONS>, credenti
   return { token, ca, batch, subject, jetstream, credentials, buckets, backlog };
 }
 
-async function tryTarget({ output }: Session, client: Client, name: string, done: 'added' | 'changed'): Promise<void> {
+async function tryTarget(
+  { output }: CommandSession,
+  client: DaemonClient,
+  name: string,
+  done: 'added' | 'changed',
+): Promise<void> {
   try {
     const { warnings } = await client.request({ verb: 'target-test', name, connectOnly: true });
     output.warnings(warnings);
@@ -167,7 +180,7 @@ export const target = noun('target', 'manage the servers that receive notificati
       ['TARGET', 'KIND', 'BACKLOG', 'LAG', 'USED BY', 'ADDRESS'],
       (each) => {
         const withoutBacklog = each.scanning ? 'scanning' : '-';
-        const lag = each.backlog > 0 ? spanText(each.lag_seconds) : withoutBacklog;
+        const lag = each.backlog > 0 ? formatTimeSpan(each.lag_seconds) : withoutBacklog;
         return [each.name, each.kind, each.backlog, lag, formatNames(each.used_by), each.address];
       },
     );

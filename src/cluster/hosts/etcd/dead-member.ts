@@ -4,17 +4,21 @@
  * continue without a member if it returns.
  */
 import type { Log } from '../../../base/log.js';
-import type { Member } from '../../etcd/etcd-admin.js';
+import type { EtcdMember } from '../../etcd/etcd-admin.js';
 import { activeHosts, type HostRecord } from '../../registry/hosts.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
-import { storeIn } from '../../registry/host-stores.js';
-import type { Connection } from '../machine/connection.js';
+import { findHostStore } from '../../registry/host-stores.js';
+import type { HostConnection } from '../machine/connection.js';
 import { partitionStates } from '../machine/pools.js';
-import { memberOf, otherVoters } from './member.js';
+import { findEtcdMember, otherVoters } from './member.js';
 import { wantedMembers } from './vote-plan.js';
 
 /** @param statuses returns the status of each partition */
-export async function releaseDeadMember(connection: Connection, log: Log, statuses = partitionStates): Promise<void> {
+export async function releaseDeadMember(
+  connection: HostConnection,
+  log: Log,
+  statuses = partitionStates,
+): Promise<void> {
   // Most rounds find nothing, and need no lock.
   if ((await deadMember(connection, statuses)) === undefined) return;
   await connection.exclusively(async () => {
@@ -27,7 +31,7 @@ export async function releaseDeadMember(connection: Connection, log: Log, status
 
 /** Whether a partition has stopped waiting for the host's store. */
 function hasGivenUp(status: StatusReport, host: HostRecord): boolean {
-  const state = storeIn(status, host)?.rebuild?.state;
+  const state = findHostStore(status, host)?.rebuild?.state;
   return state === 'rebuilding' || state === 'blocked' || state === 'rebuilt';
 }
 
@@ -35,9 +39,9 @@ function hasGivenUp(status: StatusReport, host: HostRecord): boolean {
  * Returns a member only if this host could replace it. The member does not answer, so its removal costs no majority.
  */
 async function deadMember(
-  connection: Connection,
-  statuses: (connection: Connection) => Promise<StatusReport[]>,
-): Promise<Member | undefined> {
+  connection: HostConnection,
+  statuses: (connection: HostConnection) => Promise<StatusReport[]>,
+): Promise<EtcdMember | undefined> {
   const { host, etcd } = connection;
   const { list, states } = await connection.hosts();
   const active = activeHosts(list);
@@ -47,13 +51,13 @@ async function deadMember(
   const members = await etcd.members();
   const isSettled = members.length >= wantedMembers(active) && !members.some(({ isLearner }) => isLearner);
   const mayVote = states.get(host.id)?.cannotVote !== true;
-  if (!isSettled || !mayVote || memberOf(members, host) !== undefined) return undefined;
+  if (!isSettled || !mayVote || findEtcdMember(members, host) !== undefined) return undefined;
 
   const { away } = await otherVoters(etcd);
-  const absent = silent.filter((each) => memberOf(away, each) !== undefined);
+  const absent = silent.filter((each) => findEtcdMember(away, each) !== undefined);
   if (absent.length === 0) return undefined;
 
   const partitions = await statuses(connection);
   const dead = absent.find((each) => partitions.some((status) => hasGivenUp(status, each)));
-  return dead === undefined ? undefined : memberOf(members, dead);
+  return dead === undefined ? undefined : findEtcdMember(members, dead);
 }

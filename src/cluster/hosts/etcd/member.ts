@@ -11,10 +11,10 @@ import { rm } from 'node:fs/promises';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import type { Log } from '../../../base/log.js';
-import type { EtcdAdmin, Member } from '../../etcd/etcd-admin.js';
+import type { EtcdAdmin, EtcdMember } from '../../etcd/etcd-admin.js';
 import { activeHosts, type HostList, type HostRecord, type Hosts } from '../../registry/hosts.js';
-import type { Connection, Waiting } from '../machine/connection.js';
-import { etcdFolder, type Host, logOf, type Place, updateFile, urlOf } from '../machine/host.js';
+import type { HostConnection, Waiting } from '../machine/connection.js';
+import { etcdFolder, type Host, hostLogPath, type HostAddress, updateFile, serviceUrl } from '../machine/host.js';
 import { HOSTS_MIN, UNUSED_BYTES_MIN } from '../machine/limits.js';
 import { ensureEtcd, hasEtcdData, stopEtcd } from './process.js';
 import { checkMayJoin, installedRelease } from './releases.js';
@@ -22,18 +22,18 @@ import { checkUpgrade } from './upgrade.js';
 import { evensVotes, nextVoter, spareVoter, wantedMembers } from './vote-plan.js';
 
 /** Returns the member of etcd that has this host's peer URL. */
-export const memberOf = (members: readonly Member[], place: Place): Member | undefined =>
-  members.find(({ peerUrls }) => peerUrls.includes(urlOf(place, 'etcdPeers')));
+export const findEtcdMember = (members: readonly EtcdMember[], place: HostAddress): EtcdMember | undefined =>
+  members.find(({ peerUrls }) => peerUrls.includes(serviceUrl(place, 'etcdPeers')));
 
 /** Tells this host's clients of etcd the voters, its own first. They give up a leaving host's member before it goes. */
-export function writeMembers(host: Host, list: HostList, members: readonly Member[]): Promise<void> {
+export function writeMembers(host: Host, list: HostList, members: readonly EtcdMember[]): Promise<void> {
   const voters = members.filter(({ isLearner }) => !isLearner);
-  const staying = activeHosts(list).filter((each) => memberOf(voters, each) !== undefined);
+  const staying = activeHosts(list).filter((each) => findEtcdMember(voters, each) !== undefined);
   if (staying.length === 0) return Promise.resolve();
 
   const own = staying.filter(({ id }) => id === host.id);
   const others = staying.filter(({ id }) => id !== host.id);
-  const urls = [...own, ...others].map((each) => urlOf(each, 'etcd'));
+  const urls = [...own, ...others].map((each) => serviceUrl(each, 'etcd'));
   return updateFile(host.files.members, `${urls.join('\n')}\n`);
 }
 
@@ -44,15 +44,15 @@ interface MemberChange {
 }
 
 /** Decides the next change of etcd's membership. */
-export function nextChange({ list, states }: Hosts, members: readonly Member[]): MemberChange {
+export function nextChange({ list, states }: Hosts, members: readonly EtcdMember[]): MemberChange {
   const active = activeHosts(list);
   const wanted = wantedMembers(active);
   const voting = members.filter(({ isLearner }) => !isLearner);
-  const voters = active.filter((each) => memberOf(voting, each) !== undefined);
+  const voters = active.filter((each) => findEtcdMember(voting, each) !== undefined);
   const areAllRunning = voters.every(({ id }) => states.has(id));
   if (voters.length > Math.max(wanted, HOSTS_MIN)) return areAllRunning ? { leaves: spareVoter(voters) } : {};
   // The member of a host that is changing its address matches no host for a moment.
-  const unmatched = voting.filter((member) => !list.hosts.some((each) => memberOf([member], each) !== undefined));
+  const unmatched = voting.filter((member) => !list.hosts.some((each) => findEtcdMember([member], each) !== undefined));
   const isAble = ({ id }: HostRecord): boolean => states.has(id) && states.get(id)?.cannotVote !== true;
   const candidates = active.filter((each) => !voters.includes(each) && isAble(each));
   const next = nextVoter(voters, candidates);
@@ -62,23 +62,23 @@ export function nextChange({ list, states }: Hosts, members: readonly Member[]):
 }
 
 async function becomeLearner(
-  { host, etcd, kv }: Connection,
+  { host, etcd, kv }: HostConnection,
   { list, states }: Hosts,
-  members: readonly Member[],
+  members: readonly EtcdMember[],
 ): Promise<void> {
   const learner = members.find(({ isLearner }) => isLearner);
   if (learner === undefined) {
     await checkMayJoin(kv);
-    return etcd.addLearner(urlOf(host, 'etcdPeers'));
+    return etcd.addLearner(serviceUrl(host, 'etcdPeers'));
   }
   // A learner that cannot catch up would block the one place for good.
-  const owner = activeHosts(list).find((each) => memberOf([learner], each) !== undefined);
+  const owner = activeHosts(list).find((each) => findEtcdMember([learner], each) !== undefined);
   const state = owner && states.get(owner.id);
   if (state === undefined || state.cannotVote === true) await etcd.remove(learner);
 }
 
 /** Removes a voter while all others answer. The caller holds the lock. */
-export async function removeVoter(etcd: EtcdAdmin, member: Member): Promise<Waiting | void> {
+export async function removeVoter(etcd: EtcdAdmin, member: EtcdMember): Promise<Waiting | void> {
   const { all, away } = await otherVoters(etcd, member);
   const [silent] = away;
   if (silent !== undefined) return { state: `etcd's member "${silent.name}" does not answer` };
@@ -87,7 +87,7 @@ export async function removeVoter(etcd: EtcdAdmin, member: Member): Promise<Wait
   await etcd.remove(member);
 }
 
-async function giveUpVote(connection: Connection, own: Member): Promise<void> {
+async function giveUpVote(connection: HostConnection, own: EtcdMember): Promise<void> {
   const { host, etcd } = connection;
   const hosts = await connection.hosts();
   const { leaves } = nextChange(hosts, await etcd.members());
@@ -95,7 +95,7 @@ async function giveUpVote(connection: Connection, own: Member): Promise<void> {
 }
 
 /** Takes the next step of the diagram. Resolves with true if the members needed no change. */
-export async function followMembers(connection: Connection, hosts: Hosts, log: Log): Promise<boolean> {
+export async function followMembers(connection: HostConnection, hosts: Hosts, log: Log): Promise<boolean> {
   const { host, etcd } = connection;
   const members = await etcd.members();
   await writeMembers(host, hosts.list, members);
@@ -103,15 +103,20 @@ export async function followMembers(connection: Connection, hosts: Hosts, log: L
 
   const { joins, leaves } = nextChange(hosts, members);
   const active = activeHosts(hosts.list);
-  const stays = (member: Member): boolean =>
-    !member.isLearner && active.some((each) => memberOf([member], each) !== undefined);
-  const lacksData = memberOf(members, host) !== undefined && !(await hasEtcdData(host));
+  const stays = (member: EtcdMember): boolean =>
+    !member.isLearner && active.some((each) => findEtcdMember([member], each) !== undefined);
+  const lacksData = findEtcdMember(members, host) !== undefined && !(await hasEtcdData(host));
   return joins === undefined && leaves === undefined && members.every(stays) && !lacksData;
 }
 
-async function takeStep(connection: Connection, hosts: Hosts, members: readonly Member[], log: Log): Promise<void> {
+async function takeStep(
+  connection: HostConnection,
+  hosts: Hosts,
+  members: readonly EtcdMember[],
+  log: Log,
+): Promise<void> {
   const { host, etcd } = connection;
-  const own = memberOf(members, host);
+  const own = findEtcdMember(members, host);
   const { joins, leaves } = nextChange(hosts, members);
   if (own === undefined) {
     await stopEtcd(host);
@@ -135,21 +140,28 @@ async function takeStep(connection: Connection, hosts: Hosts, members: readonly 
   }
 }
 
-function votersBesides(members: readonly Member[], member: Member | undefined): Member[] {
+function votersBesides(members: readonly EtcdMember[], member: EtcdMember | undefined): EtcdMember[] {
   return members.filter(({ id, isLearner }) => id !== member?.id && !isLearner);
 }
 
 /** Returns the voters besides `member`, and those of them that do not answer. */
-export async function otherVoters(etcd: EtcdAdmin, member?: Member): Promise<{ all: Member[]; away: Member[] }> {
+export async function otherVoters(
+  etcd: EtcdAdmin,
+  member?: EtcdMember,
+): Promise<{ all: EtcdMember[]; away: EtcdMember[] }> {
   const all = votersBesides(await etcd.members(), member);
   const healthy = await Promise.all(all.map((each) => etcd.isHealthy(each)));
   return { all, away: all.filter((_, at) => healthy[at] !== true) };
 }
 
 /** Shrinks the file of this host's member. Only one member pauses for that at a time, and only while all others run. */
-export async function reclaimSpace(connection: Connection, log: Log, unusedBytesMin = UNUSED_BYTES_MIN): Promise<void> {
+export async function reclaimSpace(
+  connection: HostConnection,
+  log: Log,
+  unusedBytesMin = UNUSED_BYTES_MIN,
+): Promise<void> {
   const { host, etcd } = connection;
-  const own = memberOf(await etcd.knownMembers(), host);
+  const own = findEtcdMember(await etcd.knownMembers(), host);
   if (own === undefined || own.isLearner) return;
   const { fileBytes, usedBytes, isFull } = await etcd.space(own);
   const unusedBytes = fileBytes - usedBytes;
@@ -172,23 +184,23 @@ export async function reclaimSpace(connection: Connection, log: Log, unusedBytes
 }
 
 /** @throws OperatingError ENOTCONN if this host has a member that votes, but does not answer */
-export async function checkMember({ host, etcd }: Connection): Promise<void> {
-  const own = memberOf(await etcd.knownMembers(), host);
+export async function checkMember({ host, etcd }: HostConnection): Promise<void> {
+  const own = findEtcdMember(await etcd.knownMembers(), host);
   if (own === undefined || own.isLearner) return;
   const answers = await etcd.isHealthy(own);
-  if (!answers) refuse('ENOTCONN', `it does not answer, and its log is ${logOf(host, 'etcd')}`);
+  if (!answers) refuse('ENOTCONN', `it does not answer, and its log is ${hostLogPath(host, 'etcd')}`);
 }
 
 /** Returns true if etcd has too few voters without this host's. */
-export async function needsVote(connection: Connection): Promise<boolean> {
+export async function needsVote(connection: HostConnection): Promise<boolean> {
   const { list } = await connection.hosts();
   const members = await connection.etcd.knownMembers();
-  const others = votersBesides(members, memberOf(members, connection.host));
+  const others = votersBesides(members, findEtcdMember(members, connection.host));
   return others.length < wantedMembers(activeHosts(list));
 }
 
 /** @throws OperatingError unless the installed etcd can run this host's member, or a new one if the host has none */
-export async function checkRelease({ host, kv }: Connection): Promise<void> {
+export async function checkRelease({ host, kv }: HostConnection): Promise<void> {
   if (await hasEtcdData(host)) await checkUpgrade(host, await installedRelease(), kv);
   else await checkMayJoin(kv);
 }

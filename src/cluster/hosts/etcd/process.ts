@@ -7,11 +7,11 @@ import { ignoreFailure } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { existsOrThrow } from '../../../base/owned-files.js';
 import type { KeyValueStore } from '../../api/key-value.js';
-import type { Member } from '../../etcd/etcd-admin.js';
-import { etcdFolder, type Host, logOf, urlOf } from '../machine/host.js';
+import type { EtcdMember } from '../../etcd/etcd-admin.js';
+import { etcdFolder, type Host, hostLogPath, serviceUrl } from '../machine/host.js';
 import { ETCD_LOG_BYTES_MAX, ETCD_SNAPSHOT_ENTRIES, ETCD_STOP_MS } from '../machine/limits.js';
 import { findProcess, pidFile, startProcess, stopProcess } from '../machine/processes.js';
-import { findEtcd, formatRelease, installedRelease, type Release } from './releases.js';
+import { findEtcd, formatRelease, installedRelease, type EtcdRelease } from './releases.js';
 import { checkUpgrade, noteRelease } from './upgrade.js';
 
 export const hasEtcdData = (host: Host): Promise<boolean> => existsOrThrow(join(etcdFolder(host), 'member', 'wal'));
@@ -25,10 +25,10 @@ async function rotateIfLarge(path: string): Promise<void> {
   await truncate(path);
 }
 
-function etcdArguments(host: Host, release: Release, members: readonly Member[] | undefined): string[] {
+function etcdArguments(host: Host, release: EtcdRelease, members: readonly EtcdMember[] | undefined): string[] {
   const { files, name } = host;
   const local = { host: host.bind, port: host.port };
-  const own = urlOf(host, 'etcdPeers');
+  const own = serviceUrl(host, 'etcdPeers');
   const others = members?.flatMap(({ id, name, peerUrls }) =>
     peerUrls.filter((url) => url !== own).map((url) => `${name || id}=${url}`),
   );
@@ -49,9 +49,9 @@ function etcdArguments(host: Host, release: Release, members: readonly Member[] 
     // A write is durable in etcd's log. This only makes the commits of its database rarer.
     'backend-batch-interval': '500ms',
     'pre-vote': 'true',
-    'listen-client-urls': urlOf(local, 'etcd'),
-    'advertise-client-urls': urlOf(host, 'etcd'),
-    'listen-peer-urls': urlOf(local, 'etcdPeers'),
+    'listen-client-urls': serviceUrl(local, 'etcd'),
+    'advertise-client-urls': serviceUrl(host, 'etcd'),
+    'listen-peer-urls': serviceUrl(local, 'etcdPeers'),
     'initial-advertise-peer-urls': own,
     'initial-cluster': [`${name}=${own}`, ...(others ?? [])].join(),
     'initial-cluster-token': newUuid(systemRandom),
@@ -65,7 +65,7 @@ function etcdArguments(host: Host, release: Release, members: readonly Member[] 
   return Object.entries(options).map(([option, value]) => `--${option}=${value}`);
 }
 
-function etcdVariables({ minor }: Release, proxy: string | undefined): Record<string, string> {
+function etcdVariables({ minor }: EtcdRelease, proxy: string | undefined): Record<string, string> {
   // A host with several addresses may connect from another than its certificate names. 3.6 refuses to start with both
   // names of this setting.
   const skipsName = `ETCD_${minor < 6 ? 'EXPERIMENTAL_' : ''}PEER_SKIP_CLIENT_SAN_VERIFICATION`;
@@ -75,7 +75,7 @@ function etcdVariables({ minor }: Release, proxy: string | undefined): Record<st
 
 interface StartOptions {
   /** etcd uses them only if it has no data, and without them it founds a new etcd. */
-  readonly members?: readonly Member[];
+  readonly members?: readonly EtcdMember[];
   /** The URL of the proxy through which it reaches the other members. */
   readonly proxy?: string | undefined;
   /** Tells the releases of the other members before an upgrade. */
@@ -84,7 +84,7 @@ interface StartOptions {
 
 /** Starts etcd unless it runs. */
 export async function ensureEtcd(host: Host, log: Log, { members, proxy, kv }: StartOptions = {}): Promise<void> {
-  const path = logOf(host, 'etcd');
+  const path = hostLogPath(host, 'etcd');
   await rotateIfLarge(path);
   if ((await findProcess(host, 'etcd')) !== undefined) return;
 

@@ -8,14 +8,14 @@ import { exists } from '../../../base/owned-files.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 
 /** The major version is always 3. */
-export interface Release {
+export interface EtcdRelease {
   readonly minor: number;
   readonly patch: number;
 }
 
 const MINOR_MIN = 4;
 /** The first patches from which etcd supports the upgrade to the next minor release. */
-const FIRST_UPGRADABLE: readonly Release[] = [
+const FIRST_UPGRADABLE: readonly EtcdRelease[] = [
   // Earlier patches leave promotions and removals of members out of the database from which 3.6 reads the members
   // (etcd-io/etcd#19557 and its successors).
   { minor: 5, patch: 26 },
@@ -23,9 +23,9 @@ const FIRST_UPGRADABLE: readonly Release[] = [
   { minor: 6, patch: 11 },
 ];
 
-export const formatRelease = ({ minor, patch }: Release): string => `3.${minor}.${patch}`;
+export const formatRelease = ({ minor, patch }: EtcdRelease): string => `3.${minor}.${patch}`;
 
-export function parseRelease(text: string): Release | undefined {
+export function parseRelease(text: string): EtcdRelease | undefined {
   const found = /\b3\.(\d+)\.(\d+)/.exec(text);
   return found === null ? undefined : { minor: Number(found[1]), patch: Number(found[2]) };
 }
@@ -47,7 +47,7 @@ export async function findEtcd(): Promise<string> {
 }
 
 /** @throws OperatingError ENOENT; ENOTSUP if it is too old, or does not run */
-export async function installedRelease(): Promise<Release> {
+export async function installedRelease(): Promise<EtcdRelease> {
   const program = await findEtcd();
   const printed = await promisify(execFile)(program, ['--version']).catch(ignoreFailure);
   const release = parseRelease(printed?.stdout ?? '');
@@ -57,7 +57,7 @@ export async function installedRelease(): Promise<Release> {
 }
 
 /** Returns why the installed etcd cannot take over what the release `from` has written. */
-export function upgradeObstacle(from: Release, installed: Release): string | undefined {
+export function upgradeObstacle(from: EtcdRelease, installed: EtcdRelease): string | undefined {
   const needed = FIRST_UPGRADABLE.find(({ minor, patch }) => from.minor === minor && from.patch < patch);
   if (needed !== undefined && installed.minor > from.minor) {
     return `every member must first run ${formatRelease(needed)} or a later 3.${needed.minor}`;
@@ -66,7 +66,7 @@ export function upgradeObstacle(from: Release, installed: Release): string | und
 }
 
 /** Returns why the installed etcd cannot join members of these releases. Their oldest decides what they speak. */
-export function joinObstacle(members: readonly Release[], installed: Release): string | undefined {
+export function joinObstacle(members: readonly EtcdRelease[], installed: EtcdRelease): string | undefined {
   const [oldest] = members.toSorted((a, b) => a.minor - b.minor || a.patch - b.patch);
   if (oldest === undefined) return undefined;
   const cause =
@@ -76,7 +76,7 @@ export function joinObstacle(members: readonly Release[], installed: Release): s
 }
 
 /** Returns the releases of the members that answer. */
-export async function memberReleases(kv: KeyValueStore): Promise<Release[]> {
+export async function memberReleases(kv: KeyValueStore): Promise<EtcdRelease[]> {
   const endpoints = await kv.endpoints();
   return endpoints.flatMap(({ version }) => parseRelease(version ?? '') ?? []);
 }

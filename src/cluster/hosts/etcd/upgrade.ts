@@ -10,7 +10,7 @@ import type { KeyValueStore } from '../../api/key-value.js';
 import { UNUSED_KEY } from '../../api/keys.js';
 import { etcdFolder, type Host, updateFile } from '../machine/host.js';
 import { ETCD_SNAPSHOT_ENTRIES } from '../machine/limits.js';
-import { formatRelease, memberReleases, parseRelease, type Release, upgradeObstacle } from './releases.js';
+import { formatRelease, memberReleases, parseRelease, type EtcdRelease, upgradeObstacle } from './releases.js';
 
 /** The number of snapshots that etcd keeps, which is the default of etcd's --max-snapshots. */
 const SNAPSHOTS_KEPT = 5;
@@ -18,13 +18,13 @@ const SNAPSHOTS_KEPT = 5;
 const notePath = (host: Host): string => join(dirname(etcdFolder(host)), 'release');
 
 /** Returns the newest release that has been started on the member's data. */
-async function notedRelease(host: Host): Promise<Release | undefined> {
+async function notedRelease(host: Host): Promise<EtcdRelease | undefined> {
   const noted = await readFile(notePath(host), 'utf8').catch(ignoreAbsent);
   return parseRelease(noted ?? '');
 }
 
 /** An older release is not noted, because it may refuse the data, and the newer one must then be able to return. */
-export async function noteRelease(host: Host, installed: Release, hasData: boolean): Promise<void> {
+export async function noteRelease(host: Host, installed: EtcdRelease, hasData: boolean): Promise<void> {
   const last = hasData ? await notedRelease(host) : undefined;
   if (last !== undefined && installed.minor < last.minor) return;
   await updateFile(notePath(host), formatRelease(installed));
@@ -68,7 +68,7 @@ export async function prepareUpgrade(host: Host, kv: KeyValueStore): Promise<voi
   for (let entry = 0; entry <= ETCD_SNAPSHOT_ENTRIES; entry++) await kv.transact([], [{ delete: UNUSED_KEY }]);
 }
 
-function refuseOlder(installed: Release, minor: number): never {
+function refuseOlder(installed: EtcdRelease, minor: number): never {
   return refuse(
     'ENOTSUP',
     `etcd ${formatRelease(installed)} cannot use the data of 3.${minor}: install 3.${minor} again`,
@@ -76,13 +76,13 @@ function refuseOlder(installed: Release, minor: number): never {
 }
 
 /** etcd allows one step back until all members have been upgraded. If one does not answer, etcd itself decides. */
-async function checkStepBack(last: Release, installed: Release, kv: KeyValueStore | undefined): Promise<void> {
+async function checkStepBack(last: EtcdRelease, installed: EtcdRelease, kv: KeyValueStore | undefined): Promise<void> {
   if (installed.minor < last.minor - 1) refuseOlder(installed, last.minor);
   if (kv !== undefined && installed.minor < (await commonMinor(kv))) refuseOlder(installed, last.minor);
 }
 
 /** A step back that `checkUpgrade` lets pass can still fail, and etcd says so only in its own log. */
-export async function stepBackWarnings(host: Host, installed: Release): Promise<string[]> {
+export async function stepBackWarnings(host: Host, installed: EtcdRelease): Promise<string[]> {
   const last = await notedRelease(host);
   if (last === undefined || installed.minor >= last.minor) return [];
   const advice = `If it does not start with ${formatRelease(installed)}, install 3.${last.minor} again`;
@@ -90,7 +90,7 @@ export async function stepBackWarnings(host: Host, installed: Release): Promise<
 }
 
 /** The other members may have taken two steps while this one was down. It then crashes at each start. */
-export async function lagWarnings(host: Host, others: readonly Release[]): Promise<string[]> {
+export async function lagWarnings(host: Host, others: readonly EtcdRelease[]): Promise<string[]> {
   const last = await notedRelease(host);
   const newest = Math.max(...others.map(({ minor }) => minor));
   if (last === undefined || newest <= last.minor + 1) return [];
@@ -101,7 +101,7 @@ export async function lagWarnings(host: Host, others: readonly Release[]): Promi
  * @param kv tells the releases of the other members, if they have a majority
  * @throws OperatingError ENOTSUP unless the installed etcd can start on the member's data
  */
-export async function checkUpgrade(host: Host, installed: Release, kv?: KeyValueStore): Promise<void> {
+export async function checkUpgrade(host: Host, installed: EtcdRelease, kv?: KeyValueStore): Promise<void> {
   const last = await notedRelease(host);
   if (installed.minor === last?.minor) return;
   const snapshots = await snapshotMinors(host);

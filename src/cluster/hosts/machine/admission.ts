@@ -19,7 +19,16 @@ import { tryPort } from '../../../base/net/ports.js';
 import { SUBCODES } from '../../../base/subcodes.js';
 import { formatDuration } from '../../../base/values/duration.js';
 import { formatMoment } from '../../../base/values/moment.js';
-import { type Host, knownHosts, type Place, PORT_OFFSETS, portOf, type Service, SERVICES, urlOf } from './host.js';
+import {
+  type Host,
+  knownHosts,
+  type HostAddress,
+  PORT_OFFSETS,
+  servicePort,
+  type HostServiceName,
+  SERVICES,
+  serviceUrl,
+} from './host.js';
 import { ADMISSION_BYTES_MAX, PORT_MS, SKEW_SECONDS_MAX } from './limits.js';
 
 const PREFIX = 'ostraka-invitation-1.';
@@ -78,12 +87,14 @@ export function parseInvitation(text: string, cluster: string): Invitation {
  * @throws OperatingError ENOTCONN that names the closed ports
  */
 export async function checkPorts(
-  target: Place,
+  target: HostAddress,
   from: string,
-  listening: readonly Service[],
+  listening: readonly HostServiceName[],
   services = SERVICES,
 ): Promise<void> {
-  const codes = await Promise.all(services.map((service) => tryPort(target.host, portOf(target, service), PORT_MS)));
+  const codes = await Promise.all(
+    services.map((service) => tryPort(target.host, servicePort(target, service), PORT_MS)),
+  );
   if (codes.some((code) => code === 'ENOTFOUND' || code === 'EAI_AGAIN')) {
     refuse(
       'ENOTCONN',
@@ -97,9 +108,9 @@ export async function checkPorts(
     return failure === 'ECONNREFUSED' ? listening.includes(service) : failure !== undefined;
   });
   if (closed.length === 0) return;
-  const ports = closed.map((service) => portOf(target, service)).join(', ');
+  const ports = closed.map((service) => servicePort(target, service)).join(', ');
   const subject = closed.length === 1 ? `port ${ports} of ${target.host} is` : `ports ${ports} of ${target.host} are`;
-  const lastPort = portOf(target, 'etcdPeers');
+  const lastPort = servicePort(target, 'etcdPeers');
   refuse(
     'ENOTCONN',
     `${subject} closed to ${from}`,
@@ -135,13 +146,13 @@ async function admit({ cluster, name, files }: Host, request: IncomingMessage): 
   return { authorityKey, members: await readFile(files.members, 'utf8') };
 }
 
-export const keyPairOf = async ({ files }: Host): Promise<{ cert: Buffer; key: Buffer }> => ({
+export const readHostKeyPair = async ({ files }: Host): Promise<{ cert: Buffer; key: Buffer }> => ({
   cert: await readFile(files.cert),
   key: await readFile(files.key),
 });
 
 export async function serveAdmission(host: Host, log: Log): Promise<Server> {
-  const server = createServer(await keyPairOf(host), (request, response) => {
+  const server = createServer(await readHostKeyPair(host), (request, response) => {
     const from = request.socket.remoteAddress ?? 'an unknown address';
     void admit(host, request).then(
       (grant) => {
@@ -157,7 +168,7 @@ export async function serveAdmission(host: Host, log: Log): Promise<Server> {
     );
   });
 
-  await once(server.listen(portOf(host, 'admission'), host.bind), 'listening');
+  await once(server.listen(servicePort(host, 'admission'), host.bind), 'listening');
   return server.on('error', ignoreFailure);
 }
 
@@ -181,11 +192,11 @@ function refuseUnanswered(invitation: Invitation, { code, subcode, message }: Op
  * The token is sent only to a server that has a certificate from the invitation's authority. The caller listens on all
  * its ports.
  */
-export async function requestAdmission(invitation: Invitation, { host, port }: Place): Promise<Grant> {
+export async function requestAdmission(invitation: Invitation, { host, port }: HostAddress): Promise<Grant> {
   const { authority, expires, token } = invitation;
   await checkPorts(invitation, 'this machine', ['admission'], ['admission']);
 
-  const client = new HttpClient(new URL(urlOf(invitation, 'admission')), { ca: authority });
+  const client = new HttpClient(new URL(serviceUrl(invitation, 'admission')), { ca: authority });
   const body = JSON.stringify({ host, port, expires, token, now: systemClock.now().seconds });
   let text: string;
   try {

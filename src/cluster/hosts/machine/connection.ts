@@ -9,8 +9,8 @@ import { connectEtcd } from '../../etcd/connect.js';
 import { EtcdAdmin } from '../../etcd/etcd-admin.js';
 import { ETCD_PATIENT_PROBE_MS } from '../../limits.js';
 import { findHosts, type HostRecord, type Hosts } from '../../registry/hosts.js';
-import { encodeRecord } from '../../registry/records.js';
-import { etcdSettings, logOf, type Host } from './host.js';
+import { encodeRegistryRecord } from '../../registry/records.js';
+import { etcdSettings, hostLogPath, type Host } from './host.js';
 import { HOST_LEASE_SECONDS, POLL_MS, ROUND_MS, STALLED_MS } from './limits.js';
 
 /** What a command is waiting for. With `advances`, the wait has no time limit. */
@@ -22,7 +22,7 @@ export interface Waiting {
 /** The errors that pass when a service has started, or a leader is elected. */
 const TRANSIENT_CODES: readonly ErrnoName[] = ['ENOTCONN', 'ECONNRESET', 'EBUSY', 'ETIMEDOUT'];
 
-export class Connection {
+export class HostConnection {
   private constructor(
     readonly host: Host,
     readonly kv: KeyValueStore,
@@ -30,11 +30,11 @@ export class Connection {
     private readonly progress: (state: string) => void,
   ) {}
 
-  static async open(host: Host, progress: (state: string) => void = () => undefined): Promise<Connection> {
+  static async open(host: Host, progress: (state: string) => void = () => undefined): Promise<HostConnection> {
     const settings = etcdSettings(host);
     const kv = await connectEtcd(settings, host.cluster, { watchProbeMs: ETCD_PATIENT_PROBE_MS });
     const etcd = await EtcdAdmin.connect(settings, host.cluster);
-    return new Connection(host, kv, etcd, progress);
+    return new HostConnection(host, kv, etcd, progress);
   }
 
   close(): void {
@@ -55,7 +55,7 @@ export class Connection {
       for (const record of records) byId.set(record.id, record);
       const hosts = [...byId.values()];
 
-      const put = { put: HOSTS_KEY, value: encodeRecord({ ...list, version: list.version + 1, hosts }) };
+      const put = { put: HOSTS_KEY, value: encodeRegistryRecord({ ...list, version: list.version + 1, hosts }) };
       const { succeeded } = await this.kv.transact([{ key: HOSTS_KEY, modRevision: revision }], [put]);
       if (succeeded) return;
     }
@@ -107,7 +107,7 @@ export class Connection {
         refuse(
           'ETIMEDOUT',
           `the command has not finished: ${waiting.state}`,
-          `See ${logOf(this.host, 'host')}. Repeat the command to continue.`,
+          `See ${hostLogPath(this.host, 'host')}. Repeat the command to continue.`,
         );
       }
       await systemClock.sleep(POLL_MS);

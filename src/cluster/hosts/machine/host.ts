@@ -29,8 +29,8 @@ export const PORT_OFFSETS = {
   etcdPeers: 4,
 } as const;
 /** A service of a host that has a port of its own. */
-export type Service = keyof typeof PORT_OFFSETS;
-export const SERVICES = Object.keys(PORT_OFFSETS) as Service[];
+export type HostServiceName = keyof typeof PORT_OFFSETS;
+export const SERVICES = Object.keys(PORT_OFFSETS) as HostServiceName[];
 
 const settingsSchema = v.object({
   ...hostEntries,
@@ -58,30 +58,30 @@ export interface Host extends HostSettings {
 }
 
 /** The network address of a host. */
-export type Place = Pick<HostRecord, 'host' | 'port'>;
+export type HostAddress = Pick<HostRecord, 'host' | 'port'>;
 
-export const portOf = ({ port }: Place, service: Service): number => port + PORT_OFFSETS[service];
+export const servicePort = ({ port }: HostAddress, service: HostServiceName): number => port + PORT_OFFSETS[service];
 
-export function urlOf(place: Place, service: Service): string {
-  const address = formatListen({ host: place.host, port: portOf(place, service) });
+export function serviceUrl(place: HostAddress, service: HostServiceName): string {
+  const address = formatListen({ host: place.host, port: servicePort(place, service) });
   return `https://${address}`;
 }
 
-export const isSamePlace = (a: Place, b: Place): boolean => a.host === b.host && a.port === b.port;
+export const isSameAddress = (a: HostAddress, b: HostAddress): boolean => a.host === b.host && a.port === b.port;
 
 /** The prefix identifies the host, so the address stays valid when the host gets another endpoint. */
-export const storeAddress = (cluster: string, host: Place & { readonly id: string }): string =>
-  `s3://${STORE_BUCKET}/${host.id}?endpoint=${urlOf(host, 'store')}&cluster=${cluster}`;
+export const storeAddress = (cluster: string, host: HostAddress & { readonly id: string }): string =>
+  `s3://${STORE_BUCKET}/${host.id}?endpoint=${serviceUrl(host, 'store')}&cluster=${cluster}`;
 export const etcdFolder = ({ folders, cluster, id }: Host): string => join(folders.state, `${cluster}.etcd`, id);
 /** Returns the path of the log file of the host or of its member of etcd. */
-export const logOf = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string =>
+export const hostLogPath = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string =>
   join(folders.state, `${cluster}.${what}.log`);
 export const alternativeName = (host: string): string => (isIP(host) === 0 ? `DNS:${host}` : `IP:${host}`);
 
 export function etcdSettings(host: Host): EtcdSettings {
   const { files } = host;
   return {
-    endpoints: [urlOf(host, 'etcd')],
+    endpoints: [serviceUrl(host, 'etcd')],
     membersFile: files.members,
     caFile: files.authority,
     certFile: files.cert,
@@ -90,7 +90,7 @@ export function etcdSettings(host: Host): EtcdSettings {
 }
 
 /** The message never quotes the file, which holds secrets. */
-export async function readJson<T>(path: string, schema: v.GenericSchema<unknown, T>): Promise<T | undefined> {
+export async function readHostJson<T>(path: string, schema: v.GenericSchema<unknown, T>): Promise<T | undefined> {
   const text = await readFile(path, 'utf8').catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
     if (error.code !== 'ENOENT') throw error;
@@ -104,7 +104,7 @@ export async function readJson<T>(path: string, schema: v.GenericSchema<unknown,
 export async function findHost(folders: Folders, cluster: string): Promise<Host | undefined> {
   const files = hostFiles(folders, cluster);
   if (!isPoolName(cluster)) return undefined;
-  const settings = await readJson(files.settings, settingsSchema);
+  const settings = await readHostJson(files.settings, settingsSchema);
   if (settings === undefined) return undefined;
   return { ...settings, cluster, folders, files };
 }
@@ -119,7 +119,7 @@ export const writeHost = (host: Host): Promise<void> =>
   updateFile(host.files.settings, JSON.stringify(v.parse(settingsSchema, host)));
 
 /** Returns the list of hosts as this one last saw it. It is undefined until the host is in that list. */
-export const knownHosts = ({ files }: Host): Promise<HostList | undefined> => readJson(files.hosts, hostListSchema);
+export const knownHosts = ({ files }: Host): Promise<HostList | undefined> => readHostJson(files.hosts, hostListSchema);
 export const rememberHosts = ({ files }: Host, list: HostList): Promise<void> =>
   updateFile(files.hosts, JSON.stringify(list));
 

@@ -15,9 +15,9 @@ import type { ClusterSlots } from '../../node/partition/create-partition.js';
 import { readPartition } from '../../node/partition/read-partition.js';
 import { type CallServer, callsOver, serveCalls } from '../../partitions/calls.js';
 import { connectLocally } from '../../peers/wire.js';
-import { decodeRecord, encodeRecord } from '../../registry/records.js';
+import { decodeRegistryRecord, encodeRegistryRecord } from '../../registry/records.js';
 import { findRegistry } from '../../registry/registry.js';
-import type { Connection } from './connection.js';
+import type { HostConnection } from './connection.js';
 import type { Host } from './host.js';
 
 const slotsSchema = v.object({ poolId: uuid, keySlots: keySlotListSchema });
@@ -38,7 +38,7 @@ interface KeyCalls {
 const socketOf = ({ folders, cluster }: Host): string => join(folders.run, `${cluster}.host-sock`);
 
 export function putFirstSlots({ poolId, keySlots }: ClusterSlots): { put: string; value: Uint8Array } {
-  return { put: HOSTS_KEY_SLOTS_KEY, value: encodeRecord({ poolId, keySlots }) };
+  return { put: HOSTS_KEY_SLOTS_KEY, value: encodeRegistryRecord({ poolId, keySlots }) };
 }
 
 /** A key that is removed from the cluster later must not open this copy. */
@@ -47,12 +47,12 @@ export async function deleteFirstSlots(kv: KeyValueStore): Promise<void> {
 }
 
 /** Returns undefined if the cluster is not encrypted, or awaits its recovery in an empty etcd. */
-export async function findSlots({ kv, host }: Connection): Promise<ClusterSlots | undefined> {
+export async function findSlots({ kv, host }: HostConnection): Promise<ClusterSlots | undefined> {
   // The key with the slots is read first, because it is deleted after the registry appears.
   const { values } = await kv.transact([], [{ get: HOSTS_KEY_SLOTS_KEY }]);
   const first = values[0]?.[0];
   const registry = await findRegistry(kv);
-  if (registry === undefined) return first && decodeRecord(slotsSchema, first);
+  if (registry === undefined) return first && decodeRegistryRecord(slotsSchema, first);
   if (!registry.config.encrypted) return undefined;
   const { membership, keySlots } = await readPartition(kv, host.cluster, 0);
   return keySlots && { poolId: membership.poolId, keySlots };

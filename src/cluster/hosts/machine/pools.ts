@@ -2,7 +2,7 @@
 import { allAnswers } from '../../../admin/client/all-partitions.js';
 import { waitForExit } from '../../../admin/client/pool-status.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
-import type { AnswerOf, Client, ControlRequest } from '../../../admin/operations.js';
+import type { AnswerOf, DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { reachDaemon } from '../../../admin/socket/control-client.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { isErrno, refuse } from '../../../base/errors.js';
@@ -16,25 +16,25 @@ import { type HostList, type HostRecord, presentHosts } from '../../registry/hos
 import { changeDefinition, findDefinition } from '../../../pool/config/pool-definition.js';
 import { launchDaemon, SERVE } from '../../../pool/process/launch.js';
 import { STORE_BUCKET } from '../../registry/host-stores.js';
-import type { Connection } from './connection.js';
-import { type Host, portOf, storeAddress } from './host.js';
+import type { HostConnection } from './connection.js';
+import { type Host, servicePort, storeAddress } from './host.js';
 import { SCRUB_DAYS } from './limits.js';
 
 const STORE_USER = 'cluster';
 
-async function reach({ folders }: Host, pool: string): Promise<Client | undefined> {
+async function reach({ folders }: Host, pool: string): Promise<DaemonClient | undefined> {
   const definition = await findDefinition(folders, pool);
   if (definition === undefined) return undefined;
   return reachDaemon(folders, definition);
 }
 
-export async function isRunning(host: Host, pool: string): Promise<boolean> {
+export async function isPoolRunning(host: Host, pool: string): Promise<boolean> {
   const client = await reach(host, pool);
   client?.close();
   return client !== undefined;
 }
 
-async function connect(host: Host, pool: string): Promise<Client> {
+async function connect(host: Host, pool: string): Promise<DaemonClient> {
   return (await reach(host, pool)) ?? refuse('ENOTCONN', `pool "${pool}" is not running`);
 }
 
@@ -47,7 +47,7 @@ export function askPartitions<R extends ControlRequest>(host: Host, request: R):
 }
 
 /** @throws OperatingError ENOTCONN if the pool's daemon does not run */
-export async function askPool<T>(host: Host, pool: string, work: (client: Client) => Promise<T>): Promise<T> {
+export async function askPool<T>(host: Host, pool: string, work: (client: DaemonClient) => Promise<T>): Promise<T> {
   const client = await connect(host, pool);
   return work(client).finally(() => client.close());
 }
@@ -90,7 +90,7 @@ export async function stopPool(host: Host, pool: string): Promise<void> {
 /** Makes the store listen on the host's address. */
 export async function configureStore(host: Host): Promise<void> {
   const { folders, files, cluster } = host;
-  const listening = { host: host.bind, port: portOf(host, 'store'), tls: { cert: files.cert, key: files.key } };
+  const listening = { host: host.bind, port: servicePort(host, 'store'), tls: { cert: files.cert, key: files.key } };
   await changeDefinition(folders, storePool(cluster), (before) => {
     if (before.s3 !== undefined) return { ...before, s3: { ...before.s3, ...listening } };
     return {
@@ -103,7 +103,7 @@ export async function configureStore(host: Host): Promise<void> {
 
 /** Returns those of the hosts whose shards a store has. */
 export async function ownersOfShards<H extends Pick<HostRecord, 'id'>>(
-  client: Client,
+  client: DaemonClient,
   hosts: readonly H[],
 ): Promise<H[]> {
   const owners: H[] = [];
@@ -133,7 +133,7 @@ export async function freeRemovedShards(host: Host, list: HostList, isStopped: (
 }
 
 /** Gives the store its bucket, and a key for each host that has not been removed. */
-export async function admitToStore(client: Client, list: HostList): Promise<void> {
+export async function admitToStore(client: DaemonClient, list: HostList): Promise<void> {
   const known = new Set<string>();
   for (const { access_key: id, state } of await keysOfHosts(client)) {
     // A store with one disk loses its secrets with the system disk. The list has them too.
@@ -158,7 +158,7 @@ export async function admitToStore(client: Client, list: HostList): Promise<void
 }
 
 /** Returns the store's access keys for hosts. Each has the id of its host. */
-export async function keysOfHosts(client: Client): Promise<AnswerOf<'key-list'>['items']> {
+export async function keysOfHosts(client: DaemonClient): Promise<AnswerOf<'key-list'>['items']> {
   const pages: AnswerOf<'key-list'>[] = [];
   let after: string | null = '';
   while (after !== null) {
@@ -169,6 +169,6 @@ export async function keysOfHosts(client: Client): Promise<AnswerOf<'key-list'>[
   return pages.flatMap(({ items }) => items.filter(({ user }) => user === STORE_USER));
 }
 
-export function partitionStates({ host }: Connection): Promise<StatusReport[]> {
+export function partitionStates({ host }: HostConnection): Promise<StatusReport[]> {
   return askPartitions(host, { verb: 'status' });
 }

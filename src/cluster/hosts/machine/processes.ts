@@ -13,7 +13,7 @@ import { ignoreAbsent, ignoreCodes } from '../../../base/expected-errors.js';
 import { openToAppend } from '../../../base/owned-files.js';
 import { ensureFolder } from '../../../pool/config/folders.js';
 import { daemonEnvironment } from '../../../pool/process/launch.js';
-import { logOf, type Host } from './host.js';
+import { hostLogPath, type Host } from './host.js';
 
 type Kind = 'host' | 'etcd';
 
@@ -43,7 +43,7 @@ export async function startProcess(host: Host, kind: Kind, command: readonly str
 
   // etcd refuses a variable that sets the same as one of its options.
   const inherited = Object.entries(daemonEnvironment()).filter(([name]) => !/^(ETCD_|JOURNAL_STREAM$)/.test(name));
-  const log = await openToAppend(logOf(host, kind));
+  const log = await openToAppend(hostLogPath(host, kind));
   try {
     const env = { ...Object.fromEntries(inherited), ...variables };
     const child = spawn(program, words, { detached: true, stdio: ['ignore', log.fd, log.fd], env });

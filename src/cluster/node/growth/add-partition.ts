@@ -11,9 +11,9 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { newUuid } from '../../../base/data/ids.js';
 import { ignoreFailure, refuse } from '../../../base/errors.js';
-import { prefixEnd, type KeyValueStore } from '../../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore } from '../../api/key-value.js';
 import { newPartitionKey, notedStampKey, partitionPrefix } from '../../api/keys.js';
-import type { Leadership } from '../../api/leadership.js';
+import type { PartitionLeadership } from '../../api/leadership.js';
 import { partitionName, siblingAddress } from '../../../pool/config/partition-name.js';
 import { fencedLeadership } from '../../etcd/fenced-leadership.js';
 import type { ConnectStore } from '../../log/checkpoint-objects.js';
@@ -25,10 +25,10 @@ import { assignLogEtcd, namedLogEtcd } from '../../registry/log-etcds.js';
 import { checkNodesKnow } from '../../registry/node-features.js';
 import { COMMAND_AS_LEADER, NodeSession } from '../../registry/node-session.js';
 import { CONFIG_VERSION } from '../../registry/records.js';
-import { readRegistry, type Registry } from '../../registry/registry.js';
+import { readRegistry, type ClusterRegistry } from '../../registry/registry.js';
 import { rollbackError } from '../../registry/rollback.js';
 import { openLeadership } from '../../registry/split-leadership.js';
-import { checkCode } from '../../../pool/config/code.js';
+import { checkCodeFitsDisks } from '../../../pool/config/code.js';
 import { checkPoolName, dataPlaces } from '../../../pool/config/pool-definition.js';
 import type { Membership } from '../../../data/disk/identity/membership.js';
 import { clearMarks } from '../../../data/disk/identity/unfinished.js';
@@ -55,7 +55,7 @@ export interface AddedPartition {
   readonly connect?: ConnectStore | undefined;
 }
 
-function checkCluster(registry: Registry, partition: number): void {
+function checkCluster(registry: ClusterRegistry, partition: number): void {
   const { config, rollback } = registry;
   if (rollback !== undefined) throw rollbackError(rollback);
   if (config.partitions !== partition) refuse('EBUSY', 'another command has added a partition meanwhile');
@@ -81,7 +81,7 @@ function membershipLike({ members: all, k, m, lastNumber }: Membership, name: st
         member.role === 'witness' ? witnessAddress(name, partition) : siblingAddress(member.directory, partition),
     }));
   const zones = members.filter(({ role }) => role === 'data').map(({ zone }) => zone);
-  checkCode({ k, m }, zones);
+  checkCodeFitsDisks({ k, m }, zones);
   return {
     epoch: 0,
     version: 1,
@@ -95,7 +95,7 @@ function membershipLike({ members: all, k, m, lastNumber }: Membership, name: st
 }
 
 /** Records the etcd of the new partition. An interrupted attempt may have chosen another. */
-async function chooseEtcd({ kv, partition, logEtcd }: AddedPartition, leadership: Leadership): Promise<void> {
+async function chooseEtcd({ kv, partition, logEtcd }: AddedPartition, leadership: PartitionLeadership): Promise<void> {
   checkCluster(await readRegistry(kv), partition);
   if (logEtcd !== undefined) {
     const logEtcds = await kv.logEtcds?.all();
@@ -113,7 +113,7 @@ async function chooseEtcd({ kv, partition, logEtcd }: AddedPartition, leadership
   await assignLogEtcd((...request) => leadership.transact(...request), partition, logEtcd);
 }
 
-async function create(options: AddedPartition, leadership: Leadership): Promise<string[]> {
+async function create(options: AddedPartition, leadership: PartitionLeadership): Promise<string[]> {
   const { kv, partition } = options;
   const registry = await readRegistry(kv);
   checkCluster(registry, partition);
@@ -136,7 +136,7 @@ async function create(options: AddedPartition, leadership: Leadership): Promise<
 
   for (const address of stores) await eraseCatalog(connect, address);
   const prefix = partitionPrefix(partition);
-  await write([{ delete: prefix, end: prefixEnd(prefix) }]);
+  await write([{ delete: prefix, end: textPrefixEnd(prefix) }]);
 
   const wanted = { ...options, name, leaseSeconds, connect, partitions: partition + 1 };
   await writePartition(wanted, membership, write);

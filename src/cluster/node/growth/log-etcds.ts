@@ -1,10 +1,10 @@
 /** What `ostraka cluster etcd` does. It also works on a first etcd that has lost the cluster, to prepare a recovery. */
 import { must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
-import { prefixEnd, type KeyValueStore } from '../../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore } from '../../api/key-value.js';
 import { CONFIG_KEY, FENCES_PREFIX } from '../../api/keys.js';
-import type { Leadership } from '../../api/leadership.js';
-import { LOG_ETCDS_MAX, logEtcdOf } from '../../api/log-etcds.js';
+import type { PartitionLeadership } from '../../api/leadership.js';
+import { LOG_ETCDS_MAX, findLogEtcd } from '../../api/log-etcds.js';
 import { changeLogEtcds, namedLogEtcd } from '../../registry/log-etcds.js';
 import { findRegistry } from '../../registry/registry.js';
 import { tryEtcd } from './etcd-trial.js';
@@ -16,7 +16,7 @@ export interface WantedEtcd {
   readonly lost: boolean;
 }
 
-function unguarded(kv: KeyValueStore): Leadership['transact'] {
+function unguarded(kv: KeyValueStore): PartitionLeadership['transact'] {
   return (operations, conditions = []) => kv.transact(conditions, operations);
 }
 
@@ -31,7 +31,7 @@ export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: W
   try {
     const { values } = await client.transact(
       [],
-      [{ get: CONFIG_KEY }, { get: FENCES_PREFIX, end: prefixEnd(FENCES_PREFIX) }],
+      [{ get: CONFIG_KEY }, { get: FENCES_PREFIX, end: textPrefixEnd(FENCES_PREFIX) }],
     );
     const [configs = [], fences = []] = values;
     const held = fences.map(({ key }) => Number(key.slice(FENCES_PREFIX.length)));
@@ -57,7 +57,7 @@ export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: W
       }
 
       // A recovery can use the logs of partitions that the first etcd has forgotten.
-      const forgotten = held.filter((each) => each >= published && logEtcdOf(records, each) === undefined);
+      const forgotten = held.filter((each) => each >= published && findLogEtcd(records, each) === undefined);
       const record = {
         ...known,
         name,

@@ -117,7 +117,7 @@ async function apply(
   await index.durable();
 }
 
-export function templatesOf(
+export function createTemplates(
   pool: Pool,
   { partition, shared }: { readonly partition: number; readonly shared: SharedWithLeader | undefined },
 ): Templates {

@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../../base/errors.js';
-import { chainsOf, type Chain } from '../../log/run-chains.js';
+import { findRunChains, type Chain } from '../../log/run-chains.js';
 import { exportRun, mergedContent } from '../../log/run-rows.js';
 import { ensureFolder, type Folders } from '../../../pool/config/folders.js';
 import { type PoolDefinition, dataPlaces } from '../../../pool/config/pool-definition.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
 import { writeFileDurably } from '../../../pool/jobs/index-backup-job.js';
-import { ciphersOf } from './follow.js';
+import { createPartitionCiphers } from './follow.js';
 import { surveyPartition } from './survey-stores.js';
 
 const describe = ({ name, point, seconds }: Chain): string =>
@@ -27,7 +27,7 @@ export async function findCheckpoint(
 ): Promise<(keys: PoolKeys | undefined, use: (path: string) => Promise<void>) => Promise<void>> {
   const addresses = dataPlaces(definition.members);
   const { runs, membership } = await surveyPartition(connectS3, addresses);
-  const checkpoints = chainsOf(runs);
+  const checkpoints = findRunChains(runs);
   // The end of each history is what an operator looks for.
   const listed = checkpoints.filter(
     ({ point }) => !checkpoints.some((later) => later.runs.at(-1)?.from?.chain === point.chain),
@@ -43,7 +43,12 @@ export async function findCheckpoint(
     await ensureFolder(folders.state, false);
     const path = join(folders.state, `checkpoint-${definition.name}.ostraka`);
     try {
-      const access = { poolId: definition.poolId, connect: connectS3, ciphers: ciphersOf(keys), clock: systemClock };
+      const access = {
+        poolId: definition.poolId,
+        connect: connectS3,
+        ciphers: createPartitionCiphers(keys),
+        clock: systemClock,
+      };
       const content = mergedContent(access, checkpoint.runs);
       await writeFileDurably(path, exportRun(access, membership, content));
       await use(path);

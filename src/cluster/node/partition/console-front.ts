@@ -7,7 +7,7 @@ import { systemClock } from '../../../base/async/clock.js';
 import { signHeaders, type Signing } from '../../../base/net/signing.js';
 import type { Peers } from '../../peers/peers.js';
 import type { ConnectionPool } from '../../routing/connection-pool.js';
-import { Forwarding, type StreamedBody } from '../../routing/forwarding.js';
+import { Forwarding, type ForwardedBody } from '../../routing/forwarding.js';
 import type { S3Response } from '../../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../../frontend/s3/api/site.js';
 import type { RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
@@ -38,7 +38,7 @@ function forwardingOf(
   const chunked = bodyBytes === Infinity;
   const framing = chunked ? ['transfer-encoding', 'chunked'] : ['content-length', String(bodyBytes)];
   const rawHeaders = [...headers, framing].flat();
-  const streamed: StreamedBody = {
+  const streamed: ForwardedBody = {
     chunked,
     next: () => request.next(),
     free: () => undefined,

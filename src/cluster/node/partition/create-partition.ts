@@ -10,18 +10,18 @@ import { newUuid, type Uuid } from '../../../base/data/ids.js';
 import { ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import type { Code } from '../../../base/values/code.js';
-import { prefixEnd, type Condition, type KeyValueStore } from '../../api/key-value.js';
+import { textPrefixEnd, type RevisionCondition, type KeyValueStore } from '../../api/key-value.js';
 import { CONFIG_KEY, partitionPrefix } from '../../api/keys.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import { listPages, withStore, type ConnectStore } from '../../log/checkpoint-objects.js';
 import { headKey, storedPoint, type Head } from '../../log/layout.js';
 import { witnessAddress, type GuardedWrite } from '../../etcd/witness-client.js';
 import { clusterExists } from '../../registry/changes.js';
-import { encodeRecord } from '../../registry/records.js';
+import { encodeRegistryRecord } from '../../registry/records.js';
 import { takeFence } from '../../registry/split-leadership.js';
 import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
 import { initialiseDisks } from '../../../data/disk/identity/initialise-disks.js';
-import type { Member, Membership } from '../../../data/disk/identity/membership.js';
+import type { PoolMember, Membership } from '../../../data/disk/identity/membership.js';
 import { checkUnused, readSuperblock } from '../../../data/disk/identity/superblock-file.js';
 import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
 import { clearMarks, isMarked } from '../../../data/disk/identity/unfinished.js';
@@ -30,7 +30,7 @@ import { objectOpener, openObjectDirectory } from '../../../data/disk/object/obj
 import { subAddress } from '../../../data/disk/s3/address.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
 import { originPoint } from '../../../metadata/quorum/api/point.js';
-import { checkCode } from '../../../pool/config/code.js';
+import { checkCodeFitsDisks } from '../../../pool/config/code.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { partitionKeys, partitionSecret } from './partition-keys.js';
 import { readPartition, withWitness, type PartitionInEtcd } from './read-partition.js';
@@ -95,7 +95,7 @@ export function unpublished({ kv, name }: Pick<PartitionInEtcd, 'kv' | 'name'>):
   return guardedBy(kv, { key: CONFIG_KEY, createRevision: 0 }, () => clusterExists(name));
 }
 
-function guardedBy(kv: KeyValueStore, guard: Condition, refusal: () => OperatingError): GuardedWrite {
+function guardedBy(kv: KeyValueStore, guard: RevisionCondition, refusal: () => OperatingError): GuardedWrite {
   return async (operations, conditions = []) => {
     const outcome = await kv.transact([guard, ...conditions], operations);
     if (outcome.succeeded) return outcome;
@@ -120,7 +120,12 @@ export async function unpublishedLog({ kv, name, partition }: PartitionInEtcd): 
 }
 
 function formMembership({ name, partition, partitions, code, disks, slots }: NewPartition): Membership {
-  const member = (number: number, role: Member['role'], directory: string, zone: string | undefined): Member => ({
+  const member = (
+    number: number,
+    role: PoolMember['role'],
+    directory: string,
+    zone: string | undefined,
+  ): PoolMember => ({
     number,
     role,
     directory,
@@ -199,7 +204,7 @@ export async function writePartition(
     keySlots: await formKeySlots(options, poolId),
   });
   const head: Head = { poolId, point: storedPoint(originPoint), epoch: 0, logBytes: 0 };
-  await write([{ put: headKey(partition), value: encodeRecord(head) }]);
+  await write([{ put: headKey(partition), value: encodeRegistryRecord(head) }]);
 }
 
 /**
@@ -211,7 +216,7 @@ export async function createPartition(options: NewPartition): Promise<PoolDefini
   const { kv, name, partition, code, disks, connect = connectS3 } = options;
   if (disks.length >= POOL_DISKS_MAX) refuse('EINVAL', `a cluster has at most ${POOL_DISKS_MAX - 1} stores`);
   const zones = disks.map(({ zone }) => zone);
-  checkCode(code, zones);
+  checkCodeFitsDisks(code, zones);
 
   const written = formMembership(options);
   const write = unpublished(options);
@@ -267,5 +272,5 @@ export async function abandonPartition(options: PartitionStores): Promise<void> 
     const isOwn = superblock?.membership.poolId === found?.membership.poolId;
     if (isOwn && !wasOpened) await eraseCatalog(connect, directory);
   }
-  await write([{ delete: prefix, end: prefixEnd(prefix) }]);
+  await write([{ delete: prefix, end: textPrefixEnd(prefix) }]);
 }

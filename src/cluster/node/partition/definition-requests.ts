@@ -4,10 +4,10 @@
  * repeated.
  */
 import { completeAnswers, fanOut, meaningFailure, meaningNotHere, numbersBelow } from '../../../admin/api/fan-out.js';
-import type { AnyRequest, DefinitionRoute, Fields, Partitions } from '../../../admin/api/operation.js';
+import type { AnyRequest, DefinitionRoute, RequestFields, Partitions } from '../../../admin/api/operation.js';
 
 export async function defineEverywhere(
-  route: DefinitionRoute<Fields, unknown>,
+  route: DefinitionRoute<RequestFields, unknown>,
   given: AnyRequest,
   { count, ask }: Partitions,
 ): Promise<unknown> {

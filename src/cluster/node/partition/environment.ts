@@ -6,7 +6,7 @@ import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
 import { timeoutFactor } from '../../../pool/config/etcd-settings.js';
-import type { Leadership } from '../../api/leadership.js';
+import type { PartitionLeadership } from '../../api/leadership.js';
 import { openEtcdLog, type FullEtcdHandler } from '../../log/etcd-log.js';
 import { fencedStores, responsiveStores } from '../../log/guarded-stores.js';
 import { HighWaterMarks } from '../../log/high-water-marks.js';
@@ -21,11 +21,11 @@ import { objectOpener } from '../../../data/disk/object/object-opener.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
 import { nativeEnvironment, type NodeFeatures, type PoolEnvironment } from '../../../pool/environment.js';
 import type { Journal, OpenQuorumLog } from '../../../metadata/quorum/api/quorum-log.js';
-import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
+import { createPartitionCiphers, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
 import { readPartition, withWitness } from './read-partition.js';
 
 export interface PartitionEnvironmentOptions extends PartitionOnNode {
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   /** Called if the working replica fails. The next leader or follower builds a new one. */
   readonly workingFailed?: (() => void) | undefined;
   readonly whenFull?: FullEtcdHandler | undefined;
@@ -105,7 +105,7 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
       logBytesMax,
       logEtcd,
       log,
-      ciphers: ciphersOf(keys),
+      ciphers: createPartitionCiphers(keys),
       nodesReadIncrements: () => nodes.know('incremental-checkpoints'),
       timeoutFactor: definition.cluster === undefined ? undefined : timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { NodeDependencies } from './node-dependencies.js';
 import { must } from '../../../base/assert.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
-import { cipherFor } from '../../../base/crypto/message-cipher.js';
+import { createCipher } from '../../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { ConnectStore } from '../../log/checkpoint-objects.js';
@@ -30,10 +30,10 @@ export interface PartitionOnNode extends Pick<NodeDependencies, 'folders' | 'def
   readonly connect?: ConnectStore | undefined;
 }
 
-export function ciphersOf(keys: PoolKeys | undefined): Ciphers {
+export function createPartitionCiphers(keys: PoolKeys | undefined): Ciphers {
   return {
-    log: cipherFor('log', { keys, random: systemRandom }),
-    export: cipherFor('export', { keys, random: systemRandom }),
+    log: createCipher('log', { keys, random: systemRandom }),
+    export: createCipher('export', { keys, random: systemRandom }),
   };
 }
 
@@ -72,7 +72,7 @@ export async function followPartition(options: PartitionOnNode): Promise<Followe
     partition,
     poolId: definition.poolId,
     connect,
-    ciphers: ciphersOf(keys),
+    ciphers: createPartitionCiphers(keys),
     clock: systemClock,
     log,
     openReplica,

@@ -6,30 +6,30 @@
 import { completeAnswers, fanOut, meaningFailure } from '../../../admin/api/fan-out.js';
 import type { NodeDependencies } from './node-dependencies.js';
 import type { RestOfCluster } from '../../../admin/api/host.js';
-import { type AnyRequest, type Asked, isChange } from '../../../admin/api/operation.js';
+import { type AnyRequest, type ParsedRequest, isChange } from '../../../admin/api/operation.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { ControlRelay } from '../../../admin/socket/control-relay.js';
 import { must } from '../../../base/assert.js';
 import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
-import type { Leadership } from '../../api/leadership.js';
+import type { PartitionLeadership } from '../../api/leadership.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import type { FileServer } from '../../files/file-server.js';
 import { FILES_SERVICE } from '../../files/protocol.js';
 import { BucketClaims } from '../../partitions/bucket-claims.js';
 import { BucketMap } from '../../partitions/bucket-map.js';
-import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../partitions/calls.js';
+import { CALL_SERVICE, PartitionCaller, serveCalls, type CallServer } from '../../partitions/calls.js';
 import { COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../partitions/limits.js';
 import { introduceIfNew, type Templates } from '../../partitions/new-partition.js';
 import { remoteSource, sourceMethods, type SourceMethods } from '../../partitions/remote-source.js';
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../partitions/shared-accounts.js';
 import { followUsage, ownUsage, type PartitionUsage } from '../../partitions/shared-usage.js';
 import { AccountNotices } from '../../registry/account-notices.js';
-import { partitionsOf } from '../../registry/registry.js';
+import { listPartitions } from '../../registry/registry.js';
 import { ConnectionPool } from '../../routing/connection-pool.js';
 import { formatListen, type Listening } from '../../../pool/config/s3-settings.js';
-import type { Signer } from '../../../frontend/console/api/server.js';
+import type { SigningChoice } from '../../../frontend/console/api/server.js';
 import type { S3Response } from '../../../frontend/s3/api/exchange.js';
 import {
   Misdirected,
@@ -60,7 +60,7 @@ import { OPERATOR_SERVICE } from '../../../admin/servers/console-runner.js';
 export interface PartitionFrontOptions extends Pick<NodeDependencies, 'kv' | 'peers' | 'log'> {
   /** The name of the cluster. */
   readonly cluster: string;
-  readonly leadership: Leadership;
+  readonly leadership: PartitionLeadership;
   /** The master key of partition 0, if the cluster is encrypted. */
   readonly masterKey?: Uint8Array | undefined;
   /** Returns the path of the Unix socket on which this daemon offers a service. */
@@ -99,8 +99,8 @@ interface Methods extends SourceMethods {
  * Returns undefined if the partition that was asked is the right one, or can find that itself.
  * @throws OperatingError
  */
-export async function partitionOf(
-  { operation: { route }, request }: Asked,
+export async function routeToPartition(
+  { operation: { route }, request }: ParsedRequest,
   map: Pick<BucketMap, 'lookUp'>,
 ): Promise<number | undefined> {
   if (route === 'accounts') return 0;
@@ -123,7 +123,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   readonly #connections: ConnectionPool;
   readonly #options: PartitionFrontOptions;
   readonly #map: BucketMap;
-  readonly #caller: Caller<Methods>;
+  readonly #caller: PartitionCaller<Methods>;
   readonly #copies = new Semaphore(COPIES_MAX);
   #opened: OpenPartition | undefined;
   #ownedAccounts: OwnedAccounts | undefined;
@@ -150,12 +150,12 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     this.shared = options.shared;
     this.#operatorConnections = new ConnectionPool(peers, OPERATOR_SERVICE);
     this.#connections = new ConnectionPool(peers, 's3');
-    this.#caller = new Caller(peers);
+    this.#caller = new PartitionCaller(peers);
   }
 
   /** The numbers of the other partitions. */
   get #others(): number[] {
-    return partitionsOf(this.#options.peers.view).filter((number) => number !== this.partition);
+    return listPartitions(this.#options.peers.view).filter((number) => number !== this.partition);
   }
 
   /** Returns the store that requests must use, which has all keys of split buckets. It precedes `attach`. */
@@ -265,7 +265,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
    */
   async forward(
     request: SiteRequest,
-    { keyId, web }: Signer,
+    { keyId, web }: SigningChoice,
     target: RequestUri,
     region: string,
   ): Promise<S3Response | undefined> {
@@ -327,7 +327,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
    * Answers a control request for the entire cluster, as its route says.
    * @param answer answers it from this partition alone
    */
-  async control(call: Asked, answer: (request: AnyRequest) => Promise<unknown>): Promise<unknown> {
+  async control(call: ParsedRequest, answer: (request: AnyRequest) => Promise<unknown>): Promise<unknown> {
     const { route } = call.operation;
     const request = call.request;
     const local = (): Promise<unknown> => answer(request);
@@ -360,7 +360,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     // A bucket that is created in a partition other than 0 stays there.
     const placesNewBucket =
       route !== 'accounts' && route.creates === true && route.bucket(request) !== undefined && this.partition === 0;
-    let partition = await partitionOf(call, this.#map);
+    let partition = await routeToPartition(call, this.#map);
     if (partition === undefined && placesNewBucket) partition = await this.#emptiest();
     if (partition !== undefined && partition !== this.partition) return this.ask(partition, request);
     return this.#answerLocally(local).catch((thrown: unknown) => {
@@ -389,7 +389,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   byLoad(): Promise<number[]> {
     const { view } = this.#options.peers;
     return this.#map.byLoad(
-      partitionsOf(view).filter((each) => each === this.partition || view.leaderOf(each) !== undefined),
+      listPartitions(view).filter((each) => each === this.partition || view.leaderOf(each) !== undefined),
     );
   }
 

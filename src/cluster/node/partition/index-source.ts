@@ -6,17 +6,17 @@ import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { catchUp } from '../../log/catch-up.js';
 import type { ConnectStore } from '../../log/checkpoint-objects.js';
-import { compareStored, logPoint, type Run, type StoredPoint } from '../../log/layout.js';
+import { compareStored, logPoint, type CheckpointRun, type StoredPoint } from '../../log/layout.js';
 import { applyIncrements, continuesReplica, type RestorableReplica } from '../../log/restore.js';
 import type { SeenPoint } from '../../log/rollback-check.js';
-import { chainsOf, type Chain } from '../../log/run-chains.js';
+import { findRunChains, type Chain } from '../../log/run-chains.js';
 import { verifyRun, type RunAccess } from '../../log/run-rows.js';
 import { compareAdvance, originPoint } from '../../../metadata/quorum/api/point.js';
 import type { LogPoint } from '../../../metadata/quorum/api/state-machine.js';
 import type { RecoveryOptions } from '../../../pool/offline/recover-pool.js';
 import { EPOCHS_AWAY } from '../../../pool/offline/recovery-disks.js';
 import { checkKeys } from '../../../pool/key-check.js';
-import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
+import { createPartitionCiphers, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
 import { takeLocalLock } from './local-lock.js';
 import type { SurveyedPartition } from './survey-stores.js';
 
@@ -67,10 +67,10 @@ function rankingFor(log: RolledBackLog | undefined): Ranking {
  * Returns the end of a history that went on after the last recovery, which therefore ran beside the living cluster. The
  * epoch of such a recovery does not show that its state is the newer one.
  */
-function outlivedRecovery(runs: readonly Run[]): LogPoint | undefined {
+function outlivedRecovery(runs: readonly CheckpointRun[]): LogPoint | undefined {
   const lastEpoch = Math.max(...runs.map(({ point }) => point.epoch));
   // A recovery skips EPOCHS_AWAY epochs, and the earlier history may have used some of them since.
-  const isRecovered = ({ point }: Run): boolean => point.epoch > lastEpoch - EPOCHS_AWAY / 2;
+  const isRecovered = ({ point }: CheckpointRun): boolean => point.epoch > lastEpoch - EPOCHS_AWAY / 2;
   const recoveredAt = Math.min(...runs.filter(isRecovered).map(({ seconds }) => seconds));
   const later = runs.filter((run) => !isRecovered(run) && run.seconds > recoveredAt);
   const ends = later.map(({ point }) => logPoint(point));
@@ -116,7 +116,7 @@ export async function chooseSource(
 }
 
 function accessOf({ found, keys, connect }: PartitionRecovery): RunAccess {
-  return { poolId: found.definition.poolId, connect, ciphers: ciphersOf(keys), clock: systemClock };
+  return { poolId: found.definition.poolId, connect, ciphers: createPartitionCiphers(keys), clock: systemClock };
 }
 
 /** Reads the runs of the best chain. If a run is damaged, it drops that run and chooses a chain again. */
@@ -124,10 +124,10 @@ async function bestIntactChain(
   options: PartitionRecovery,
   rank: Ranking,
   damaged: string[],
-  chains: (runs: Run[]) => Chain[] = chainsOf,
+  chains: (runs: CheckpointRun[]) => Chain[] = findRunChains,
 ): Promise<Chain | undefined> {
   const usable = new Set(options.found.runs);
-  const verified = new Set<Run>();
+  const verified = new Set<CheckpointRun>();
   for (;;) {
     const [best] = chains([...usable]).sort((a, b) => rank(logPoint(b.point), logPoint(a.point)));
     const run = best?.runs.find((each) => !verified.has(each));
@@ -221,7 +221,7 @@ async function advanceReplica(
   const rank = rankingFor(log);
   if (point === undefined) return;
 
-  const isFirst = (run: Run): boolean => continuesReplica(run, point, log?.forked === true);
+  const isFirst = (run: CheckpointRun): boolean => continuesReplica(run, point, log?.forked === true);
   // A replica with a part of an increment is consistent again only at the end of that one, which may be any that fits.
   const isPartial = point.epoch === 0;
   if (isPartial && found.missing.length > found.membership.m) return;
@@ -232,7 +232,7 @@ async function advanceReplica(
   }
 
   const isUseful = ({ point: end }: Chain): boolean => end.position >= positionMin && rank(logPoint(end), baseline) > 0;
-  const chain = await bestIntactChain(options, rank, [], (runs) => chainsOf(runs, isFirst).filter(isUseful));
+  const chain = await bestIntactChain(options, rank, [], (runs) => findRunChains(runs, isFirst).filter(isUseful));
   if (chain !== undefined) {
     await applyIncrements({ ...accessOf(options), replica, log: options.log }, chain.runs, point);
   }
@@ -246,7 +246,7 @@ async function applyLog(
 ): Promise<boolean> {
   const source = { kv, partition: found.place.partition, poolId: found.definition.poolId, seen: NOTHING_SEEN };
   try {
-    await catchUp({ ...source, replica, connect, log, ciphers: ciphersOf(keys), clock: systemClock });
+    await catchUp({ ...source, replica, connect, log, ciphers: createPartitionCiphers(keys), clock: systemClock });
     return true;
   } catch (thrown) {
     damaged.push(`the log in etcd cannot be used: ${asOperatingError(thrown).message}`);

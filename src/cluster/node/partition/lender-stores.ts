@@ -13,7 +13,7 @@ import type { Membership } from '../../../data/disk/identity/membership.js';
 import { connectWithPoolTimeout, storeTimeoutMs } from '../../../data/disk/s3/connect.js';
 import type { OtherStores } from '../../../engine/namespace/api/loans.js';
 import type { BlobSource } from '../../../data/storage/api/direct.js';
-import { isEncrypted, Layout } from '../../../data/storage/codec/layout.js';
+import { isEncryptedBlob, EncodedBlobLayout } from '../../../data/storage/codec/layout.js';
 import { DirectStores, type DirectStoresOptions } from '../../../data/storage/direct/direct-stores.js';
 import { partitionKeys } from './partition-keys.js';
 import { readPartition } from './read-partition.js';
@@ -49,7 +49,7 @@ export class LenderStores implements OtherStores {
     const { keys } = known;
     if (membership === undefined || location.digests === undefined) return undefined;
     const hasKeys = keys !== undefined;
-    if (isEncrypted(location) !== hasKeys) return undefined;
+    if (isEncryptedBlob(location) !== hasKeys) return undefined;
 
     const stores: (string | undefined)[] = [];
     for (const { disk } of location.shards) {
@@ -63,7 +63,7 @@ export class LenderStores implements OtherStores {
       location,
       stores,
       timeoutMs: storeTimeoutMs(),
-      key: keys?.derive('blob', new Layout(location).salt),
+      key: keys?.derive('blob', new EncodedBlobLayout(location).salt),
     };
   }
 

@@ -10,7 +10,7 @@ import { witnessAddress, WitnessClient, type GuardedWrite } from '../../etcd/wit
 import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
 import type { Membership } from '../../../data/disk/identity/membership.js';
 import { readSuperblock } from '../../../data/disk/identity/superblock-file.js';
-import { isEncrypted, type Superblock } from '../../../data/disk/identity/superblock.js';
+import { isEncryptedPool, type Superblock } from '../../../data/disk/identity/superblock.js';
 import { objectOpener } from '../../../data/disk/object/object-opener.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 
@@ -53,7 +53,7 @@ export function describePartition(superblock: Superblock): StoredPartition {
     settings: {},
     lastMountpoint: null,
   };
-  if (isEncrypted(superblock)) definition.encryption = {};
+  if (isEncryptedPool(superblock)) definition.encryption = {};
   return { definition, membership, keySlots, place: place.output };
 }
 

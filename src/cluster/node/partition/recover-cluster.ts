@@ -8,7 +8,7 @@ import type { KeySlotList } from '../../../base/crypto/key-slot-format.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
-import { prefixEnd, type KeyValueStore } from '../../api/key-value.js';
+import { textPrefixEnd, type KeyValueStore } from '../../api/key-value.js';
 import { BUCKETS_PREFIX, CONFIG_KEY, newPartitionKey, ROLLBACK_KEY } from '../../api/keys.js';
 import { partitionName, siblingAddress } from '../../../pool/config/partition-name.js';
 import type { ConnectStore } from '../../log/checkpoint-objects.js';
@@ -267,7 +267,7 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
   const { cluster: name, leaseSeconds } = found.place;
   const write = unpublished({ kv, name });
   const map = new BucketMap({ kv, masterKey: keys?.exportMaster() });
-  await write([{ delete: ROLLBACK_KEY }, { delete: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
+  await write([{ delete: ROLLBACK_KEY }, { delete: BUCKETS_PREFIX, end: textPrefixEnd(BUCKETS_PREFIX) }]);
 
   const partitions: RecoveredPartition[] = [];
   for (const [partition, { recovery, source }] of plans.entries()) {

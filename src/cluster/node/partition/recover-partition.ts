@@ -10,16 +10,16 @@
 import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { newestAuthentic } from '../../../base/crypto/key-slots.js';
-import type { Layout } from '../../../base/data/bucket-layout.js';
+import type { BucketLayout } from '../../../base/data/bucket-layout.js';
 import { EPOCH_MAX } from '../../../base/data/ids.js';
 import { OperatingError } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import { prefixEnd } from '../../api/key-value.js';
+import { textPrefixEnd } from '../../api/key-value.js';
 import { leaderKey, newPartitionKey, partitionPrefix } from '../../api/keys.js';
 import { seedOperations } from '../../log/checkpoint-record.js';
 import { headKey, storedPoint, type Head } from '../../log/layout.js';
 import { assignLogEtcd } from '../../registry/log-etcds.js';
-import { encodeRecord } from '../../registry/records.js';
+import { encodeRegistryRecord } from '../../registry/records.js';
 import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
 import { createSuperblock } from '../../../data/disk/identity/superblock-file.js';
 import { objectOpener } from '../../../data/disk/object/object-opener.js';
@@ -27,7 +27,7 @@ import { relocate } from '../../../engine/durability/recover/relocate.js';
 import { finishRestore, hasHadLoans } from '../../../engine/durability/recover/restore.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { parseFreeKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import { filesOfBlobs, type RecoveryReport } from '../../../pool/offline/recover-pool.js';
+import { findBlobPaths, type RecoveryReport } from '../../../pool/offline/recover-pool.js';
 import { EPOCHS_AWAY } from '../../../pool/offline/recovery-disks.js';
 import { openPool } from '../../../pool/open-pool.js';
 import type { Pool } from '../../../pool/pool.js';
@@ -39,7 +39,7 @@ import { withWitness } from './read-partition.js';
 export interface RecoveredPartition extends Omit<RecoveryReport, 'rows' | 'setAside'> {
   readonly buckets: readonly string[];
   /** The layouts of the buckets that have ever moved. */
-  readonly layouts: readonly Layout[];
+  readonly layouts: readonly BucketLayout[];
 }
 
 interface Outcome extends RecoveredPartition {
@@ -62,7 +62,7 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   await assignLogEtcd(writeFirstEtcd, partition, found.place.logEtcd);
   const write = await unpublishedLog({ kv, name, partition });
   const prefix = partitionPrefix(partition);
-  await write([{ delete: prefix, end: prefixEnd(prefix) }]);
+  await write([{ delete: prefix, end: textPrefixEnd(prefix) }]);
 
   const witness = before.members.find(({ role }) => role === 'witness');
   if (witness === undefined || epoch >= EPOCH_MAX) {
@@ -87,7 +87,7 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   if (found.missing.length > before.m) head.missingStores = [...found.missingAddresses];
   const runs = source.kind === 'checkpoint' ? source.checkpoint?.runs : undefined;
   for (const operation of seedOperations(partition, runs ?? [])) await write([operation]);
-  await write([{ put: headKey(partition), value: encodeRecord(head) }]);
+  await write([{ put: headKey(partition), value: encodeRegistryRecord(head) }]);
 }
 
 /**
@@ -120,7 +120,7 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
     clock: systemClock,
     progress: (done, total) => progress('Locating data', { done, total }),
   });
-  const lostFiles = await filesOfBlobs(index, systemClock, located.lostBlobs);
+  const lostFiles = await findBlobPaths(index, systemClock, located.lostBlobs);
 
   await finishRestore(index, log.epoch, await hasHadLoans(diskSet));
   await external.checkpoint();

@@ -9,12 +9,12 @@ import { plural } from '../../../base/plural.js';
 import { runName } from '../../log/checkpoint-objects.js';
 import { acrossZones, storesNeeded, writeRun } from '../../log/checkpoint-writer.js';
 import { readLog } from '../../log/layout.js';
-import { chainsOf } from '../../log/run-chains.js';
+import { findRunChains } from '../../log/run-chains.js';
 import { fullContent } from '../../log/run-rows.js';
 import { dataPlaces } from '../../../pool/config/pool-definition.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
-import { pointText } from '../../../metadata/quorum/api/point.js';
-import { ciphersOf, openPartitionReplica, type PartitionOnNode } from './follow.js';
+import { formatLogPoint } from '../../../metadata/quorum/api/point.js';
+import { createPartitionCiphers, openPartitionReplica, type PartitionOnNode } from './follow.js';
 import { surveyPartition } from './survey-stores.js';
 
 /** No leader reaches these serial numbers, and two nodes hardly draw the same one. */
@@ -44,7 +44,7 @@ export async function saveReplica(
     const needed = storesNeeded(membership, givenUp ?? logState?.head.missingStores);
 
     // A checkpoint of a later epoch may belong to a history that began after the rollback.
-    const covering = chainsOf(runs).filter(
+    const covering = findRunChains(runs).filter(
       (chain) => chain.point.epoch === point.epoch && chain.point.position >= point.position,
     );
     const hasCoveringChain = (address: string): boolean =>
@@ -71,7 +71,7 @@ export async function saveReplica(
       signal,
       poolId: definition.poolId,
       clock: systemClock,
-      ciphers: ciphersOf(keys),
+      ciphers: createPartitionCiphers(keys),
       content: fullContent(view, systemClock),
       name: runName(point.epoch, SERIALS.first + systemRandom.below(SERIALS.count)),
       // Any m of these may be missing now.
@@ -88,7 +88,7 @@ export async function saveReplica(
     }
     log(
       'info',
-      `saved this node's replica of pool ${definition.name}, at entry ${pointText(point)}, ` +
+      `saved this node's replica of pool ${definition.name}, at entry ${formatLogPoint(point)}, ` +
         `as checkpoint ${written.name}`,
     );
   } finally {

@@ -11,7 +11,7 @@ import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { compareStored, pointSchema, type StoredPoint } from '../../log/layout.js';
 import type { SeenPoint } from '../../log/rollback-check.js';
-import { decodeRecord } from '../../registry/records.js';
+import { decodeRegistryRecord } from '../../registry/records.js';
 
 /** Every content has this size and lies within one sector, so a write replaces it entirely. */
 const FILE_BYTES = 128;
@@ -34,7 +34,7 @@ export class SeenFile implements SeenPoint {
   static async open(folder: string, log: Log): Promise<SeenFile> {
     const path = join(folder, 'seen');
     const point = await readFile(path)
-      .then((value) => decodeRecord(pointSchema, { key: path, value, createRevision: 0, modRevision: 0 }))
+      .then((value) => decodeRegistryRecord(pointSchema, { key: path, value, createRevision: 0, modRevision: 0 }))
       .catch(ignoreFailure);
     return new SeenFile(path, point, log);
   }

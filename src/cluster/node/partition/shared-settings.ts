@@ -7,25 +7,25 @@ import * as v from 'valibot';
 import type { ClusterProblem } from '../../../admin/monitoring/api/whole-cluster.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
-import { cipherFor } from '../../../base/crypto/message-cipher.js';
+import { createCipher } from '../../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { KeyValueStore, StoredValue } from '../../api/key-value.js';
 import { SETTINGS_PREFIX } from '../../api/keys.js';
 import { MACHINES_REREAD_MS } from '../../limits.js';
 import { problemsOfCluster } from '../../registry/problems.js';
-import { decodeRecord, encodeRecord } from '../../registry/records.js';
-import { partitionsOf, readRegistry, type Registry } from '../../registry/registry.js';
+import { decodeRegistryRecord, encodeRegistryRecord } from '../../registry/records.js';
+import { listPartitions, readRegistry, type ClusterRegistry } from '../../registry/registry.js';
 import { findHosts, hostReports } from '../../registry/hosts.js';
 import { type Machines, readMachines } from '../../registry/report.js';
-import { scopeOf } from '../../registry/scope.js';
+import { readClusterScope } from '../../registry/scope.js';
 import type { WatchedCluster } from '../../registry/watch-cluster.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../../pool/config/s3-settings.js';
 import type { ClusterAlerts } from '../../../admin/monitoring/alerts/event-service.js';
 import {
   noReceivers,
   receiverListSchema,
-  type Receiver,
+  type AlertReceiver,
   type ReceiverEdit,
   type ReceiverList,
 } from '../../../admin/monitoring/alerts/receivers.js';
@@ -38,7 +38,7 @@ import {
   type ScheduleChange,
 } from '../../../pool/jobs/snapshot-schedule.js';
 import { budgetOfInherited, type InheritedSchedule } from '../../../pool/jobs/snapshot-scheduler.js';
-import type { Scope } from '../../../pool/config/cluster-settings.js';
+import type { ClusterNameScope } from '../../../pool/config/cluster-settings.js';
 
 const S3 = 's3';
 const ALERTS = 'alerts';
@@ -48,7 +48,9 @@ const { domain, region, signatureV2, compat, blockPublicAccess, limits, workers 
 const sharedSchema = v.object({ domain, region, signatureV2, compat, blockPublicAccess, limits, workers });
 
 function decodeShared(stored: StoredValue | undefined): v.InferOutput<typeof sharedSchema> {
-  return stored === undefined ? { region: DEFAULT_REGION, signatureV2: false } : decodeRecord(sharedSchema, stored);
+  return stored === undefined
+    ? { region: DEFAULT_REGION, signatureV2: false }
+    : decodeRegistryRecord(sharedSchema, stored);
 }
 
 /** The settings that belong to one machine. */
@@ -57,7 +59,7 @@ export type OwnS3Settings = Pick<S3Settings, 'host' | 'port' | 'tls' | 'trustedP
 /** Combines a machine's own settings with the cluster's. @throws OperatingError EBADMSG */
 export function withSharedSettings(
   { host, port, tls, trustedProxies }: OwnS3Settings,
-  { settings }: Pick<Registry, 'settings'>,
+  { settings }: Pick<ClusterRegistry, 'settings'>,
 ): S3Settings {
   const shared = decodeShared(settings.get(S3));
   const own: OwnS3Settings = { host, port };
@@ -67,7 +69,7 @@ export function withSharedSettings(
 }
 
 export async function shareSettings(kv: KeyValueStore, settings: S3Settings): Promise<void> {
-  const value = encodeRecord(v.parse(sharedSchema, settings));
+  const value = encodeRegistryRecord(v.parse(sharedSchema, settings));
   await kv.transact([], [{ put: SETTINGS_PREFIX + S3, value }]);
 }
 
@@ -76,14 +78,14 @@ export async function blockPublicAccessAgain(kv: KeyValueStore): Promise<void> {
   const key = SETTINGS_PREFIX + S3;
   const { values } = await kv.transact([], [{ get: key }]);
   const blocking = { ...decodeShared(values[0]?.[0]), blockPublicAccess: true };
-  await kv.transact([], [{ put: key, value: encodeRecord(blocking) }]);
+  await kv.transact([], [{ put: key, value: encodeRegistryRecord(blocking) }]);
 }
 
 /** Replaces a setting. `edit` runs again if another node has changed the setting meanwhile. */
 async function change<T>(
   kv: KeyValueStore,
   name: string,
-  edit: (registry: Registry) => { value: Buffer; result: T },
+  edit: (registry: ClusterRegistry) => { value: Buffer; result: T },
 ): Promise<T> {
   const key = SETTINGS_PREFIX + name;
   for (;;) {
@@ -95,18 +97,18 @@ async function change<T>(
   }
 }
 
-function receiverList({ settings }: Registry, keys: PoolKeys | undefined): ReceiverList {
+function receiverList({ settings }: ClusterRegistry, keys: PoolKeys | undefined): ReceiverList {
   const stored = settings.get(ALERTS);
-  const cipher = cipherFor(ALERTS, { keys, random: systemRandom });
+  const cipher = createCipher(ALERTS, { keys, random: systemRandom });
   if (stored === undefined) return noReceivers();
-  if (cipher === undefined) return decodeRecord(receiverListSchema, stored);
-  // An empty value makes `decodeRecord` report the damage.
+  if (cipher === undefined) return decodeRegistryRecord(receiverListSchema, stored);
+  // An empty value makes `decodeRegistryRecord` report the damage.
   const value = cipher.unseal(stored.value, Buffer.from(ALERTS)) ?? Buffer.alloc(0);
-  return decodeRecord(receiverListSchema, { ...stored, value });
+  return decodeRegistryRecord(receiverListSchema, { ...stored, value });
 }
 
 /** @param keys the master keys of partition 0, if the cluster is encrypted @throws OperatingError EBADMSG */
-export function sharedReceivers(registry: Registry, keys: PoolKeys | undefined): Receiver[] {
+export function sharedReceivers(registry: ClusterRegistry, keys: PoolKeys | undefined): AlertReceiver[] {
   return receiverList(registry, keys).receivers.map((receiver) => ({ ...receiver, shared: true }));
 }
 
@@ -114,12 +116,12 @@ export function changeSharedReceivers(
   kv: KeyValueStore,
   keys: PoolKeys | undefined,
   edit: ReceiverEdit,
-): Promise<Receiver> {
+): Promise<AlertReceiver> {
   return change(kv, ALERTS, (registry) => {
     const list = receiverList(registry, keys);
     const result = edit(list);
-    const plain = encodeRecord(list);
-    const cipher = cipherFor(ALERTS, { keys, random: systemRandom });
+    const plain = encodeRegistryRecord(list);
+    const cipher = createCipher(ALERTS, { keys, random: systemRandom });
     const value = cipher?.seal(plain, Buffer.from(ALERTS)) ?? plain;
     return { result, value };
   });
@@ -127,9 +129,9 @@ export function changeSharedReceivers(
 
 const sharedScheduleSchema = v.object({ ...scheduleReportSchema.entries, budget: v.optional(budgetSchema) });
 
-function sharedSchedule({ settings }: Registry): InheritedSchedule | undefined {
+function sharedSchedule({ settings }: ClusterRegistry): InheritedSchedule | undefined {
   const stored = settings.get(SCHEDULE);
-  return stored === undefined ? undefined : decodeRecord(sharedScheduleSchema, stored);
+  return stored === undefined ? undefined : decodeRegistryRecord(sharedScheduleSchema, stored);
 }
 
 export function changeSharedSchedule(
@@ -141,13 +143,13 @@ export function changeSharedSchedule(
     const present = sharedSchedule(registry) ?? NO_SCHEDULE;
     const result = changedSchedule(present, counts);
     const budget = changedBudget(budgetOfInherited(present), budgetChange);
-    return { result, value: encodeRecord({ ...result, budget }) };
+    return { result, value: encodeRegistryRecord({ ...result, budget }) };
   });
 }
 
 export interface SharedWithLeader extends ClusterAlerts {
   readonly schedule: () => InheritedSchedule | undefined;
-  readonly scope: () => Scope;
+  readonly scope: () => ClusterNameScope;
 }
 
 /** The view keeps its last copy of the registry, so alerts are sent even while etcd is away. */
@@ -167,7 +169,7 @@ export async function sharedWithLeader(
   };
   void problems();
   const isServed = (each: number): boolean => view.leaderOf(each) !== undefined;
-  const reports = (): boolean => view.failure === undefined && partitionsOf(view).find(isServed) === partition;
+  const reports = (): boolean => view.failure === undefined && listPartitions(view).find(isServed) === partition;
   // The other leaders only need to learn that a problem is over.
   repeatEvery(systemClock, MACHINES_REREAD_MS, async () => {
     if (reports() || problemsOfCluster(view.registry, machines).length > 0) await problems();
@@ -175,10 +177,10 @@ export async function sharedWithLeader(
   return {
     receivers: () => sharedReceivers(view.registry, keys),
     schedule: () => sharedSchedule(view.registry),
-    scope: () => scopeOf(view.registry),
+    scope: () => readClusterScope(view.registry),
     problems,
     outages: () => ({
-      partitions: partitionsOf(view).filter((each) => !isServed(each)),
+      partitions: listPartitions(view).filter((each) => !isServed(each)),
       problems: problemsOfCluster(view.registry, machines),
       reports: reports(),
     }),

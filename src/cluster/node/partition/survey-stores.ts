@@ -2,8 +2,8 @@
 import { segmentEpoch } from '../../../base/data/ids.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
-import { listRuns, readManifest, withStore, type ConnectStore } from '../../log/checkpoint-objects.js';
-import { compareStored, type Manifest, type Run, type StoredPoint } from '../../log/layout.js';
+import { listRuns, readCheckpointManifest, withStore, type ConnectStore } from '../../log/checkpoint-objects.js';
+import { compareStored, type CheckpointManifest, type CheckpointRun, type StoredPoint } from '../../log/layout.js';
 import { readMarks } from '../../log/mark-objects.js';
 import { dataPlaces } from '../../../pool/config/pool-definition.js';
 import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
@@ -18,7 +18,7 @@ import { describePartition, type StoredPartition } from './read-partition.js';
 interface SurveyedStore {
   readonly address: string;
   readonly superblock: Superblock;
-  readonly manifests: readonly Manifest[];
+  readonly manifests: readonly CheckpointManifest[];
   readonly mark: StoredPoint | undefined;
   /** The highest epoch of which the store has a trace. */
   readonly epoch: number;
@@ -28,7 +28,7 @@ export interface SurveyedPartition extends StoredPartition {
   /** The superblocks of the stores that could be read, the newest first. */
   readonly superblocks: readonly Superblock[];
   /** The complete runs of all checkpoints. */
-  readonly runs: readonly Run[];
+  readonly runs: readonly CheckpointRun[];
   /** The latest point that the log is known to have reached. */
   readonly reached: StoredPoint | undefined;
   readonly epoch: number;
@@ -49,11 +49,11 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
     };
   });
 
-  const manifests: Manifest[] = [];
+  const manifests: CheckpointManifest[] = [];
   const { point: mark } = await withStore(connect, address, async (client) => {
     for (const name of await listRuns(client)) {
       epochs.push(Number.parseInt(name));
-      const manifest = await readManifest(client, name).catch(ignoreCodes('ENOENT', 'EBADMSG'));
+      const manifest = await readCheckpointManifest(client, name).catch(ignoreCodes('ENOENT', 'EBADMSG'));
       if (manifest?.poolId === superblock.membership.poolId) manifests.push(manifest);
     }
     return readMarks(client, superblock.membership.poolId);
@@ -104,7 +104,7 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
   }
 
   const own = stores.filter(({ address }) => members.some(({ directory }) => directory === address));
-  const runs = new Map<string, Run>();
+  const runs = new Map<string, CheckpointRun>();
   for (const { address, manifests } of own) {
     for (const manifest of manifests) {
       const holders = [...(runs.get(manifest.name)?.stores ?? []), address];

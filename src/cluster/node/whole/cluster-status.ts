@@ -11,13 +11,13 @@ import { partitionName } from '../../../pool/config/partition-name.js';
 import type { Peers } from '../../peers/peers.js';
 import type { HostRecord } from '../../registry/hosts.js';
 import { laggingNodes, PROBLEMS_MAX, problemsOfCluster, zonesOfServices } from '../../registry/problems.js';
-import { partitionsOf } from '../../registry/registry.js';
+import { listPartitions } from '../../registry/registry.js';
 import { readMachines } from '../../registry/report.js';
 import type { WatchedCluster } from '../../registry/watch-cluster.js';
 import { backupGaps } from '../../../admin/monitoring/api/backup-gaps.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import type { ClusterProblem, ClusterStatus, PartitionStatus } from '../../../admin/monitoring/api/whole-cluster.js';
-import { storeIn, storesIn } from '../../registry/host-stores.js';
+import { findHostStore, listHostStores } from '../../registry/host-stores.js';
 
 /** A leader waits only a few seconds for a slow store. The console gives up after 30 s. */
 const STATUS_MS = 20_000;
@@ -49,7 +49,10 @@ function remainingTolerance(disksMayFail: number | null, failingStores: number):
 }
 
 /** The partitions share the real space of a host's store. A size that the operator has given is divided among them. */
-export function spaceOf(all: readonly StatusReport[], sharesStores: boolean): NonNullable<ClusterStatus['space']> {
+export function sumClusterSpace(
+  all: readonly StatusReport[],
+  sharesStores: boolean,
+): NonNullable<ClusterStatus['space']> {
   const sum = (figure: (status: StatusReport) => number): number =>
     all.reduce((total, each) => total + figure(each), 0);
   const used_bytes = sum((each) => each.used_bytes);
@@ -87,7 +90,7 @@ function unanswered(error: OperatingError | undefined): Figures {
 function withHostNames(message: string, status: StatusReport, records: readonly HostRecord[]): string {
   let text = message;
   for (const host of records) {
-    for (const { path } of storesIn(status, host)) text = text.replaceAll(path, `the store of "${host.name}"`);
+    for (const { path } of listHostStores(status, host)) text = text.replaceAll(path, `the store of "${host.name}"`);
   }
   return text;
 }
@@ -117,7 +120,7 @@ function figuresOf(
 export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
   const [read, { covered, missing }] = await Promise.all([
     view.failure ?? readMachines(kv).catch(asOperatingError),
-    fanOut({ partitions: () => partitionsOf(view), order: 'together' }, (partition) => askLeader(peers, partition)),
+    fanOut({ partitions: () => listPartitions(view), order: 'together' }, (partition) => askLeader(peers, partition)),
   ]);
   const { registry } = view;
   const { name } = registry.config;
@@ -126,12 +129,12 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
   // A partition learns only by reading that a store has lost shards.
   const failingHosts = records.filter((_, at) => hosts?.[at]?.health === 'failing');
   const failingIn = (status: StatusReport): number =>
-    failingHosts.filter((host) => storeIn(status, host)?.rebuild?.state !== 'rebuilt').length;
+    failingHosts.filter((host) => findHostStore(status, host)?.rebuild?.state !== 'rebuilt').length;
   const gaps = backupGaps(
     name,
-    partitionsOf(view).map((partition) => covered.get(partition)?.backups),
+    listPartitions(view).map((partition) => covered.get(partition)?.backups),
   );
-  const partitions = partitionsOf(view).map((partition): PartitionStatus => {
+  const partitions = listPartitions(view).map((partition): PartitionStatus => {
     const status = covered.get(partition);
     const figures =
       status === undefined
@@ -172,7 +175,7 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
     full_nodes: subjectsOf('node-full'),
     host_problems: hostProblems,
     problems,
-    space: isComplete ? spaceOf(all, hosts !== undefined) : null,
+    space: isComplete ? sumClusterSpace(all, hosts !== undefined) : null,
     zones_may_fail: zones.every((figure) => figure !== null) ? Math.min(...zones) : null,
     hosts,
     partitions,

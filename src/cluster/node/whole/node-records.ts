@@ -3,15 +3,15 @@
  */
 import type { NodeDependencies } from '../partition/node-dependencies.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
-import { cipherFor } from '../../../base/crypto/message-cipher.js';
+import { createCipher } from '../../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { exists } from '../../../base/owned-files.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
-import { partitionsOf } from '../../registry/registry.js';
+import { listPartitions } from '../../registry/registry.js';
 import { poolPaths } from '../../../pool/config/folders.js';
 import { findDefinition, readDefinition } from '../../../pool/config/pool-definition.js';
 import { deliveryReport } from '../../../admin/monitoring/alerts/dispatcher.js';
-import type { Receiver } from '../../../admin/monitoring/alerts/receivers.js';
+import type { AlertReceiver } from '../../../admin/monitoring/alerts/receivers.js';
 import { sendTest } from '../../../admin/monitoring/alerts/send.js';
 import type { AuditPositions } from '../../../admin/monitoring/api/audit-page.js';
 import type { AlertTest, DeliveryReport, EventReport } from '../../../admin/monitoring/api/event-report.js';
@@ -29,7 +29,7 @@ import { partitionKeys } from '../partition/partition-keys.js';
 /** Unlike the other services, a node offers this one whatever it leads. */
 export const RECORDS_SERVICE = 'records';
 
-export interface RecordsOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'view'> {
+export interface NodeRecordsOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'view'> {
   readonly keys: PoolKeys | undefined;
 }
 
@@ -43,11 +43,11 @@ export interface Records {
     after: ClusterEvents['next'][string] | undefined;
     limit: number;
   }): Promise<{ since: number; items: EventReport[] }>;
-  deliveries(wanted: { partition: number; receivers: readonly Receiver[] }): Promise<DeliveryReport[]>;
-  test(receivers: readonly Receiver[]): Promise<AlertTest[]>;
+  deliveries(wanted: { partition: number; receivers: readonly AlertReceiver[] }): Promise<DeliveryReport[]>;
+  test(receivers: readonly AlertReceiver[]): Promise<AlertTest[]>;
 }
 
-export function nodeRecords({ folders, cluster, keys, view }: RecordsOptions, stopping: AbortSignal): Records {
+export function nodeRecords({ folders, cluster, keys, view }: NodeRecordsOptions, stopping: AbortSignal): Records {
   const poolOf = (partition: number): string => partitionName(cluster.name, partition);
   const stateOf = async (partition: number): Promise<EventState> =>
     readEventState(folders, await readDefinition(folders, poolOf(partition)));
@@ -59,13 +59,13 @@ export function nodeRecords({ folders, cluster, keys, view }: RecordsOptions, st
   return {
     async partitions() {
       const found: number[] = [];
-      for (const partition of partitionsOf(view)) {
+      for (const partition of listPartitions(view)) {
         if (await hasRecords(poolOf(partition))) found.push(partition);
       }
       return found;
     },
     audit({ partition, filter, from }) {
-      const cipher = cipherFor('audit', { keys: partitionKeys(keys, partition), random: systemRandom });
+      const cipher = createCipher('audit', { keys: partitionKeys(keys, partition), random: systemRandom });
       const search = new AuditSearch(poolPaths(folders, poolOf(partition)).audit, filter, systemClock, cipher);
       return search.resumablePage(from);
     },

@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import type { WholeCluster } from '../../../admin/api/host.js';
-import type { Call } from '../../../admin/api/operation.js';
+import type { OperationCall } from '../../../admin/api/operation.js';
 import { PartitionTasks } from '../../../admin/api/partition-tasks.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { limitWait, systemClock } from '../../../base/async/clock.js';
@@ -19,19 +19,19 @@ import { callsOver, serveCalls, type CallServer, type Calling } from '../../part
 import type { Peers } from '../../peers/peers.js';
 import { findHosts, hostNamed, presentHosts } from '../../registry/hosts.js';
 import { checkNodesKnow } from '../../registry/node-features.js';
-import { partitionsOf, readRegistry } from '../../registry/registry.js';
-import { putScope, scopeOf } from '../../registry/scope.js';
+import { listPartitions, readRegistry } from '../../registry/registry.js';
+import { putScope, readClusterScope } from '../../registry/scope.js';
 import {
   type ClusterSettings,
   partitionFolders,
-  type Scope,
+  type ClusterNameScope,
   serviceSocket,
 } from '../../../pool/config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../../admin/monitoring/alerts/limits.js';
 import {
   chooseReceivers,
   receiverReport,
-  type Receiver,
+  type AlertReceiver,
   type ReceiverEdit,
 } from '../../../admin/monitoring/alerts/receivers.js';
 import { EVENT_PAGE_MAX, type DeliveryReport } from '../../../admin/monitoring/api/event-report.js';
@@ -45,14 +45,14 @@ import type {
   ClusterEventsRequest,
   ClusterStatus,
   Missing,
-  Place,
+  NodeAndPartition,
 } from '../../../admin/monitoring/api/whole-cluster.js';
 import { mergePages } from '../../../admin/monitoring/audit/merge-pages.js';
 import type { BudgetChange } from '../../../pool/jobs/snapshot-budget.js';
 import type { Schedule, ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import { changeSharedReceivers, changeSharedSchedule, sharedReceivers } from '../partition/shared-settings.js';
 import { clusterStatus } from './cluster-status.js';
-import { nodeRecords, RECORDS_SERVICE, type Records, type RecordsOptions } from './node-records.js';
+import { nodeRecords, RECORDS_SERVICE, type Records, type NodeRecordsOptions } from './node-records.js';
 
 /** The time that a node has for one call. The longest is the test of a receiver that hangs. */
 const CALL_MS = DELIVERY_TIMEOUT_MS + 10_000;
@@ -67,7 +67,7 @@ export function storeSocket(folders: Folders, { name, etcd }: ClusterSettings): 
   return etcd.membersFile === undefined ? undefined : poolPaths(folders, storePool(name)).socket;
 }
 
-interface Options extends RecordsOptions {
+interface Options extends NodeRecordsOptions {
   readonly kv: KeyValueStore;
   readonly peers: Peers;
   readonly log: Log;
@@ -100,14 +100,19 @@ export class WholeClusterService implements WholeCluster {
     await this.#server?.close();
   }
 
-  async scope(wanted: Scope | undefined): ReturnType<WholeCluster['scope']> {
+  async scope(wanted: ClusterNameScope | undefined): ReturnType<WholeCluster['scope']> {
     const { kv, view, cluster } = this.options;
     if (wanted !== undefined) {
       if (wanted === 'all') checkNodesKnow(view.registry, 'whole-cluster', 'one name for all partitions');
       await kv.transact([], [putScope(wanted)]);
       await view.refresh();
     }
-    return { cluster: cluster.name, partitions: view.partitions, scope: scopeOf(view.registry), fans_out: true };
+    return {
+      cluster: cluster.name,
+      partitions: view.partitions,
+      scope: readClusterScope(view.registry),
+      fans_out: true,
+    };
   }
 
   status(): Promise<ClusterStatus> {
@@ -115,7 +120,7 @@ export class WholeClusterService implements WholeCluster {
   }
 
   /** Passes a request on to the store of a host, through the node of that host. */
-  async askStore(name: string, { request, connection, caller }: Call): Promise<unknown> {
+  async askStore(name: string, { request, connection, caller }: OperationCall): Promise<unknown> {
     const { kv, view, peers, cluster } = this.options;
     const hosts =
       (await findHosts(kv)) ?? refuse('EINVAL', `cluster "${cluster.name}" has stores of its own, and no hosts`);
@@ -178,14 +183,14 @@ export class WholeClusterService implements WholeCluster {
     return { items: passed.slice(-limit).map(({ event }) => event), next, missing };
   }
 
-  changeReceivers(edit: ReceiverEdit): Promise<Receiver> {
+  changeReceivers(edit: ReceiverEdit): Promise<AlertReceiver> {
     return changeSharedReceivers(this.options.kv, this.options.keys, edit);
   }
 
   async receivers(): ReturnType<WholeCluster['receivers']> {
     const receivers = await this.#receivers();
     const { view } = this.options;
-    const leading = partitionsOf(view).map((partition) => view.leaderOf(partition)?.name);
+    const leading = listPartitions(view).map((partition) => view.leaderOf(partition)?.name);
     const { items: leaders, missing } = await this.#fromPlaces(
       ({ node, partition }) => leading[partition] === node,
       async (call, { partition }) => ({ reports: await call('deliveries', { partition, receivers }) }),
@@ -229,24 +234,24 @@ export class WholeClusterService implements WholeCluster {
   }
 
   /** The view may not have the latest change yet. */
-  async #receivers(): Promise<Receiver[]> {
+  async #receivers(): Promise<AlertReceiver[]> {
     return sharedReceivers(await readRegistry(this.options.kv), this.options.keys);
   }
 
-  #chosen(wanted: number | undefined): (place: Place) => boolean {
+  #chosen(wanted: number | undefined): (place: NodeAndPartition) => boolean {
     if ((wanted ?? 0) >= this.options.view.partitions) refuse('ENOENT', `the cluster has no partition ${wanted}`);
     return ({ partition }) => wanted === undefined || partition === wanted;
   }
 
   /** Asks each node about each partition of which it has records. */
   async #fromPlaces<T>(
-    isWanted: (place: Place) => boolean,
-    ask: (call: Calling<Records>, place: Place) => Promise<T>,
+    isWanted: (place: NodeAndPartition) => boolean,
+    ask: (call: Calling<Records>, place: NodeAndPartition) => Promise<T>,
     nodes?: Iterable<string>,
-  ): Promise<Gathered<Place & T>> {
+  ): Promise<Gathered<NodeAndPartition & T>> {
     const failed: Missing[] = [];
     const { items, missing } = await this.#fromNodes(async (call, node) => {
-      const answers: (Place & T)[] = [];
+      const answers: (NodeAndPartition & T)[] = [];
       const partitions = await call('partitions', undefined);
       const places = partitions.map((partition) => ({ node, partition })).filter(isWanted);
       for (const place of places) {

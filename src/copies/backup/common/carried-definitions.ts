@@ -11,7 +11,7 @@ import { COMPRESSION_LEVEL_MAX } from '../../../base/values/compression.js';
 import { decodeReceived, encodeReceived, receivedKey } from '../../../metadata/index/schema/mirror-rows.js';
 import {
   barriersSchema,
-  identityOf,
+  inodeIdentity,
   quotasSchema,
   treeSettingsSchema,
 } from '../../../engine/namespace/api/restore-plan.js';
@@ -19,12 +19,12 @@ import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { ACCOUNT_LIMITS, CLASSES_MAX } from '../../../engine/namespace/limits.js';
 import { TARGETS_MAX } from '../../../engine/objects/outbox/limits.js';
 import { barriersAbove, readSettings } from '../../../engine/history/mirrors/tree-settings.js';
-import { rowAt } from '../../../engine/history/mirrors/tree-states.js';
+import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import { PRESENT, SavedState } from '../../../engine/history/snapshots/saved-state.js';
 import { INCLUDED_PATHS_MAX, isIncluded } from '../../../engine/namespace/api/included-paths.js';
 import type { Backup } from './definitions.js';
-import { type Site, stored } from './site.js';
-import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './part-record.js';
+import { type BackupContext, stored } from './site.js';
+import { type OwnedRanges, buildPartRecord, partRecordSchema, watchOwnership } from './part-record.js';
 
 /** With its escapes, this fits into one message of a session over ssh. */
 const DEFINITIONS_BYTES_MAX = 3 * MiB;
@@ -81,13 +81,13 @@ export function parseDefinitions(json: string | undefined): Carried | undefined 
 }
 
 /** Without a snapshot, it returns the live rows. */
-export function stateAt({ pool, clock }: Site, snapshot?: Snapshot): SavedState {
+export function openSavedState({ pool, clock }: BackupContext, snapshot?: Snapshot): SavedState {
   return new SavedState(pool.index, snapshot ?? PRESENT, clock, snapshot?.full);
 }
 
 /** Returns the JSON. It lacks the secrets unless they are wanted and can be sealed or opened. */
 async function encode(
-  { pool }: Site,
+  { pool }: BackupContext,
   carried: Carried,
   convert: 'seal' | 'open',
   withSecrets: boolean,
@@ -110,11 +110,11 @@ function bounded(json: string, bytesMax: number): string {
  * @param owned what a partition owned when it took the snapshot; the default is what it owns now
  */
 export async function exportDefinitions(
-  site: Site,
+  site: BackupContext,
   snapshot: Snapshot,
   path: readonly string[],
   withSecrets: boolean,
-  owned?: Owned,
+  owned?: OwnedRanges,
   {
     included,
     massChange,
@@ -123,7 +123,7 @@ export async function exportDefinitions(
   }: Pick<Backup, 'included' | 'massChange' | 'guard'> & Pick<Carried, 'exclusionsId'> = {},
 ): Promise<string> {
   const { metadataStore, objects, outbox } = site.pool.namespace;
-  const state = stateAt(site, snapshot);
+  const state = openSavedState(site, snapshot);
   const all = await readSettings(state, stored(path), metadataStore.classes, site.clock);
   const names = included?.map(stored);
   const isCopied = (text: string): boolean => isIncluded(names, text.split('/').slice(1));
@@ -142,7 +142,7 @@ export async function exportDefinitions(
     exclusionsId,
     files: guard?.last.files,
     unconfirmedSince: massChange?.report.since,
-    identity: identityOf((await rowAt(state, stored(path))) ?? { btime: undefined }),
+    identity: inodeIdentity((await findPathRow(state, stored(path))) ?? { btime: undefined }),
     blocksPublicAccess: site.blocksPublicAccess?.() === true,
     deletedUsers: objects.accounts.deletedUsers().map(({ name }) => name),
     barriers: await barriersAbove(state, stored(path)),
@@ -160,7 +160,7 @@ export async function exportDefinitions(
       .targets()
       .filter(({ name, kind }) => kind !== 's3' && (isWholePool || named.has(name)))
       .map(({ name, address, buckets, backlogMax, access }) => ({ name, address, buckets, backlogMax, access })),
-    cluster: site.cluster && (await partRecordOf(site, site.cluster, state, owned ?? watchOwnership(site)())),
+    cluster: site.cluster && (await buildPartRecord(site, site.cluster, state, owned ?? watchOwnership(site)())),
   };
   return bounded(await encode(site, carried, 'open', withSecrets), DEFINITIONS_BYTES_MAX);
 }
@@ -169,8 +169,8 @@ export async function exportDefinitions(
  * The secrets of targets go only to an encrypted repository, or together with those of the accounts. A failure becomes
  * a note.
  */
-export async function definitionsFor(
-  site: Site,
+export async function collectDefinitions(
+  site: BackupContext,
   {
     path,
     included,
@@ -203,14 +203,14 @@ export async function definitionsFor(
 const leftOut = (thrown: unknown): string =>
   `The quotas, storage classes and notification rules were left out, because ${asOperatingError(thrown).message}.`;
 
-async function keyOfState(site: Site, snapshot: Snapshot, path: readonly string[]): Promise<Buffer> {
-  const directory = await rowAt(stateAt(site, snapshot), stored(path));
+async function keyOfState(site: BackupContext, snapshot: Snapshot, path: readonly string[]): Promise<Buffer> {
+  const directory = await findPathRow(openSavedState(site, snapshot), stored(path));
   return receivedKey(directory?.ino ?? 0, snapshot.id);
 }
 
 /** Adds a sender's definitions to the row of a received state, which ends with its snapshot. Returns notes. */
 export async function keepDefinitions(
-  site: Site,
+  site: BackupContext,
   snapshot: Snapshot,
   path: readonly string[],
   json: string,
@@ -232,7 +232,7 @@ export async function keepDefinitions(
 }
 
 export async function keptDefinitions(
-  site: Site,
+  site: BackupContext,
   snapshot: Snapshot,
   path: readonly string[],
   withSecrets: boolean,

@@ -7,7 +7,7 @@ import { count, flag, type Infer, integer, text, texts } from '../../../base/dat
 import { ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
 import { checksum } from '../../../base/native/checksums.js';
 import { storedName } from '../../../base/printable.js';
-import { type Exclusions, exclusionsSchema } from '../../../engine/namespace/api/exclusions.js';
+import { type BackupExclusions, exclusionsSchema } from '../../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../../engine/namespace/api/included-paths.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import {
@@ -91,7 +91,7 @@ const settingsSchema = v.object({
   accounts: flag,
   expiresOthers: flag,
 });
-export type Settings = Infer<typeof settingsSchema>;
+export type BackupSettings = Infer<typeof settingsSchema>;
 
 /** What the runs and checks have left. The status needs it while the destination is away. */
 const historySchema = v.object({
@@ -171,23 +171,23 @@ export class BackupRecord {
 }
 
 /** Whether a snapshot is from before a change that the operator has not confirmed. */
-export const isHeldBy = ({ massChange }: Backup, { id }: Pick<Snapshot, 'id'>): boolean =>
+export const isHeldByGuard = ({ massChange }: Backup, { id }: Pick<Snapshot, 'id'>): boolean =>
   id < (massChange?.snapshot ?? 0);
 
 export type Excluding = Pick<Backup, 'exclude' | 'excludesCaches'>;
 
 /** Returns what the next run leaves out. Each snapshot of a backup records what its own run has left out. */
-export function exclusionsOf({
+export function backupExclusions({
   path,
   exclude = [],
   excludesCaches = false,
-}: Excluding & Pick<Backup, 'path'>): Exclusions | undefined {
+}: Excluding & Pick<Backup, 'path'>): BackupExclusions | undefined {
   if (exclude.length === 0 && !excludesCaches) return undefined;
   return { top: path.map(storedName), patterns: exclude, caches: excludesCaches };
 }
 
 /** Tells the points that leave out the same files. */
-export function exclusionsIdOf(exclusions: Exclusions | undefined): string | undefined {
+export function digestExclusions(exclusions: BackupExclusions | undefined): string | undefined {
   if (exclusions === undefined) return undefined;
   const rules = JSON.stringify([exclusions.patterns, exclusions.caches]);
   return checksum(Buffer.from(rules)).toString('hex');

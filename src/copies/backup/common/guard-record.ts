@@ -4,7 +4,7 @@ import { count, type Infer } from '../../../base/data/schemas.js';
 
 /** A number of files, and their size. A sum of sparse files may pass 2^53. */
 const amountSchema = v.tuple([count, v.number()]);
-export type Amount = Infer<typeof amountSchema>;
+export type LostAmount = Infer<typeof amountSchema>;
 
 /** What has happened to those files of a top folder that a baseline had. */
 const lossSchema = v.object({
@@ -18,7 +18,7 @@ const lossSchema = v.object({
   rewritten: count,
   deleted: amountSchema,
 });
-export type Loss = Infer<typeof lossSchema>;
+export type FolderLoss = Infer<typeof lossSchema>;
 
 /** An earlier state of the backup's tree. All its inodes are lower than the id of its snapshot. */
 const stateSchema = v.object({ snapshot: count, atMs: v.number(), files: v.optional(count) });

@@ -2,8 +2,8 @@
 import type { Clock } from '../../../base/async/clock.js';
 import type { OperatingError } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
-import { Progress } from '../../../engine/durability/jobs/progress.js';
-import type { Amount, Gauge, Step } from '../transfer/pump.js';
+import { JobCounters } from '../../../engine/durability/jobs/progress.js';
+import type { TransferAmount, Gauge, TransferPhase } from '../transfer/pump.js';
 import type { TransferProgress } from './backup-report.js';
 
 /** A change takes about as long as this much data, so that a tree of small files gets a useful estimate too. */
@@ -11,22 +11,22 @@ const CHANGE_WEIGHT = 8 * KiB;
 /** A step that reports only a fraction counts this many units. */
 const WHOLE = 1e9;
 
-const weightOf = ({ count, bytes }: Amount): number => bytes + count * CHANGE_WEIGHT;
+const weightOf = ({ count, bytes }: TransferAmount): number => bytes + count * CHANGE_WEIGHT;
 
-export class Meter implements Gauge {
+export class TransferMeter implements Gauge {
   /** While a command waits for another run, it shows the progress of that one. */
-  follows: Meter | undefined;
+  follows: TransferMeter | undefined;
   /** The changes to files and names that all steps so far have transferred. */
   changes = 0;
-  #step: Step = 'connecting';
-  #progress: Progress;
+  #step: TransferPhase = 'connecting';
+  #progress: JobCounters;
   #isMirror = false;
   #doneBytes = 0;
   #totalBytes: number | null = null;
   #retrying: string | null = null;
 
   constructor(private readonly clock: Clock) {
-    this.#progress = new Progress(clock);
+    this.#progress = new JobCounters(clock);
   }
 
   /** Shows why the transfer waits, until it moves again. */
@@ -34,23 +34,23 @@ export class Meter implements Gauge {
     this.#retrying = message;
   };
 
-  begin(step: Step): void {
+  begin(step: TransferPhase): void {
     this.#retrying = null;
     if (step === 'sending' || step === 'receiving' || step === 'checking') {
       this.#doneBytes = 0;
       this.#totalBytes = null;
     }
     this.#step = step;
-    this.#progress = new Progress(this.clock);
+    this.#progress = new JobCounters(this.clock);
     this.#isMirror = false;
   }
 
-  expect(total: Amount): void {
+  expect(total: TransferAmount): void {
     this.#totalBytes = total.bytes;
     this.#progress.totalBytes = weightOf(total);
   }
 
-  advance(done: Amount): void {
+  advance(done: TransferAmount): void {
     this.#retrying = null;
     this.changes += done.count;
     if (this.#isMirror) return;

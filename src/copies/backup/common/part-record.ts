@@ -16,13 +16,13 @@ import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { SavedState } from '../../../engine/history/snapshots/saved-state.js';
 import { StatePaths } from '../../../engine/history/snapshots/state-paths.js';
 import { toText } from '../../../engine/objects/keys.js';
-import type { Site, SiteCluster } from './site.js';
+import type { BackupContext, SiteCluster } from './site.js';
 
 const spansSchema = v.array(v.object({ start: text, end: text }));
 
 /** The keys that a partition owns of each bucket of which it does not own all. */
 export const ownedSchema = v.array(v.object({ name: text, spans: spansSchema }));
-export type Owned = Infer<typeof ownedSchema>;
+export type OwnedRanges = Infer<typeof ownedSchema>;
 
 export const partRecordSchema = v.object({
   /** The id of partition 0. An address may also hold the points of a cluster that this one has replaced. */
@@ -40,7 +40,7 @@ export function commonSpans(a: readonly KeySpan[], b: readonly KeySpan[]): KeySp
   return a.flatMap((one) => b.map((other) => intersection(one, other))).filter(({ start, end }) => start < end);
 }
 
-export function spanText({ start, end }: KeySpan): string {
+export function formatKeySpan({ start, end }: KeySpan): string {
   const from = JSON.stringify(toText(start));
   const before = JSON.stringify(toText(end));
   if (start === '') return end === KEYS_END ? 'all keys' : `the keys before ${before}`;
@@ -51,7 +51,7 @@ export function spanText({ start, end }: KeySpan): string {
  * Returns a function that tells which keys this partition has owned ever since this call. A snapshot does not hold the
  * layouts, so the two calls enclose its creation.
  */
-export function watchOwnership({ pool }: Site): () => Owned {
+export function watchOwnership({ pool }: BackupContext): () => OwnedRanges {
   const { buckets, splitBuckets } = pool.namespace.metadataStore;
   const read = (): Map<string, readonly KeySpan[] | undefined> =>
     new Map(
@@ -72,11 +72,11 @@ export function watchOwnership({ pool }: Site): () => Owned {
     });
 }
 
-export async function partRecordOf(
-  site: Site,
+export async function buildPartRecord(
+  site: BackupContext,
   cluster: SiteCluster,
   state: SavedState,
-  owned: Owned,
+  owned: OwnedRanges,
 ): Promise<PartRecord> {
   const paths = new StatePaths(state, site.clock);
   const buckets = new Array<PartRecord['buckets'][number]>();
@@ -102,7 +102,7 @@ export function partNotes({ partition, buckets }: PartRecord, path: readonly str
     if (spans === undefined || otherSpans(spans).length === 0) return [];
     const isElsewhere = own.some((each, at) => at < path.length && each !== path[at]);
     if (isElsewhere) return [];
-    const lacking = otherSpans(spans).map(spanText).join(' and ');
+    const lacking = otherSpans(spans).map(formatKeySpan).join(' and ');
     return `The bucket "${name}" was split, and this is only the part of partition ${partition}. It lacks ${lacking}.`;
   });
 }

@@ -36,18 +36,18 @@ export const INCOMPLETE = 'ENODATA';
 
 /** The files that a transfer has not carried whole. All others have arrived. */
 export const incompleteSchema = v.object({ count, paths: about('A long list is cut off.', texts) });
-export type Incomplete = Infer<typeof incompleteSchema>;
+export type IncompleteReport = Infer<typeof incompleteSchema>;
 const incomplete = about(
   'The files that are incomplete. Absent if no file lacks anything.',
   v.optional(incompleteSchema),
 );
 
 /** Returns the field `incomplete`, if any of the lists has a file. @param others what is missing apart from files */
-export function incompleteOf(
+export function describeIncomplete(
   top: readonly string[],
   lists: readonly (MissingFiles | undefined)[],
   others: readonly string[] = [],
-): { incomplete?: Incomplete } {
+): { incomplete?: IncompleteReport } {
   const all = lists.filter((list) => list !== undefined);
   const paths = new Set([...others, ...all.flatMap(({ files }) => files.map((file) => missingPath(file, top)))]);
   const total = all.reduce((sum, list) => sum + list.count - list.files.length, paths.size);
@@ -104,7 +104,7 @@ export const checkResultSchema = v.object({
   damaged_points: about('The newest few name their files.', v.optional(v.array(v.object({ point: text, incomplete })))),
   notes: v.optional(texts),
 });
-export type CheckResult = Infer<typeof checkResultSchema>;
+export type BackupCheckResult = Infer<typeof checkResultSchema>;
 
 export const putBackResultSchema = v.object({
   files: about('The files that are whole again.', count),

@@ -1,7 +1,13 @@
 /** Decides which points in time a `--keep` lets expire. The periods are those of the snapshot schedule. */
 import { refuse } from '../../../base/errors.js';
 import { parseCount } from '../../../base/values/number.js';
-import { activePeriods, expired, NO_SCHEDULE, PERIODS, type Schedule } from '../../../pool/jobs/snapshot-schedule.js';
+import {
+  activePeriods,
+  findExpiredSnapshots,
+  NO_SCHEDULE,
+  PERIODS,
+  type Schedule,
+} from '../../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 
 export const KEEP_COUNTS = ['last', ...PERIODS] as const;
@@ -76,6 +82,6 @@ export function expiredPoints<T>(keep: Keep | undefined, points: readonly T[], s
   }));
   const newest = new Set(dated.slice(-(keep?.last || 1)));
   const keepsOnlyNewest = keep?.last && activePeriods(keep).length === 0;
-  const old = keepsOnlyNewest ? dated : expired(keep ?? NO_SCHEDULE, dated, 0);
+  const old = keepsOnlyNewest ? dated : findExpiredSnapshots(keep ?? NO_SCHEDULE, dated, 0);
   return old.filter((each) => !newest.has(each)).map((each) => each.point);
 }

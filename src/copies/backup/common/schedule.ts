@@ -21,7 +21,7 @@ function localDay(seconds: number, timeOfDay: string): number {
 /**
  * A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour.
  */
-export function isDue(backup: Partial<Backup>, nowSeconds: number): boolean {
+export function isBackupDue(backup: Partial<Backup>, nowSeconds: number): boolean {
   const { everySeconds, timeOfDay, lastGood, lastFailure, damage } = backup;
   const lastRunSeconds = backup.lastRunSeconds ?? lastGood?.at;
   if (everySeconds === undefined) return false;

@@ -7,13 +7,13 @@ import { asOperatingError, isErrno } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { storedName } from '../../../base/printable.js';
 import { pathText } from '../../../engine/history/mirrors/tree-states.js';
-import { startsWith } from '../../../engine/history/snapshots/restore-run.js';
-import type { Exclusions } from '../../../engine/namespace/api/exclusions.js';
+import { hasPathPrefix } from '../../../engine/history/snapshots/restore-run.js';
+import type { BackupExclusions } from '../../../engine/namespace/api/exclusions.js';
 import { includedState, type PathChoice } from '../../../engine/namespace/api/included-paths.js';
 import type { KeptState, MirrorStore } from '../../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { Pool } from '../../../pool/pool.js';
-import type { Meter } from './meter.js';
+import type { TransferMeter } from './meter.js';
 
 /** The cluster of which the pool is a partition. */
 export interface SiteCluster {
@@ -42,13 +42,16 @@ export interface SiteOptions {
 }
 
 export interface CopiedTree extends PathChoice {
-  readonly snapshots: readonly { readonly id?: number | undefined; readonly exclusions?: Exclusions | undefined }[];
+  readonly snapshots: readonly {
+    readonly id?: number | undefined;
+    readonly exclusions?: BackupExclusions | undefined;
+  }[];
 }
 
 /** One piece of work. Its signal aborts, with an OperatingError, when its command ends or the daemon stops. */
-export interface Work {
+export interface BackupWork {
   readonly clock: Clock;
-  readonly gauge: Meter;
+  readonly gauge: TransferMeter;
   readonly signal: AbortSignal;
 }
 
@@ -60,7 +63,7 @@ export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
 export const isAmong = (path: string, directories: readonly string[]): boolean =>
   directories.some((each) => each === '/' || `${path}/`.startsWith(`${each}/`));
 
-export class Site implements SiteOptions {
+export class BackupContext implements SiteOptions {
   readonly pool: SiteOptions['pool'];
   readonly clock: Clock;
   readonly random: Random;
@@ -110,7 +113,7 @@ export class Site implements SiteOptions {
    */
   purgedPaths(snapshot: Snapshot, directory: readonly string[]): string[] | undefined {
     const top = stored(directory);
-    const inside = this.pool.namespace.purges.of(snapshot).filter(({ path }) => startsWith(path, top));
+    const inside = this.pool.namespace.purges.of(snapshot).filter(({ path }) => hasPathPrefix(path, top));
     return inside.length === 0 ? undefined : inside.map(({ path }) => pathText(path.slice(top.length)));
   }
 
@@ -135,7 +138,7 @@ export class Site implements SiteOptions {
     if (!isWanted) {
       return ['The accounts in the copy were left out, because the receiving side did not give --accounts.'];
     }
-    const { importAccounts, managedEntriesIn } = await import('../transfer/accounts.js');
+    const { importAccounts, parseManagedEntries } = await import('../transfer/accounts.js');
     const receiver = {
       accounts: this.pool.namespace.objects.accounts,
       index: this.pool.index,
@@ -144,7 +147,7 @@ export class Site implements SiteOptions {
     return this.#imports
       .enqueue(async () => {
         // The record comes first, so that no start meets the accounts without their revocations.
-        await this.pool.managed.import(managedEntriesIn(accounts), source, isRestore);
+        await this.pool.managed.import(parseManagedEntries(accounts), source, isRestore);
         return importAccounts(receiver, source, accounts);
       })
       .catch((thrown: unknown) => [`The accounts were not imported: ${asOperatingError(thrown).message}.`]);

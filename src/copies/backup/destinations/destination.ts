@@ -2,31 +2,36 @@
 import type { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
-import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../../engine/namespace/api/missing-files.js';
-import type { Incoming, KeptState, Outgoing, ReadRange } from '../../../engine/namespace/api/mirrors.js';
+import type {
+  IncomingTransfer,
+  KeptState,
+  OutgoingTransfer,
+  FileRangeReader,
+} from '../../../engine/namespace/api/mirrors.js';
 import type { Barriers } from '../../../engine/namespace/api/restore-plan.js';
-import type { Checked, CheckOptions, Evidence, Findings } from '../repository/api.js';
+import type { Checked, RepositoryCheckOptions, PackEvidence, RepositoryFindings } from '../repository/api.js';
 import type { BackupReport } from '../common/backup-report.js';
 import type { Backup } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
 import type { Keep } from '../common/retention.js';
-import type { Work } from '../common/site.js';
+import type { BackupWork } from '../common/site.js';
 
-export interface DestinationOptions extends Work {
+export interface DestinationOptions extends BackupWork {
   readonly random: Random;
   /** In bytes for each second. */
   readonly limit?: number | undefined;
   readonly parityPercent?: number | undefined;
 }
 
-export interface Delivery {
-  readonly transfer: Transfer;
+export interface BackupDelivery {
+  readonly transfer: TreeTransfer;
   /** The directories that the tree holds, if the backup has several. */
   readonly paths?: string[] | undefined;
   readonly exclusionsId?: string | undefined;
   readonly unconfirmedSince?: PointReport['unconfirmed_since'];
-  readonly evidence?: Evidence | undefined;
+  readonly evidence?: PackEvidence | undefined;
   readonly accounts: Buffer | undefined;
   /** What the pool defines outside the tree's rows, such as quotas and classes. */
   readonly definitions?: Buffer | undefined;
@@ -43,7 +48,7 @@ export interface Delivery {
 }
 
 /** What a destination has told of the place where it lies. */
-export interface Place {
+export interface DestinationFacts {
   readonly freeBytes?: number | undefined;
   readonly isThisMachine?: boolean | undefined;
 }
@@ -56,35 +61,35 @@ export interface Delivered {
   readonly missing?: MissingFiles | undefined;
 }
 
-/** The fields are as in the repository's `CheckOptions`. */
-export interface CheckRequest extends Pick<CheckOptions, 'known' | 'share' | 'suspects'> {
+/** The fields are as in the repository's `RepositoryCheckOptions`. */
+export interface CheckRequest extends Pick<RepositoryCheckOptions, 'known' | 'share' | 'suspects'> {
   /** The state that the backup has copied last. `latest` leaves out the points before it. */
   readonly state?: string | undefined;
   readonly latest?: boolean;
   readonly quick?: boolean;
   /** By the ids of their states. */
-  readonly sources?: ReadonlyMap<string, ReadRange>;
+  readonly sources?: ReadonlyMap<string, FileRangeReader>;
 }
 
-export interface DamagedPoint {
+export interface DamagedPointReport {
   readonly point: string;
   readonly missing: MissingFiles | undefined;
   /** Sending the missing ranges again would not be enough. */
   readonly needsWholeCopy: boolean;
 }
 
-export interface Verdict extends Omit<Checked, 'damagedPoints'> {
-  readonly damaged: readonly DamagedPoint[];
+export interface VerificationVerdict extends Omit<Checked, 'damagedPoints'> {
+  readonly damaged: readonly DamagedPointReport[];
   /** The points of which this check says nothing. */
   readonly unread?: readonly string[];
   readonly risks: NonNullable<BackupReport['risks']>;
 }
 
-export interface Download {
-  readonly outgoing: Outgoing;
+export interface PointDownload {
+  readonly outgoing: OutgoingTransfer;
   /** Call it after the changes have ended. */
   accounts(): Promise<Buffer | undefined>;
-  /** The definitions of the `Delivery`. A point of an earlier release has none. */
+  /** The definitions of the `BackupDelivery`. A point of an earlier release has none. */
   readonly definitions?: Buffer | undefined;
   /** Names the accounts or the definitions if the point has them, but they cannot be read. */
   readonly damaged?: readonly string[];
@@ -95,7 +100,7 @@ export interface Download {
 }
 
 /** Calls must not overlap. */
-export interface Destination {
+export interface BackupDestination {
   readonly sentBytes: number;
   /**
    * True if the destination stores no data twice, so a whole copy, or one that follows an abandoned transfer, needs
@@ -117,21 +122,26 @@ export interface Destination {
     states: readonly KeptState[],
     own: readonly KeptState[],
     force: boolean,
-  ): Promise<{ readonly base: KeptState | undefined; readonly interrupted: Transfer | undefined }>;
-  incoming(delivery: Delivery): Promise<Incoming<Delivered>>;
+  ): Promise<{ readonly base: KeptState | undefined; readonly interrupted: TreeTransfer | undefined }>;
+  incoming(delivery: BackupDelivery): Promise<IncomingTransfer<Delivered>>;
   /** Whether its files can have changed since its last point, as those of a mirror that was promoted. */
   isWritable?(): Promise<boolean>;
   /** Whether a destination that may have counts of its own honours `keepsAll`. */
   canKeepAll?(): Promise<boolean>;
   /** Follows a transfer, also one that has found the destination full. */
-  expire(delivery: Delivery, standing: Pick<Backup, 'goodState' | 'damage'>): Promise<Delivered>;
+  expire(delivery: BackupDelivery, standing: Pick<Backup, 'goodState' | 'damage'>): Promise<Delivered>;
   /** @param path lies within the point's tree */
-  download(point: PointReport, path: readonly string[], withAccounts: boolean, included?: Included): Promise<Download>;
+  download(
+    point: PointReport,
+    path: readonly string[],
+    withAccounts: boolean,
+    included?: Included,
+  ): Promise<PointDownload>;
   /** Returns undefined unless the point has the file, and can read all of the range. */
   readFile(point: PointReport, file: MissingFile): Promise<FileRange | undefined>;
-  check(how: CheckRequest): Promise<Verdict>;
+  check(how: CheckRequest): Promise<VerificationVerdict>;
   /** Only a repository has this and the next two. It returns what the next check needs. */
-  findings?(): Promise<Findings | undefined>;
+  findings?(): Promise<RepositoryFindings | undefined>;
   /** Returns the points that `points` leaves out, because their records are damaged. */
   unreadablePoints?(): Promise<string[]>;
   /** Removes points, whatever `keep` says, and frees their space at once. */
@@ -139,7 +149,7 @@ export interface Destination {
   /** Whether a run has work to do even if no file has changed. */
   needsUpkeep(): Promise<boolean>;
   /** A bucket tells nothing, and another pool only when it has received a state. */
-  place?(): Promise<Place | undefined>;
+  place?(): Promise<DestinationFacts | undefined>;
   /** Closes the destination. It never rejects. */
   close(): Promise<void>;
 }

@@ -4,14 +4,14 @@
  */
 import { ignoreFailure, orElse } from '../../../base/errors.js';
 import { HeldDirectory } from '../../../data/disk/device/held-directory.js';
-import { liesIn } from '../../../data/disk/object/directory-address.js';
-import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { isInsideDirectory } from '../../../data/disk/object/directory-address.js';
+import { findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import type { Backup } from '../common/definitions.js';
-import type { Work } from '../common/site.js';
+import type { BackupWork } from '../common/site.js';
 
 const ABSENT = '';
 
-async function headerMark(address: string, { clock, signal }: Work): Promise<string> {
+async function headerMark(address: string, { clock, signal }: BackupWork): Promise<string> {
   const directory = await HeldDirectory.open(address, clock, signal);
   const close = (): void => directory.close();
   signal.addEventListener('abort', close);
@@ -26,21 +26,23 @@ async function headerMark(address: string, { clock, signal }: Work): Promise<str
 }
 
 /** Returns a text that differs from disk to disk, or undefined if it would take an automounter to tell. */
-async function markOf(address: string, work: Work): Promise<string | undefined> {
+async function markOf(address: string, work: BackupWork): Promise<string | undefined> {
   const mounts = await mountTable();
   // Each look would keep an automounted disk from being unmounted.
-  const isAutomounted = mounts.some(({ type, mountpoint }) => type === 'autofs' && liesIn(address, mountpoint));
+  const isAutomounted = mounts.some(
+    ({ type, mountpoint }) => type === 'autofs' && isInsideDirectory(address, mountpoint),
+  );
   if (!isAutomounted) return headerMark(address, work).catch(orElse(ABSENT));
-  const mount = mountOf(mounts, address);
+  const mount = findMountOfPath(mounts, address);
   return mount?.type === 'autofs' ? undefined : mount?.device;
 }
 
-export class DiskWatch {
+export class BackupDiskWatch {
   readonly #marks = new Map<string, string>();
   readonly #looking = new Set<string>();
 
   /** Returns true if the disk is not as at the last look, or at first as at the last run. */
-  async hasChanged({ name, target, isAway = false }: Backup, work: Work): Promise<boolean> {
+  async hasChanged({ name, target, isAway = false }: Backup, work: BackupWork): Promise<boolean> {
     if (this.#looking.has(name)) return false;
     this.#looking.add(name);
     const mark = await markOf(target.address, work).catch(ignoreFailure);

@@ -33,7 +33,7 @@ const REPOSITORY: DestinationKind = {
   refusesClusterAddress: true,
 };
 
-export const kindOf = (address: string): DestinationKind => (isSshAddress(address) ? MIRROR : REPOSITORY);
+export const destinationKind = (address: string): DestinationKind => (isSshAddress(address) ? MIRROR : REPOSITORY);
 
 /** What a command or a request gives to a destination. */
 interface Given {

@@ -4,11 +4,11 @@
 import { asOperatingError, crashOnBug, refuse } from '../../../base/errors.js';
 import { isDirectoryAddress, isRelativePath, normaliseDirectory } from '../../../data/disk/object/directory-address.js';
 import { normaliseStoreAddress, storesOverlap } from '../../../data/disk/s3/address.js';
-import { Retries } from '../transfer/retries.js';
+import { RetrySeries } from '../transfer/retries.js';
 import { formatSshAddress, isSshAddress, parseSshAddress } from '../ssh/address.js';
 import type { DestinationAccess } from '../common/definitions.js';
-import type { Work } from '../common/site.js';
-import type { Destination, DestinationOptions } from './destination.js';
+import type { BackupWork } from '../common/site.js';
+import type { BackupDestination, DestinationOptions } from './destination.js';
 
 /** The other machine answers ECANCELED while its daemon restarts. */
 const BROKEN_LINK: readonly string[] = ['ECONNRESET', 'EHOSTUNREACH', 'ETIMEDOUT', 'EPIPE', 'ECANCELED'];
@@ -62,7 +62,7 @@ export function refuseSealed(access: DestinationAccess): void {
 export function withDestination<T>(
   access: DestinationAccess,
   options: DestinationOptions,
-  use: (destination: Destination) => Promise<T>,
+  use: (destination: BackupDestination) => Promise<T>,
 ): Promise<T> {
   const attempt = (): Promise<T> => connected(access, options, use);
   return isSshAddress(access.address) ? reconnecting(options, attempt) : attempt();
@@ -72,8 +72,8 @@ export function withDestination<T>(
  * Repeats work that resumes by itself. A failure before the work has begun is more likely a wrong address than an
  * outage.
  */
-export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: () => Promise<T>): Promise<T> {
-  let retries: Retries | undefined;
+export async function reconnecting<T>({ clock, gauge, signal }: BackupWork, attempt: () => Promise<T>): Promise<T> {
+  let retries: RetrySeries | undefined;
   for (let attempts = 1; ; attempts++) {
     const startMs = clock.monotonicMs();
     try {
@@ -82,7 +82,7 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
       const error = asOperatingError(thrown);
       const hasBegun = gauge.report().step !== 'connecting';
       if (hasBegun && (retries === undefined || clock.monotonicMs() - startMs > RECOVERED_MS)) {
-        retries = new Retries({ clock, signal, onRetry: gauge.onRetry });
+        retries = new RetrySeries({ clock, signal, onRetry: gauge.onRetry });
       }
       // The other machine holds the directory for the broken session until it notices the silence.
       const mayPass = BROKEN_LINK.includes(error.code) || (error.code === 'EBUSY' && attempts > 1);
@@ -94,7 +94,10 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
 }
 
 /** The caller must close the destination. */
-export async function openDestination(access: DestinationAccess, options: DestinationOptions): Promise<Destination> {
+export async function openDestination(
+  access: DestinationAccess,
+  options: DestinationOptions,
+): Promise<BackupDestination> {
   refuseSealed(access);
   if (isSshAddress(access.address)) {
     const { connectOverSsh } = await import('./ssh-destination.js');
@@ -107,7 +110,7 @@ export async function openDestination(access: DestinationAccess, options: Destin
 async function connected<T>(
   access: DestinationAccess,
   options: DestinationOptions,
-  use: (destination: Destination) => Promise<T>,
+  use: (destination: BackupDestination) => Promise<T>,
 ): Promise<T> {
   const destination = await openDestination(access, options);
   try {

@@ -5,9 +5,9 @@ import { HeldDirectory } from '../../../data/disk/device/held-directory.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
-import type { Incoming, KeptState } from '../../../engine/namespace/api/mirrors.js';
-import { throttleTo } from '../transfer/pump.js';
-import type { Repository, Expiring, Findings, Point, RepositoryOptions } from '../repository/api.js';
+import type { IncomingTransfer, KeptState } from '../../../engine/namespace/api/mirrors.js';
+import { createThrottle } from '../transfer/pump.js';
+import type { Repository, Expiring, RepositoryFindings, RestorePoint, RepositoryOptions } from '../repository/api.js';
 import { openRepository } from '../repository/open-repository.js';
 import { ignoreDamage } from '../repository/packs/pack-reader.js';
 import type { Backup, DestinationAccess } from '../common/definitions.js';
@@ -17,12 +17,12 @@ import { stored } from '../common/site.js';
 import type {
   CheckRequest,
   Delivered,
-  Delivery,
-  Download,
-  Destination,
+  BackupDelivery,
+  PointDownload,
+  BackupDestination,
   DestinationOptions,
-  Place,
-  Verdict,
+  DestinationFacts,
+  VerificationVerdict,
 } from './destination.js';
 import { lastCopies, lastCopiesText } from '../common/last-copies.js';
 
@@ -38,11 +38,11 @@ export function repositoryOptions(
     signal,
     parityPercent,
     onRetry: gauge.onRetry,
-    throttle: limit === undefined ? undefined : throttleTo(limit, clock, signal),
+    throttle: limit === undefined ? undefined : createThrottle(limit, clock, signal),
   };
 }
 
-function reportOf(point: Point): PointReport {
+function reportOf(point: RestorePoint): PointReport {
   const { number, state, source, paths, exclusionsId, bytes, addedBytes, nodes, unconfirmedSince } = point;
   return {
     point: String(number),
@@ -58,7 +58,7 @@ function reportOf(point: Point): PointReport {
   };
 }
 
-export class RepositoryDestination implements Destination {
+export class RepositoryDestination implements BackupDestination {
   readonly reusesData = true;
   readonly expiresOnArrival = false;
 
@@ -88,13 +88,13 @@ export class RepositoryDestination implements Destination {
   }
 
   /** A repository knows files by their inode numbers, which a received state has in common with no point. */
-  async standing(_states: unknown, own: readonly KeptState[]): ReturnType<Destination['standing']> {
+  async standing(_states: unknown, own: readonly KeptState[]): ReturnType<BackupDestination['standing']> {
     const points = await this.repository.points();
     const kept = new Set(points.map(({ state }) => state.id));
     return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.repository.interrupted() };
   }
 
-  async incoming({ transfer, ...delivery }: Delivery): Promise<Incoming<Delivered>> {
+  async incoming({ transfer, ...delivery }: BackupDelivery): Promise<IncomingTransfer<Delivered>> {
     const { gauge } = this.options;
     const onScan = (done: number, total: number): void => {
       if (done === total) return gauge.begin('sending');
@@ -114,7 +114,7 @@ export class RepositoryDestination implements Destination {
 
   /** A new pool must not expire the history of the machine that it replaces, unless the operator has said so. */
   async expire(
-    { transfer, keep, expiresOthers, needsRoom }: Delivery,
+    { transfer, keep, expiresOthers, needsRoom }: BackupDelivery,
     { goodState, damage }: Pick<Backup, 'goodState' | 'damage'>,
   ): Promise<Delivered> {
     const all = await this.repository.points();
@@ -124,7 +124,7 @@ export class RepositoryDestination implements Destination {
     const old = expiredPoints(keep, own, ({ state }) => state.createdSeconds);
     const good = own.findIndex(({ state }) => state.id === goodState);
     // What the last copy lacks may be left only in a point before a whole copy, which therefore stays too.
-    const mayBeNeeded = (point: Point): boolean => {
+    const mayBeNeeded = (point: RestorePoint): boolean => {
       const at = own.indexOf(point);
       if (at === good) return true;
       if (damage?.newest !== true) return false;
@@ -134,7 +134,7 @@ export class RepositoryDestination implements Destination {
     const reports = all.map(reportOf);
     const newest = lastCopies(reports);
     const last = lastCopies(reports, damage?.points);
-    const isLastCopy = ({ number, source }: Point): boolean => {
+    const isLastCopy = ({ number, source }: RestorePoint): boolean => {
       // While the pool cannot read a file, every run adds a damaged point. `mayBeNeeded` chooses among those.
       const isIncomplete =
         source === transfer.source && damage?.newest === true && damage.points.includes(String(number));
@@ -167,7 +167,7 @@ export class RepositoryDestination implements Destination {
     path: readonly string[],
     withAccounts: boolean,
     included?: Included,
-  ): Promise<Download> {
+  ): Promise<PointDownload> {
     const points = await this.repository.points();
     const found =
       points.find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
@@ -194,7 +194,7 @@ export class RepositoryDestination implements Destination {
     return this.repository.readFile(Number(point), file);
   }
 
-  async check({ state, latest, quick, sources, ...how }: CheckRequest): Promise<Verdict> {
+  async check({ state, latest, quick, sources, ...how }: CheckRequest): Promise<VerificationVerdict> {
     const { gauge } = this.options;
     const all = await this.repository.points();
     const numberOf = (id: string | undefined): number | undefined =>
@@ -219,7 +219,7 @@ export class RepositoryDestination implements Destination {
     return { ...checked, damaged, risks };
   }
 
-  findings(): Promise<Findings | undefined> {
+  findings(): Promise<RepositoryFindings | undefined> {
     return this.repository.findings();
   }
 
@@ -240,7 +240,7 @@ export class RepositoryDestination implements Destination {
     return this.#remove(points.map(find), true);
   }
 
-  async place(): Promise<Place | undefined> {
+  async place(): Promise<DestinationFacts | undefined> {
     const { address, options } = this;
     if (address === undefined || !isDirectoryAddress(address)) return undefined;
     const directory = await HeldDirectory.open(address, options.clock, options.signal);

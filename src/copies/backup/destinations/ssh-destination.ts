@@ -5,47 +5,47 @@
 import { Buffer } from 'node:buffer';
 import { refuse } from '../../../base/errors.js';
 import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
-import type { Incoming, KeptState } from '../../../engine/namespace/api/mirrors.js';
+import type { IncomingTransfer, KeptState } from '../../../engine/namespace/api/mirrors.js';
 import { isUuid } from '../../../base/data/ids.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import { startSsh } from '../ssh/ssh-program.js';
-import { throttleTo } from '../transfer/pump.js';
+import { createThrottle } from '../transfer/pump.js';
 import { parseSshAddress, type SshAddress } from '../ssh/address.js';
-import type { Connection } from '../ssh/channel.js';
+import type { SshConnection } from '../ssh/channel.js';
 import type { CheckedState, Published } from '../ssh/protocol.js';
-import { Session } from '../ssh/session.js';
+import { SshSession } from '../ssh/session.js';
 import type { PointReport } from '../common/results.js';
 import { formatKeep } from '../common/retention.js';
 import type {
   CheckRequest,
-  DamagedPoint,
+  DamagedPointReport,
   Delivered,
-  Delivery,
-  Download,
-  Destination,
+  BackupDelivery,
+  PointDownload,
+  BackupDestination,
   DestinationOptions,
-  Place,
-  Verdict,
+  DestinationFacts,
+  VerificationVerdict,
 } from './destination.js';
 import { machineMark } from '../ssh/machine-mark.js';
 
-export function connectOverSsh(text: string, options: DestinationOptions): Destination {
+export function connectOverSsh(text: string, options: DestinationOptions): BackupDestination {
   const address = parseSshAddress(text);
   return new SshDestination(address, startSsh(address, options.clock, options.signal), options);
 }
 
-export class SshDestination implements Destination {
+export class SshDestination implements BackupDestination {
   readonly reusesData = false;
   readonly expiresOnArrival = true;
-  readonly #session: Session;
+  readonly #session: SshSession;
   /** The other machine sends only a state that it has listed. */
   #hasListed = false;
   #published: Published | undefined;
 
-  constructor(address: SshAddress, connection: Connection, { clock, gauge, signal, limit }: DestinationOptions) {
-    this.#session = new Session(address, connection, {
+  constructor(address: SshAddress, connection: SshConnection, { clock, gauge, signal, limit }: DestinationOptions) {
+    this.#session = new SshSession(address, connection, {
       clock,
-      throttle: limit === undefined ? undefined : throttleTo(limit, clock, signal),
+      throttle: limit === undefined ? undefined : createThrottle(limit, clock, signal),
       onProgress: (progress) => gauge.mirror(progress),
     });
   }
@@ -72,7 +72,11 @@ export class SshDestination implements Destination {
       }));
   }
 
-  async standing(states: readonly KeptState[], _own: unknown, force: boolean): ReturnType<Destination['standing']> {
+  async standing(
+    states: readonly KeptState[],
+    _own: unknown,
+    force: boolean,
+  ): ReturnType<BackupDestination['standing']> {
     const { holds, interrupted, ...remote } = await this.#session.hello();
     const ours = new Map(states.map((kept) => [kept.state.id, kept]));
     const common = remote.states.findLast(({ state }) => ours.has(state.id))?.state;
@@ -82,7 +86,7 @@ export class SshDestination implements Destination {
     return { base: base && ours.get(base.id), interrupted };
   }
 
-  async incoming(delivery: Delivery): Promise<Incoming<Delivered>> {
+  async incoming(delivery: BackupDelivery): Promise<IncomingTransfer<Delivered>> {
     const { transfer, accounts, definitions, isReturn, force, keep, keepsAll } = delivery;
     const incoming = await this.#session.incoming(
       {
@@ -102,7 +106,7 @@ export class SshDestination implements Destination {
     return { ...incoming, finish };
   }
 
-  async place(): Promise<Place | undefined> {
+  async place(): Promise<DestinationFacts | undefined> {
     if (this.#published === undefined) return undefined;
     const { freeBytes, machine } = this.#published;
     return { freeBytes, isThisMachine: machine === undefined ? undefined : machine === (await machineMark()) };
@@ -131,7 +135,7 @@ export class SshDestination implements Destination {
     path: readonly string[],
     withAccounts: boolean,
     included?: Included,
-  ): Promise<Download> {
+  ): Promise<PointDownload> {
     if (!this.#hasListed) await this.points();
     if (!isUuid(state)) refuse('EINVAL', 'no such point');
     const outgoing = await this.#session.outgoing(state, path, withAccounts, included);
@@ -148,14 +152,14 @@ export class SshDestination implements Destination {
    * The other machine reads its states, all at once when a run's share reaches 1. An earlier release reads only the
    * newest.
    */
-  async check({ share = 1, suspects, latest, quick }: CheckRequest): Promise<Verdict> {
+  async check({ share = 1, suspects, latest, quick }: CheckRequest): Promise<VerificationVerdict> {
     const { states, isExtended } = await this.#session.hello();
     const received = states.filter(({ isReceived }) => isReceived).reverse();
     const readsOlder = isExtended === true && (suspects !== undefined || (latest !== true && quick !== true));
     const wanted = readsOlder ? received : received.slice(0, 1);
     const isDue = share >= 1 || suspects !== undefined;
     const read = isDue ? wanted : [];
-    const found = { readBytes: 0, problems: [] as string[], damaged: [] as DamagedPoint[] };
+    const found = { readBytes: 0, problems: [] as string[], damaged: [] as DamagedPointReport[] };
     let since: CheckedState | undefined;
     for (const { state, snapshot: point } of read) {
       const { readBytes, problems, missing } = await this.#session.check(state.id, since);

@@ -15,9 +15,9 @@ import type { Uuid } from '../../../base/data/ids.js';
 import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import type { Risk } from '../../../data/disk/s3/versioned-client.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
-import type { Transfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../../engine/namespace/api/missing-files.js';
-import type { Incoming, Outgoing, ReadRange } from '../../../engine/namespace/api/mirrors.js';
+import type { IncomingTransfer, OutgoingTransfer, FileRangeReader } from '../../../engine/namespace/api/mirrors.js';
 import type { Barriers } from '../../../engine/namespace/api/restore-plan.js';
 import type { ObjectOptions } from './packs/objects.js';
 
@@ -51,7 +51,7 @@ export interface RepositoryOptions extends ObjectOptions {
 }
 
 /** A point in time. */
-export interface Point {
+export interface RestorePoint {
   /** The point's number. It is unique in the repository, and higher for a point that was written later. */
   readonly number: number;
   readonly state: TreeState;
@@ -78,7 +78,7 @@ export interface Point {
 }
 
 /** What the checks of a pool have shown about the packs that a transfer may reuse. */
-export interface Evidence {
+export interface PackEvidence {
   readonly suspects: readonly string[];
   /** The packs that other pools have written need not be read either. */
   readonly coversOthers: boolean;
@@ -86,13 +86,13 @@ export interface Evidence {
 
 export interface IncomingOptions {
   /** What checks have shown about the packs. Without it, a transfer reads each pack before it reuses a part of it. */
-  readonly evidence?: Evidence | undefined;
+  readonly evidence?: PackEvidence | undefined;
   /** Is told while a point is read to learn its chunks. The last call has equal numbers. */
   readonly onScan?: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /** The directories of the pool that the tree holds, if that is not all of the transfer's path. */
   readonly paths?: string[] | undefined;
-  readonly exclusionsId?: Point['exclusionsId'];
-  readonly unconfirmedSince?: Point['unconfirmedSince'];
+  readonly exclusionsId?: RestorePoint['exclusionsId'];
+  readonly unconfirmedSince?: RestorePoint['unconfirmedSince'];
   /** Users, keys and policies, in any encoding. They are sealed like the files. */
   readonly accounts?: Buffer | undefined;
   /** Quotas, classes and the like, in any encoding. */
@@ -117,7 +117,7 @@ export interface Expired {
 }
 
 /** A point whose manifest cannot be read has no state. */
-export type Expiring = Pick<Point, 'number'> & Partial<Pick<Point, 'state'>>;
+export type Expiring = Pick<RestorePoint, 'number'> & Partial<Pick<RestorePoint, 'state'>>;
 
 /** What one check hands to the next. */
 export const findingsSchema = v.object({
@@ -134,10 +134,10 @@ export const findingsSchema = v.object({
   /** False if another attempt may repair more. */
   isSettled: flag,
 });
-export type Findings = Infer<typeof findingsSchema>;
+export type RepositoryFindings = Infer<typeof findingsSchema>;
 
-export interface CheckOptions {
-  readonly known?: Findings | undefined;
+export interface RepositoryCheckOptions {
+  readonly known?: RepositoryFindings | undefined;
   /** Further packs that must be read. */
   readonly suspects?: readonly string[] | undefined;
   /**
@@ -149,7 +149,7 @@ export interface CheckOptions {
    * Reads the files of some points from the pool, by the points' numbers. The check sends again what the repository has
    * lost of them.
    */
-  readonly sources?: ReadonlyMap<number, ReadRange> | undefined;
+  readonly sources?: ReadonlyMap<number, FileRangeReader> | undefined;
   /** Leaves out the points before this number. */
   readonly onlyFrom?: number | undefined;
   /**
@@ -194,30 +194,30 @@ export interface Repository {
   /** The packs in which its reads have met damage, also if the parity has repaired that. */
   readonly suspects: ReadonlySet<string>;
   /** Returns the points, oldest first. It leaves out a point whose manifest is damaged, which `check` reports. */
-  points(): Promise<Point[]>;
+  points(): Promise<RestorePoint[]>;
   /** Returns the numbers of the points that should exist, but whose manifests cannot be read. */
   unreadablePoints(): Promise<number[]>;
   /**
    * Returns the transfer that was interrupted last. `incoming` continues an equal one, and discards it for any other.
    */
-  interrupted(): Promise<Transfer | undefined>;
+  interrupted(): Promise<TreeTransfer | undefined>;
   /**
    * The transfer fails with ESTALE if it finds its base damaged.
    * @throws OperatingError ESTALE unless a point from the same pool has the base; EALREADY if one has the target
    */
-  incoming(transfer: Transfer, options?: IncomingOptions): Promise<Incoming<Point>>;
+  incoming(transfer: TreeTransfer, options?: IncomingOptions): Promise<IncomingTransfer<RestorePoint>>;
   /**
    * Sends a point without a base. `path` lies within the point's tree. For a file, the tree is its directory with that
    * entry alone.
    * @throws OperatingError ENOENT or ENOTDIR for the path
    */
-  outgoing(point: Point, path?: readonly string[], included?: Included): Promise<Outgoing>;
+  outgoing(point: RestorePoint, path?: readonly string[], included?: Included): Promise<OutgoingTransfer>;
   /** Returns undefined unless the point with this number has the file, and all of the range can be read. */
   readFile(point: number, file: MissingFile): Promise<FileRange | undefined>;
-  accounts(point: Point): Promise<Buffer | undefined>;
-  definitions(point: Point): Promise<Buffer | undefined>;
+  accounts(point: RestorePoint): Promise<Buffer | undefined>;
+  definitions(point: RestorePoint): Promise<Buffer | undefined>;
   /** Returns those above a path in the point, or undefined if they cannot be read. */
-  barriers(point: Point, path: readonly string[]): Promise<Barriers | undefined>;
+  barriers(point: RestorePoint, path: readonly string[]): Promise<Barriers | undefined>;
   /**
    * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every
    * transfer, also with no points. With `isThorough`, it frees whatever it can.
@@ -226,11 +226,11 @@ export interface Repository {
   /** Whether a run has work even without changes: it must extend the retention of Object Lock, or free space. */
   needsUpkeep(): Promise<boolean>;
   /** Checks the repository, and repairs what it can. */
-  check(options?: CheckOptions): Promise<Checked>;
+  check(options?: RepositoryCheckOptions): Promise<Checked>;
   /** Returns the findings of the last `check`, brought up to date with any `expire` since. */
-  findings(): Promise<Findings | undefined>;
+  findings(): Promise<RepositoryFindings | undefined>;
   /** Examines what in the bucket's settings could destroy the backup, or make it unreadable. */
   risks(): Promise<readonly Risk[]>;
-  /** Must follow the `close` of every `Incoming`. */
+  /** Must follow the `close` of every `IncomingTransfer`. */
   close(): void;
 }

@@ -1,15 +1,15 @@
 /** Finds the directories of a point that keep users from a path in it. */
 import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
-import { type Barriers, barrierOf } from '../../../engine/namespace/api/restore-plan.js';
+import { type Barriers, barrierIdentity } from '../../../engine/namespace/api/restore-plan.js';
 import { isOpenMode } from '../../../engine/namespace/tree/private-paths.js';
-import type { Tree } from './log.js';
+import type { TreeReference } from './log.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { decodeAttributes, decodeLink, nameKey, ROW, rowKey } from './rows.js';
+import { decodeAttributes, decodeLinkRow, nameKey, ROW, rowKey } from './rows.js';
 
 /** @throws OperatingError, also if the point lacks the path */
 export async function readBarriers(
   store: RepositoryDependencies,
-  { root, top }: Tree,
+  { root, top }: TreeReference,
   path: readonly string[],
 ): Promise<Barriers> {
   const get = async (key: string): Promise<string | undefined> =>
@@ -19,11 +19,11 @@ export async function readBarriers(
   for (const name of path) {
     const attributes = decodeAttributes((await get(rowKey(id, ROW.attributes))) ?? '');
     if (!isOpenMode(attributes.mode) || (await get(rowKey(id, ROW.xattr, ACCESS_ACL))) !== undefined) {
-      found.push(barrierOf(attributes));
+      found.push(barrierIdentity(attributes));
     }
     const key = nameKey(id, name);
     const link = await get(key);
-    id = decodeLink(key, link ?? '').id;
+    id = decodeLinkRow(key, link ?? '').id;
   }
   return found;
 }

@@ -1,31 +1,35 @@
 /** Finds the base and the checkpoint of a transfer, and writes its first record. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Incoming } from '../../../engine/namespace/api/mirrors.js';
+import type { IncomingTransfer } from '../../../engine/namespace/api/mirrors.js';
 import { START } from '../../../engine/namespace/api/tree-changes.js';
-import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
-import type { Evidence, IncomingOptions, Point } from './api.js';
+import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
+import type { PackEvidence, IncomingOptions, RestorePoint } from './api.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { stateAfterSweep } from './expiry.js';
 import { bytesUnder, StoreIncoming } from './incoming.js';
-import { expectedPoints, type LogRecord, type LogState } from './log.js';
-import { isComplete } from './marks.js';
-import { runPrefix } from './packs/pack-format.js';
+import { expectedPoints, type RepositoryLogRecord, type RepositoryLogState } from './log.js';
+import { isTreeComplete } from './marks.js';
+import { packRunPrefix } from './packs/pack-format.js';
 
 /** Returns the last run of whose packs the sender knows nothing. */
-function unverifiedRunOf({ points, last }: LogState, { source }: Transfer, evidence: Evidence | undefined): number {
+function unverifiedRunOf(
+  { points, last }: RepositoryLogState,
+  { source }: TreeTransfer,
+  evidence: PackEvidence | undefined,
+): number {
   if (evidence === undefined) return last;
   if (evidence.coversOthers) return 0;
   const [number = 0] = [...points].findLast(([, { transfer }]) => transfer.source !== source) ?? [];
   return number;
 }
 
-const identityOf = ({ source, base, target }: Transfer): unknown => [source, base?.id, target.id];
+const identityOf = ({ source, base, target }: TreeTransfer): unknown => [source, base?.id, target.id];
 
 export async function beginIncoming(
   store: RepositoryDependencies,
-  transfer: Transfer,
+  transfer: TreeTransfer,
   options: IncomingOptions,
-): Promise<Incoming<Point>> {
+): Promise<IncomingTransfer<RestorePoint>> {
   const state = await stateAfterSweep(store);
   const { head, last } = state;
   const points = [...state.points];
@@ -51,10 +55,10 @@ export async function beginIncoming(
   const isSame =
     interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
   // No check reads a checkpoint, and its packs may have gone since.
-  const resumed = isSame && (await isComplete(store, interrupted.tree.root));
+  const resumed = isSame && (await isTreeComplete(store, interrupted.tree.root));
   const from = resumed ? interrupted : { baseRoot: tree.root, tree, position: START, node: 0, base: 0, addedBytes: 0 };
   const checkpoint = { ...from, transfer, run: last + 1 };
-  const record: LogRecord = {
+  const record: RepositoryLogRecord = {
     checkpoint,
     points: expectedPoints(state),
     garbage: interrupted === undefined ? (head?.garbage ?? 'none') : 'leftovers',
@@ -65,7 +69,7 @@ export async function beginIncoming(
   // A sweep that has missed this record may have freed the base.
   if (baseNumber !== undefined && !present.has(baseNumber)) throw stale;
 
-  const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
+  const foundBytes = await bytesUnder(store.objects, packRunPrefix(checkpoint.run));
   const firstRun = resumed ? (baseNumber ?? 0) : checkpoint.run;
   const retainedUntilSeconds = base?.retainedUntilSeconds ?? 0;
   const trees = points.map(([, point]) => point.tree);

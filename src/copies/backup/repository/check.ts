@@ -16,11 +16,11 @@ import {
   REQUESTS_MAX,
   SUSPECTS_MAX,
 } from '../limits.js';
-import type { Checked, CheckOptions, DamagedPoint, Findings, RepositoryHeader } from './api.js';
+import type { Checked, RepositoryCheckOptions, DamagedPoint, RepositoryFindings, RepositoryHeader } from './api.js';
 import { DamagedPoints } from './damaged-points.js';
 import { headerProblems, repairHeader } from './header.js';
 import { Inventory } from './inventory.js';
-import { expectedPoints, type LogState, recordKey } from './log.js';
+import { expectedPoints, type RepositoryLogState, recordKey } from './log.js';
 import { Marks } from './marks.js';
 import {
   coversAll,
@@ -29,17 +29,17 @@ import {
   type PackId,
   packPrefix,
   rangeBytes,
-  type Ranges,
-  runOf,
+  type PackRanges,
+  packRunNumber,
 } from './packs/pack-format.js';
 import { hasWholeSize } from './packs/pack-reader.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { Repair, type Repaired } from './repair.js';
+import { RepositoryRepair, type Repaired } from './repair.js';
 
 /** In the progress, walking a node counts as much as reading this many bytes. */
 const NODE_BYTES = 2048;
 
-const NOTHING_KNOWN: Findings = {
+const NOTHING_KNOWN: RepositoryFindings = {
   run: 0,
   digest: 0,
   bytes: 0,
@@ -72,8 +72,8 @@ class Suspects {
 
 /** The repository's caches must be empty, since a cached copy would hide the damage of a stored object. */
 export class Check {
-  readonly #previousFindings: Findings;
-  readonly #newFindings: { -readonly [Field in keyof Findings]: Findings[Field] };
+  readonly #previousFindings: RepositoryFindings;
+  readonly #newFindings: { -readonly [Field in keyof RepositoryFindings]: RepositoryFindings[Field] };
   readonly #problems = new Set<string>();
   readonly #suspects: Suspects;
   /** The packs that the next check must read again. */
@@ -93,7 +93,7 @@ export class Check {
   constructor(
     private readonly store: RepositoryDependencies,
     private readonly header: RepositoryHeader,
-    private readonly options: CheckOptions,
+    private readonly options: RepositoryCheckOptions,
   ) {
     const { known = NOTHING_KNOWN, suspects = [] } = options;
     this.#previousFindings =
@@ -104,7 +104,7 @@ export class Check {
   }
 
   /** Returns what the next check needs, without the points that this process has expired since `run`. */
-  async findings(): Promise<Findings> {
+  async findings(): Promise<RepositoryFindings> {
     const state = await this.store.log.load();
     const existing = new Set([...expectedPoints(state), ...state.points.keys()]);
     const { run, digest } = this.#inventory;
@@ -195,7 +195,7 @@ export class Check {
     this.options.onProgress?.(this.#doneBytes, this.#totalBytes);
   }
 
-  async #repairRecords(state: LogState): Promise<void> {
+  async #repairRecords(state: RepositoryLogState): Promise<void> {
     const { objects, log } = this.store;
     await objects.tryToWrite(async () => {
       this.#repaired += await repairHeader(objects, this.header);
@@ -235,7 +235,7 @@ export class Check {
       const due: ListedPack[] = [];
       for (const pack of page) {
         const { id, generations } = pack;
-        const writtenMs = runOf(id) > newestRun ? 0 : lastWrittenMs(pack);
+        const writtenMs = packRunNumber(id) > newestRun ? 0 : lastWrittenMs(pack);
         for (const object of generations) {
           oldPacks.count(object, 1);
           allPacks.count(object, 1);
@@ -245,7 +245,7 @@ export class Check {
 
         const isInShare = this.#extendShare(pack, shareEndBytes);
         // No pack is ever overwritten, so a later time is a reason to read one.
-        const wasModified = runOf(id) <= known.run && writtenMs > known.modifiedMs;
+        const wasModified = packRunNumber(id) <= known.run && writtenMs > known.modifiedMs;
         if (isInShare || wasModified) due.push(pack);
       }
 
@@ -314,7 +314,11 @@ export class Check {
   }
 
   /** Examines and repairs the packs that the points need, of the runs after `afterRun`. */
-  async #survey({ points, head, damaged }: LogState, numbers: readonly number[], afterRun: number): Promise<void> {
+  async #survey(
+    { points, head, damaged }: RepositoryLogState,
+    numbers: readonly number[],
+    afterRun: number,
+  ): Promise<void> {
     const { store, options } = this;
     const roots = numbers.map((number) => points.get(number)?.tree.root).filter((root) => root !== undefined);
     const sources = [...(options.sources ?? [])].map(([number, read]) => ({
@@ -343,17 +347,23 @@ export class Check {
         });
       }
       this.#hasGaps ||= marks.hasLostRanges;
-      const repair = new Repair(store, { marks, sources, mayDelete, retainedUntilSeconds, onPack: this.#afterRepair });
+      const repair = new RepositoryRepair(store, {
+        marks,
+        sources,
+        mayDelete,
+        retainedUntilSeconds,
+        onPack: this.#afterRepair,
+      });
       await repair.run([...unsound]);
     }
   }
 
   /** Whether the newest generations of a pack are whole, and hold what is needed. */
-  async #isSound({ id, generations }: ListedPack, needed: Ranges, copies: number): Promise<boolean> {
+  async #isSound({ id, generations }: ListedPack, needed: PackRanges, copies: number): Promise<boolean> {
     const { packs } = this.store;
     const reads = this.#readsAll || this.#suspects.has(id);
     if (generations.length < copies) return false;
-    if (!reads && runOf(id) <= this.#unchangedRun) return true;
+    if (!reads && packRunNumber(id) <= this.#unchangedRun) return true;
     for (const object of generations.slice(-copies)) {
       const pack = reads ? await packs.openIfIntact(object) : await packs.tryToOpen(object);
       if (pack === undefined || object.isArchived === true) return false;
@@ -378,7 +388,7 @@ export class Check {
 
   /** @param known points that were found damaged before, and whose packs were not examined again */
   async #findDamagedPoints(
-    state: LogState,
+    state: RepositoryLogState,
     numbers: readonly number[],
     known: readonly number[],
   ): Promise<DamagedPoint[]> {

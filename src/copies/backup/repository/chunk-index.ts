@@ -7,31 +7,39 @@ import * as limits from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import type { SavedIndex } from './log.js';
 import { Marks } from './marks.js';
-import { covers, type Extent } from './packs/pack-format.js';
+import { coversPackRange, type PackExtent } from './packs/pack-format.js';
 import { ignoreDamage } from './packs/pack-reader.js';
 import type { PackWriter } from './packs/pack-writer.js';
 import type { NodeRef } from './tree.js';
-import type { Chunk, ChunkId } from './chunks/cutter.js';
-import { type Entry, entryOf, extentsIn, idIn, type Table, TableReader, writeTable } from './chunks/table.js';
+import type { BackupChunk, ChunkId } from './chunks/cutter.js';
+import {
+  type ChunkTableEntry,
+  encodeChunkEntry,
+  decodeChunkExtents,
+  chunkEntryId,
+  type ChunkTableReference,
+  TableReader,
+  writeTable,
+} from './chunks/table.js';
 
-type Pages = AsyncGenerator<Entry[], void, undefined>;
+type Pages = AsyncGenerator<ChunkTableEntry[], void, undefined>;
 
-const countOf = (tables: readonly Table[]): number => tables.reduce((sum, { count }) => sum + count, 0);
+const countOf = (tables: readonly ChunkTableReference[]): number => tables.reduce((sum, { count }) => sum + count, 0);
 
 /** Merges sorted sources. Of several entries for an id, that of the last source stays. */
-async function* merged(sources: readonly (Pages | Iterator<Entry[], undefined>)[]): Pages {
-  let cursors = sources.map((source) => ({ source, page: [] as Entry[] }));
+async function* merged(sources: readonly (Pages | Iterator<ChunkTableEntry[], undefined>)[]): Pages {
+  let cursors = sources.map((source) => ({ source, page: [] as ChunkTableEntry[] }));
   for (;;) {
     for (const cursor of cursors) {
       if (cursor.page.length === 0) cursor.page = (await cursor.source.next()).value ?? [];
     }
     cursors = cursors.filter(({ page }) => page.length > 0);
-    const [lastId] = cursors.map(({ page }) => idIn(page.at(-1) ?? '')).sort();
+    const [lastId] = cursors.map(({ page }) => chunkEntryId(page.at(-1) ?? '')).sort();
     if (lastId === undefined) return;
 
-    const byId = new Map<ChunkId, Entry>();
+    const byId = new Map<ChunkId, ChunkTableEntry>();
     for (const { page } of cursors) {
-      for (const entry of page.splice(0, rank(page, `${lastId}\u0100`))) byId.set(idIn(entry), entry);
+      for (const entry of page.splice(0, rank(page, `${lastId}\u0100`))) byId.set(chunkEntryId(entry), entry);
     }
     yield [...byId.values()].sort();
   }
@@ -45,11 +53,11 @@ export class ChunkIndex {
   replaced = 0;
   readonly #reader: TableReader;
   /** The oldest comes first. */
-  #tables: Table[];
+  #tables: ChunkTableReference[];
   #prunedCount: number | undefined;
   /** The entries that no table has, and those of the table that was written last. */
-  #recent = new Map<ChunkId, Entry>();
-  #previous = new Map<ChunkId, Entry>();
+  #recent = new Map<ChunkId, ChunkTableEntry>();
+  #previous = new Map<ChunkId, ChunkTableEntry>();
   #recentBytes = 0;
 
   constructor(
@@ -78,22 +86,22 @@ export class ChunkIndex {
     return this.#recentBytes >= limits.RECENT_ENTRY_BYTES;
   }
 
-  add({ id, extents }: Chunk): void {
+  add({ id, extents }: BackupChunk): void {
     if (id === undefined || extents.length > limits.CHUNK_EXTENTS_MAX) return;
-    const entry = entryOf(id, extents);
+    const entry = encodeChunkEntry(id, extents);
     this.#recent.set(id, entry);
     this.#recentBytes += entry.length;
   }
 
   /** Returns a chunk that this transfer has just written or read. */
-  recent(id: ChunkId): Extent[] | undefined {
+  recent(id: ChunkId): PackExtent[] | undefined {
     const entry = this.#recent.get(id) ?? this.#previous.get(id);
-    return entry === undefined ? undefined : extentsIn(entry);
+    return entry === undefined ? undefined : decodeChunkExtents(entry);
   }
 
   /** Returns the newest extents of each chunk that the index has. */
-  async find(ids: readonly ChunkId[]): Promise<Map<ChunkId, Extent[]>> {
-    const found = new Map<ChunkId, Extent[]>();
+  async find(ids: readonly ChunkId[]): Promise<Map<ChunkId, PackExtent[]>> {
+    const found = new Map<ChunkId, PackExtent[]>();
     for (const id of ids) {
       const extents = this.recent(id);
       if (extents !== undefined) found.set(id, extents);
@@ -102,12 +110,12 @@ export class ChunkIndex {
       const wanted = ids.filter((id) => !found.has(id));
       if (wanted.length === 0) break;
       const entries = await this.#reader.find(table, wanted).catch((thrown: unknown) => this.#lose(table, thrown));
-      for (const entry of entries ?? []) found.set(idIn(entry), extentsIn(entry));
+      for (const entry of entries ?? []) found.set(chunkEntryId(entry), decodeChunkExtents(entry));
     }
     return found;
   }
 
-  #lose(table: Table, thrown: unknown): undefined {
+  #lose(table: ChunkTableReference, thrown: unknown): undefined {
     ignoreDamage(this.store.failureOf(thrown));
     this.#tables = this.#tables.filter((each) => each !== table);
     this.replaced += table.count;
@@ -115,7 +123,7 @@ export class ChunkIndex {
     this.lacksOldFiles = true;
   }
 
-  async *#pagesOf(table: Table): Pages {
+  async *#pagesOf(table: ChunkTableReference): Pages {
     try {
       for await (const page of this.#reader.pages(table)) {
         await this.store.pause();
@@ -137,7 +145,7 @@ export class ChunkIndex {
     this.#recent = new Map();
     this.#recentBytes = 0;
 
-    const isOutgrown = ({ count }: Table, at: number): boolean => {
+    const isOutgrown = ({ count }: ChunkTableReference, at: number): boolean => {
       const newer = countOf(this.#tables.slice(at + 1)) + entries.length;
       return count < limits.TABLE_CHUNKS_MIN || newer >= limits.TABLE_GROWTH * count;
     };
@@ -149,7 +157,7 @@ export class ChunkIndex {
     this.#replace(old, table);
   }
 
-  #replace(old: readonly Table[], table: Table | undefined): void {
+  #replace(old: readonly ChunkTableReference[], table: ChunkTableReference | undefined): void {
     this.replaced += countOf(old);
     this.#tables = this.#tables.filter((each) => !old.includes(each));
     if (table !== undefined) this.#tables.push(table);
@@ -166,12 +174,12 @@ export class ChunkIndex {
     const all = (): Pages => merged(tables.map((table) => this.#pagesOf(table)));
     const onFailure = (thrown: unknown): undefined => ignoreDamage(this.store.failureOf(thrown));
     for await (const marks of Marks.passes(this.store, roots, { onFailure })) {
-      const isDead = ({ pack, offset, bytes }: Extent): boolean =>
-        marks.isInPass(pack) && !covers(marks.packs.get(pack) ?? [], offset, offset + bytes);
+      const isDead = ({ pack, offset, bytes }: PackExtent): boolean =>
+        marks.isInPass(pack) && !coversPackRange(marks.packs.get(pack) ?? [], offset, offset + bytes);
       let at = 0;
       for await (const page of all()) {
         for (const entry of page) {
-          if (extentsIn(entry).some(isDead)) dead[at >>> 3] = (dead[at >>> 3] ?? 0) | (1 << (at & 7));
+          if (decodeChunkExtents(entry).some(isDead)) dead[at >>> 3] = (dead[at >>> 3] ?? 0) | (1 << (at & 7));
           at++;
         }
       }

@@ -4,8 +4,8 @@ import { inParallel } from '../../../base/async/in-parallel.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
 import { REQUESTS_MAX, SCAN_SHARE } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import type { Tree } from './log.js';
-import { addExtent, type Extent, runOf } from './packs/pack-format.js';
+import type { TreeReference } from './log.js';
+import { addExtent, type PackExtent, packRunNumber } from './packs/pack-format.js';
 import type { PackWriter } from './packs/pack-writer.js';
 import { ACCOUNTS } from './rows.js';
 import type { IncomingOptions } from './api.js';
@@ -17,7 +17,7 @@ import type { Window } from './chunks/windows.js';
 
 export interface ChunkStoreOptions extends ReuseRules, Pick<IncomingOptions, 'onScan'> {
   /** The base, or without one the newest point. */
-  readonly earlier: Tree | undefined;
+  readonly earlier: TreeReference | undefined;
   readonly hasBase: boolean;
   /** The file with which the scan for chunks continues, and the bytes added so far. Both come from the checkpoint. */
   readonly scanned: NodeId | undefined;
@@ -103,10 +103,10 @@ export class ChunkStore {
   }
 
   /** Returns the extents that hold a slice, in order. */
-  put({ chunk, offset, data }: Slice): Extent[] {
+  put({ chunk, offset, data }: Slice): PackExtent[] {
     // An equal chunk may have come earlier in the window.
     const twin = offset === 0 && !chunk.isKnown ? this.index.recent(chunk.id ?? '') : undefined;
-    if (twin?.every(({ pack }) => runOf(pack) >= this.options.run) === true) {
+    if (twin?.every(({ pack }) => packRunNumber(pack) >= this.options.run) === true) {
       chunk.isKnown = true;
       chunk.extents = twin;
     }
@@ -120,8 +120,8 @@ export class ChunkStore {
 }
 
 /** Returns the extents of a range of the bytes that `extents` hold together. */
-function partOf(extents: readonly Extent[], start: number, end: number): Extent[] {
-  const parts: Extent[] = [];
+function partOf(extents: readonly PackExtent[], start: number, end: number): PackExtent[] {
+  const parts: PackExtent[] = [];
   let at = 0;
   for (const { pack, offset, bytes } of extents) {
     const from = Math.max(start, at);

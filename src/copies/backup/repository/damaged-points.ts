@@ -3,28 +3,28 @@ import { DecodeError } from '../../../base/data/bytes.js';
 import type { MissingFiles } from '../../../engine/namespace/api/missing-files.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { DAMAGED_PACKS_MAX, VISITED_MAX } from '../limits.js';
-import type { Tree } from './log.js';
-import { copyOf } from './marks.js';
-import { type PackId, type Ranges, subtract } from './packs/pack-format.js';
+import type { TreeReference } from './log.js';
+import { detachNodeRef } from './marks.js';
+import { type PackId, type PackRanges, subtract } from './packs/pack-format.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { PointWalk } from './point-walk.js';
-import { decodePiece, kindOf, type Piece, ROW } from './rows.js';
+import { decodePiece, rowKind, type BackupFilePiece, ROW } from './rows.js';
 import type { NodeRef } from './tree.js';
 
 export class DamagedPoints {
-  readonly #lacking = new Map<PackId, Ranges>();
+  readonly #lacking = new Map<PackId, PackRanges>();
   /** Points share most of their nodes. */
   readonly #verdicts = new Map<NodeRef, boolean>();
 
   constructor(private readonly store: RepositoryDependencies) {}
 
   /** Notes the ranges of a pack that cannot be read. Past the limit, all data counts as unreadable. */
-  add(id: PackId, lacking: Ranges): void {
+  add(id: PackId, lacking: PackRanges): void {
     if (this.#lacking.size < DAMAGED_PACKS_MAX) this.#lacking.set(id, lacking);
   }
 
   /** Returns the range of the file that holds the unreadable bytes of a piece. */
-  #gapOf({ offset, bytes, extent }: Piece): { start: number; end: number } | undefined {
+  #gapOf({ offset, bytes, extent }: BackupFilePiece): { start: number; end: number } | undefined {
     if (extent === undefined || this.#lacking.size >= DAMAGED_PACKS_MAX) return { start: offset, end: offset + bytes };
     const lacking = this.#lacking.get(extent.pack);
     if (lacking === undefined) return undefined;
@@ -44,15 +44,15 @@ export class DamagedPoints {
     for (const [at, key] of node?.keys.entries() ?? []) {
       const value = node?.values[at] ?? '';
       if (node?.height !== 0) verdict = await this.isDamaged(value);
-      else if (kindOf(key) === ROW.content) verdict = this.#gapOf(decodePiece(key, value)) !== undefined;
+      else if (rowKind(key) === ROW.content) verdict = this.#gapOf(decodePiece(key, value)) !== undefined;
       if (verdict) break;
     }
-    if (node?.height !== 0 && this.#verdicts.size < VISITED_MAX) this.#verdicts.set(copyOf(ref), verdict);
+    if (node?.height !== 0 && this.#verdicts.size < VISITED_MAX) this.#verdicts.set(detachNodeRef(ref), verdict);
     return verdict;
   }
 
   /** Walks a point as a restore does. @throws DecodeError if its tree is inconsistent */
-  async filesOf(tree: Tree, onNode: () => void): Promise<MissingFiles> {
+  async filesOf(tree: TreeReference, onNode: () => void): Promise<MissingFiles> {
     const walk = new PointWalk(this.store, tree);
     const damaged = new IdSet();
     let nodes = 0;

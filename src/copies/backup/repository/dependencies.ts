@@ -3,19 +3,19 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import { asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { PARITY_PERCENT } from '../limits.js';
-import type { Point } from './api.js';
-import { Log, type Manifest } from './log.js';
+import type { RestorePoint } from './api.js';
+import { RepositoryLog, type PointManifest } from './log.js';
 import type { Objects } from './packs/objects.js';
 import { PackReader } from './packs/pack-reader.js';
 import { parityShards } from './packs/parity.js';
-import type { Sealer } from './packs/sealer.js';
+import type { PackSealer } from './packs/sealer.js';
 import { Trees } from './tree.js';
 
 /** Work on cached nodes lets the event loop run this often. */
 const BUSY_MS_MAX = 8;
 
 export class RepositoryDependencies {
-  readonly log: Log;
+  readonly log: RepositoryLog;
   readonly packs: PackReader;
   readonly trees: Trees;
   readonly parityShards: number;
@@ -23,13 +23,13 @@ export class RepositoryDependencies {
 
   constructor(
     readonly objects: Objects,
-    readonly sealer: Sealer,
+    readonly sealer: PackSealer,
     readonly clock: Clock,
     readonly random: Random,
     parityPercent = PARITY_PERCENT,
   ) {
     this.parityShards = parityShards(parityPercent);
-    this.log = new Log(objects, sealer);
+    this.log = new RepositoryLog(objects, sealer);
     this.packs = new PackReader(objects, sealer);
     this.trees = new Trees(this.packs);
   }
@@ -53,7 +53,7 @@ export class RepositoryDependencies {
   };
 }
 
-export function pointOf(number: number, manifest: Manifest): Point {
+export function manifestToPoint(number: number, manifest: PointManifest): RestorePoint {
   const { transfer, tree, finishedSeconds, addedBytes, hasAccounts } = manifest;
   const { target: state, source, path, base } = transfer;
   return {

@@ -7,17 +7,17 @@ import { asOperatingError, isErrno, type OperatingError } from '../../../base/er
 import { MiB } from '../../../base/limits.js';
 import type { Expired, Expiring } from './api.js';
 import * as limits from '../limits.js';
-import { expectedPoints, type LogRecord, type LogState, missingPoints, recordKey } from './log.js';
+import { expectedPoints, type RepositoryLogRecord, type RepositoryLogState, missingPoints, recordKey } from './log.js';
 import { Marks } from './marks.js';
-import type { StoredObject } from './packs/objects.js';
+import type { RepositoryObject } from './packs/objects.js';
 import {
   type ListedPack,
   listPacks,
   type PackObject,
   rangeBytes,
-  type Ranges,
-  readsOf,
-  runOf,
+  type PackRanges,
+  groupPackReads,
+  packRunNumber,
 } from './packs/pack-format.js';
 import { ignoreDamage } from './packs/pack-reader.js';
 import { PackBuilder } from './packs/pack-writer.js';
@@ -28,7 +28,7 @@ import { currentGenerations } from './retention.js';
  * A sweep that has not ended may still run in another process, and free chunks that a new transfer would use. This
  * repeats it, so that the other has nothing left to free.
  */
-export async function stateAfterSweep(store: RepositoryDependencies): Promise<LogState> {
+export async function stateAfterSweep(store: RepositoryDependencies): Promise<RepositoryLogState> {
   const state = await store.log.load();
   if (state.head?.sweep === undefined) return state;
   // Credentials that cannot delete must not stop the transfer.
@@ -37,7 +37,7 @@ export async function stateAfterSweep(store: RepositoryDependencies): Promise<Lo
 }
 
 /** Returns the checkpoint, unless its base has been removed. */
-function resumable({ head, points, damaged }: LogState): LogRecord['checkpoint'] {
+function resumable({ head, points, damaged }: RepositoryLogState): RepositoryLogRecord['checkpoint'] {
   const { baseRoot = '' } = head?.checkpoint ?? {};
   const hasBase = baseRoot === '' || [...points.values()].some(({ tree }) => tree.root === baseRoot);
   return hasBase || damaged.length > 0 ? head?.checkpoint : undefined;
@@ -89,7 +89,11 @@ export class Expiry {
     if (obstacle !== undefined) return { ...this.#result, obstacle };
 
     const garbage = this.#result.retainedBytes > 0 || this.#failure?.code === 'ENOSPC' ? 'expired' : 'none';
-    const changed: Partial<LogRecord> = { garbage, sweptSeconds: this.store.clock.now().seconds, sweep: undefined };
+    const changed: Partial<RepositoryLogRecord> = {
+      garbage,
+      sweptSeconds: this.store.clock.now().seconds,
+      sweep: undefined,
+    };
     if (wasFull) changed.points = expectedPoints(state).filter((number) => state.objects.has(number));
     await this.#appendNote(state, changed);
     if (this.#failure !== undefined) throw this.#failure;
@@ -99,7 +103,7 @@ export class Expiry {
   /**
    * A sweep deletes the data of a point that it does not see, so it does not take a listing's word that one is gone.
    */
-  async #load(): Promise<LogState> {
+  async #load(): Promise<RepositoryLogState> {
     const { log, objects } = this.store;
     const state = await log.load();
     await inParallel(missingPoints(state).map(recordKey), limits.REQUESTS_MAX, async (key) => {
@@ -112,7 +116,7 @@ export class Expiry {
    * Appends a record, which ends any running transfer but keeps its checkpoint. Returns false if the repository is
    * full.
    */
-  async #appendNote(state: LogState, changed: Partial<LogRecord>): Promise<boolean> {
+  async #appendNote(state: RepositoryLogState, changed: Partial<RepositoryLogRecord>): Promise<boolean> {
     const { garbage = 'none', sweptSeconds = 0, chunks, sweep } = state.head ?? {};
     const checkpoint = resumable(state);
     const record = {
@@ -133,7 +137,7 @@ export class Expiry {
   }
 
   /** Returns true if the repository was too full to note the removal. */
-  async #remove(state: LogState, points: readonly Expiring[]): Promise<boolean> {
+  async #remove(state: RepositoryLogState, points: readonly Expiring[]): Promise<boolean> {
     const { objects, clock } = this.store;
     const wanted = new Set(
       points
@@ -166,7 +170,7 @@ export class Expiry {
     return !isNoted;
   }
 
-  #isDue({ head, points, last }: LogState): boolean {
+  #isDue({ head, points, last }: RepositoryLogState): boolean {
     if (this.isThorough || head === undefined) return last > 0;
     if (head.garbage === 'leftovers' || head.checkpoint?.run !== undefined || head.sweep !== undefined) return true;
     const isQuick = [...points.values()].every(({ tree }) => tree.nodes + tree.bytes / MiB <= limits.QUICK_SWEEP_ITEMS);
@@ -174,14 +178,14 @@ export class Expiry {
     return head.garbage === 'expired' && (isQuick || isLate);
   }
 
-  async #delete(object: StoredObject): Promise<boolean> {
+  async #delete(object: RepositoryObject): Promise<boolean> {
     const isGone = await this.store.objects.delete(object);
     if (isGone) this.#result.freedBytes += object.bytes;
     else this.#result.retainedBytes += object.bytes;
     return isGone;
   }
 
-  async #sweep({ head, points, last, objects }: LogState): Promise<void> {
+  async #sweep({ head, points, last, objects }: RepositoryLogState): Promise<void> {
     const { store } = this;
     const checkpoint = head?.checkpoint;
     const roots = [
@@ -199,7 +203,7 @@ export class Expiry {
     for await (const marks of Marks.passes(store, roots, { extents, marksMax: this.marksMax })) {
       const sparse: ListedPack[] = [];
       for await (const page of listPacks(store.objects)) {
-        const packs = page.filter(({ id }) => marks.isInPass(id) && runOf(id) < activeRun);
+        const packs = page.filter(({ id }) => marks.isInPass(id) && packRunNumber(id) < activeRun);
         await inParallel(packs, limits.REQUESTS_MAX, async (pack) => {
           const needed = marks.packs.get(pack.id);
           const first = needed === undefined ? Infinity : await this.#firstSurvivor(pack, marks);
@@ -241,7 +245,7 @@ export class Expiry {
     else ignoreDamage(thrown);
   };
 
-  async #isSparse(object: PackObject, needed: Ranges): Promise<boolean> {
+  async #isSparse(object: PackObject, needed: PackRanges): Promise<boolean> {
     const share = this.isThorough ? limits.THOROUGH_DEAD_SHARE : limits.DEAD_SHARE;
     const bytesMin = this.isThorough ? 0 : limits.DEAD_BYTES_MIN;
     const liveBytes = rangeBytes(needed);
@@ -258,7 +262,7 @@ export class Expiry {
     const needed = marks.packs.get(id) ?? [];
     const pack = await packs.open(generations[0] as PackObject);
     const builder = new PackBuilder(sealer, pack.frameBytes);
-    for (const extents of readsOf(id, needed)) {
+    for (const extents of groupPackReads(id, needed)) {
       for (const data of await packs.readFrom(pack, extents)) {
         builder.append(data);
         await builder.room();

@@ -1,8 +1,8 @@
 /** Reads a range of one file of a point. */
 import { Buffer } from 'node:buffer';
 import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
-import type { Tree } from './log.js';
-import type { Extent } from './packs/pack-format.js';
+import type { TreeReference } from './log.js';
+import type { PackExtent } from './packs/pack-format.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import * as rows from './rows.js';
 import { ROW, rowKey } from './rows.js';
@@ -13,7 +13,7 @@ import { ROW, rowKey } from './rows.js';
  */
 export async function readFileRange(
   { trees, packs }: RepositoryDependencies,
-  { root, top }: Tree,
+  { root, top }: TreeReference,
   file: MissingFile,
 ): Promise<FileRange | undefined> {
   const { path, version } = file;
@@ -22,10 +22,10 @@ export async function readFileRange(
   const findLink = async (
     from: string,
     to: string,
-    isMeant: (link: rows.Link) => boolean = () => true,
+    isMeant: (link: rows.BackupLink) => boolean = () => true,
   ): Promise<number> => {
     for await (const row of trees.rows(root, from, to)) {
-      const link = rows.decodeLink(...row);
+      const link = rows.decodeLinkRow(...row);
       if (isMeant(link)) return link.id;
     }
     return 0;
@@ -46,8 +46,8 @@ export async function readFileRange(
   const page = await trees.page(root, rowKey(id, ROW.attributes), rowKey(id, ROW.linked));
   const [attributes] = page.values;
   if (attributes === undefined) return undefined;
-  const extents: Extent[] = [];
-  for await (const row of trees.rows(root, rows.pieceKey(id, start + 1), rowKey(id, ROW.content + 1))) {
+  const extents: PackExtent[] = [];
+  for await (const row of trees.rows(root, rows.filePieceKey(id, start + 1), rowKey(id, ROW.content + 1))) {
     const piece = rows.decodePiece(...row);
     if (piece.offset >= end) break;
     const { extent } = rows.slicePiece(piece, start, end);

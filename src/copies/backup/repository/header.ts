@@ -11,8 +11,8 @@ import { isErrno } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
 import { checksum } from '../../../base/native/checksums.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from './api.js';
-import type { Objects, StoredObject } from './packs/objects.js';
-import type { Sealer } from './packs/sealer.js';
+import type { Objects, RepositoryObject } from './packs/objects.js';
+import type { PackSealer } from './packs/sealer.js';
 
 export const FORMAT_VERSION = 1;
 const PREFIX = 'ostraka-backup.';
@@ -24,7 +24,7 @@ const COPIES_MAX = 4 * KEY_SLOTS_MAX;
 const DIFFERENCES_MAX = 8;
 
 interface Copy {
-  readonly object: StoredObject;
+  readonly object: RepositoryObject;
   /** Undefined if the copy is damaged, or has a later format. */
   readonly header?: RepositoryHeader | undefined;
   readonly version?: number;
@@ -41,13 +41,17 @@ const holds = (copy: Copy, header: RepositoryHeader): boolean =>
  * The number in the name of a copy, or NaN for another object. A suffix marks the replacement of a copy that could not
  * be deleted.
  */
-const placeOf = ({ key }: StoredObject): number =>
+const placeOf = ({ key }: RepositoryObject): number =>
   Number(/^([1-9]\d{0,8})(-\d+)?$/.exec(key.slice(PREFIX.length))?.[1]);
 
-export const revisionOf = ({ slots }: RepositoryHeader): number => Math.max(1, ...slots.map(({ number }) => number));
-const placesOf = (header: RepositoryHeader): [number, number] => [2 * revisionOf(header) - 1, 2 * revisionOf(header)];
+export const headerRevision = ({ slots }: RepositoryHeader): number =>
+  Math.max(1, ...slots.map(({ number }) => number));
+const placesOf = (header: RepositoryHeader): [number, number] => [
+  2 * headerRevision(header) - 1,
+  2 * headerRevision(header),
+];
 
-function copyOf(object: StoredObject, content: Buffer | undefined): Copy {
+function copyOf(object: RepositoryObject, content: Buffer | undefined): Copy {
   const [line = '', digest] = content?.toString().split('\n') ?? [];
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), v.looseObject({ version: integer(1) })), line);
   if (digest !== digestOf(line) || !parsed.success) return { object, damaged: content };
@@ -150,22 +154,22 @@ export async function readHeader(objects: Objects): Promise<RepositoryHeader | u
 /** Returns the copies of the latest revision that was written with this master key. */
 async function currentCopies(
   objects: Objects,
-  sealer: Sealer,
-): Promise<{ object: StoredObject; header: RepositoryHeader }[]> {
+  sealer: PackSealer,
+): Promise<{ object: RepositoryObject; header: RepositoryHeader }[]> {
   const copies = await readCopies(objects);
   const authentic = copies.flatMap(({ object, header }) =>
     header?.id === sealer.store && header.keyCheck === sealer.keyCheck(header.slots) ? { object, header } : [],
   );
-  const latest = Math.max(...authentic.map(({ header }) => revisionOf(header)));
-  return authentic.filter(({ header }) => revisionOf(header) === latest);
+  const latest = Math.max(...authentic.map(({ header }) => headerRevision(header)));
+  return authentic.filter(({ header }) => headerRevision(header) === latest);
 }
 
-export async function currentHeader(objects: Objects, sealer: Sealer): Promise<RepositoryHeader | undefined> {
+export async function currentHeader(objects: Objects, sealer: PackSealer): Promise<RepositoryHeader | undefined> {
   const [copy] = await currentCopies(objects, sealer);
   return copy?.header;
 }
 
-export async function headerObjects(objects: Objects, sealer: Sealer): Promise<StoredObject[]> {
+export async function headerObjects(objects: Objects, sealer: PackSealer): Promise<RepositoryObject[]> {
   const copies = await currentCopies(objects, sealer);
   return copies.map(({ object }) => object);
 }
@@ -199,7 +203,7 @@ function writeCopy(objects: Objects, key: string, header: RepositoryHeader): Pro
 }
 
 /** Returns false if Object Lock or the credentials forbid it. */
-function remove(objects: Objects, object: StoredObject): Promise<boolean> {
+function remove(objects: Objects, object: RepositoryObject): Promise<boolean> {
   return objects.delete(object).catch((thrown: unknown) => {
     if (!isErrno(thrown, 'EACCES')) throw thrown;
     return false;
@@ -246,7 +250,7 @@ export async function headerProblems(objects: Objects, header: RepositoryHeader)
  * Deletes the earlier revisions, provided that both copies of this one read back. Returns false if one of them stays.
  */
 export async function removeEarlierHeaders(objects: Objects, header: RepositoryHeader): Promise<boolean> {
-  if (revisionOf(header) === 1) return true;
+  if (headerRevision(header) === 1) return true;
   const listed = await objects.list(PREFIX);
   const earlier = listed.filter((object) => placeOf(object) < placesOf(header)[0]);
   if (earlier.length > 0 && (await gapsOf(objects, header)).length > 0) return false;

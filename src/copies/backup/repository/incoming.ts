@@ -6,38 +6,38 @@
 import { assert } from '../../../base/assert.js';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { ignoreFailure } from '../../../base/errors.js';
-import type { Incoming } from '../../../engine/namespace/api/mirrors.js';
+import type { IncomingTransfer } from '../../../engine/namespace/api/mirrors.js';
 import {
   type Change,
   type ContentChange,
   isContent,
   type NodeId,
-  type Position,
+  type ChangePosition,
   positionAfter,
   type ShareChange,
   type StructureChange,
 } from '../../../engine/namespace/api/tree-changes.js';
-import type { IncomingOptions, Point } from './api.js';
+import type { IncomingOptions, RestorePoint } from './api.js';
 import * as limits from '../limits.js';
-import type { Checkpoint, LogRecord, Manifest, Tree } from './log.js';
+import type { RepositoryCheckpoint, RepositoryLogRecord, PointManifest, TreeReference } from './log.js';
 import { ChunkIndex } from './chunk-index.js';
 import { ChunkStore } from './chunk-store.js';
 import type { Slice } from './chunks/cutter.js';
 import { type Window, Windows } from './chunks/windows.js';
 import type { Objects } from './packs/objects.js';
-import { runPrefix } from './packs/pack-format.js';
+import { packRunPrefix } from './packs/pack-format.js';
 import { PackWriter, Pending } from './packs/pack-writer.js';
-import { pointOf, type RepositoryDependencies } from './dependencies.js';
+import { manifestToPoint, type RepositoryDependencies } from './dependencies.js';
 import { retainPoint } from './retention.js';
 import * as rows from './rows.js';
-import { ACCOUNTS, type Piece, ROW, rowKey } from './rows.js';
+import { ACCOUNTS, type BackupFilePiece, ROW, rowKey } from './rows.js';
 import { SharedPieces } from './shared-pieces.js';
 import { Edits, type NodeRef, TreeMerge } from './tree.js';
 
 interface Begun {
   /** The first record of this writer. */
-  readonly record: LogRecord;
-  readonly checkpoint: Checkpoint & { readonly run: number };
+  readonly record: RepositoryLogRecord;
+  readonly checkpoint: RepositoryCheckpoint & { readonly run: number };
   /** The first run whose packs the point may need beside those of its base, and until when the latter are retained. */
   readonly firstRun: number;
   readonly retainedUntilSeconds: number;
@@ -46,7 +46,7 @@ interface Begun {
    */
   readonly foundBytes: number;
   /** The base, or without one the newest point. This field and the next are as in `ChunkStoreOptions`. */
-  readonly earlier: Tree | undefined;
+  readonly earlier: TreeReference | undefined;
   readonly unverifiedRun: number;
 }
 
@@ -58,8 +58,8 @@ export async function bytesUnder(objects: Objects, prefix: string): Promise<numb
   return sum;
 }
 
-export class StoreIncoming implements Incoming<Point> {
-  readonly position: Position;
+export class StoreIncoming implements IncomingTransfer<RestorePoint> {
+  readonly position: ChangePosition;
   readonly copiesData = true;
   readonly takesShares: boolean;
   readonly #shared: SharedPieces;
@@ -72,17 +72,17 @@ export class StoreIncoming implements Incoming<Point> {
   #waiting: Window | undefined;
   readonly #merging = new Pending();
   /** Only a merge changes these two. */
-  #tree: Tree;
+  #tree: TreeReference;
   #last: number;
   #edits = new Edits();
-  #reached: Position;
+  #reached: ChangePosition;
   #top: NodeId;
   #node: NodeId;
   #base: NodeId;
   #size = 0;
   /** The last piece of the current file, which the next may continue. */
-  #piece: Piece | undefined;
-  #saved: { readonly atMs: number; readonly position: Position; readonly packs: number };
+  #piece: BackupFilePiece | undefined;
+  #saved: { readonly atMs: number; readonly position: ChangePosition; readonly packs: number };
   #fullPacks = 0;
   #merges = 0;
   /** The numbers that the packs have had after `run`. Each is that of a checkpoint. */
@@ -216,11 +216,11 @@ export class StoreIncoming implements Incoming<Point> {
 
   /** Fetches the leaves of the base that a window needs at once, instead of one after another. */
   async #prefetch({ changes, rewritten }: Window): Promise<void> {
-    const keys = rewritten.map((file) => rows.pieceKey(file, 0));
+    const keys = rewritten.map((file) => rows.filePieceKey(file, 0));
     let base = this.#base;
     for (const { change } of changes) {
       if (change.kind === 'node') base = change.base;
-      else if (change.kind === 'keep') keys.push(rows.pieceKey(base, change.offset + 1));
+      else if (change.kind === 'keep') keys.push(rows.filePieceKey(base, change.offset + 1));
     }
     await inParallel(keys, limits.REQUESTS_MAX, async (key) => {
       await this.store.trees.page(this.begun.checkpoint.baseRoot, key, key);
@@ -268,11 +268,11 @@ export class StoreIncoming implements Incoming<Point> {
       case 'marker':
         return this.#link({ id: 0, place: change.place, deleted: change.deleted });
       case 'bucket':
-        return this.#edits.set(rowKey(change.id, ROW.bucket), change.bucket && rows.encodeBucket(change.bucket));
+        return this.#edits.set(rowKey(change.id, ROW.bucket), change.bucket && rows.encodeCarriedBucket(change.bucket));
     }
   }
 
-  #link(link: rows.Link): void {
+  #link(link: rows.BackupLink): void {
     this.#edits.set(rows.linkKey(link), rows.encodeLink(link));
   }
 
@@ -292,7 +292,7 @@ export class StoreIncoming implements Incoming<Point> {
     if (change.kind === 'lost') return this.#addPiece({ offset, bytes, extent: undefined });
     if (this.#base === 0) this.#refuse('a file keeps content, but has no base');
 
-    const from = rows.pieceKey(this.#base, offset + 1);
+    const from = rows.filePieceKey(this.#base, offset + 1);
     const to = rowKey(this.#base, ROW.content + 1);
     for await (const [key, value] of this.store.trees.rows(this.begun.checkpoint.baseRoot, from, to)) {
       const piece = rows.decodePiece(key, value);
@@ -324,7 +324,7 @@ export class StoreIncoming implements Incoming<Point> {
     }
   }
 
-  #addPiece(piece: Piece): void {
+  #addPiece(piece: BackupFilePiece): void {
     const last = this.#piece;
     const next = piece.extent;
     if (last?.extent !== undefined && last.extent.pack === next?.pack) {
@@ -342,7 +342,10 @@ export class StoreIncoming implements Incoming<Point> {
   #endPiece(): void {
     if (this.#piece === undefined) return;
     this.#shared.add(this.#node, this.#piece);
-    this.#edits.set(rows.pieceKey(this.#node, this.#piece.offset + this.#piece.bytes), rows.encodePiece(this.#piece));
+    this.#edits.set(
+      rows.filePieceKey(this.#node, this.#piece.offset + this.#piece.bytes),
+      rows.encodePiece(this.#piece),
+    );
     this.#piece = undefined;
   }
 
@@ -375,9 +378,9 @@ export class StoreIncoming implements Incoming<Point> {
     let { nodes, bytes } = this.#tree;
     this.#merges++;
     const merge = new TreeMerge(this.store, this.#treePacks, edits, (key, value, sign) => {
-      if (rows.kindOf(key) === ROW.attributes) {
+      if (rows.rowKind(key) === ROW.attributes) {
         nodes += sign;
-        bytes += sign * rows.sizeOf(value);
+        bytes += sign * rows.decodeFileSize(value);
       }
     });
     const root = await merge.into(this.#tree.root).catch(this.store.rethrow);
@@ -389,7 +392,7 @@ export class StoreIncoming implements Incoming<Point> {
     return this.begun.checkpoint.addedBytes + this.#data.uploadedBytes + this.#treePacks.uploadedBytes;
   }
 
-  async #append(changed: Partial<LogRecord>): Promise<void> {
+  async #append(changed: Partial<RepositoryLogRecord>): Promise<void> {
     await this.store.log.append(this.#last, { ...this.begun.record, chunks: this.#index.saved, ...changed });
     this.#last++;
     if (this.#fullPacks >= (this.#laterRuns.length + 1) * (this.options.prefixPacks ?? limits.PREFIX_PACKS)) {
@@ -398,13 +401,13 @@ export class StoreIncoming implements Incoming<Point> {
     }
   }
 
-  async finish(onProgress?: (fraction: number) => void): Promise<Point> {
+  async finish(onProgress?: (fraction: number) => void): Promise<RestorePoint> {
     assert(this.#isOpen, 'the transfer is open');
     this.#isOpen = false;
     return this.#finish(onProgress).catch(this.#rethrow);
   }
 
-  async #finish(onProgress?: (fraction: number) => void): Promise<Point> {
+  async #finish(onProgress?: (fraction: number) => void): Promise<RestorePoint> {
     await this.#drain(true);
     if (this.#top === 0) this.#refuse('the tree has no top');
     const { accounts, definitions } = this.options;
@@ -430,7 +433,7 @@ export class StoreIncoming implements Incoming<Point> {
       this.begun.firstRun,
       this.begun.retainedUntilSeconds,
     );
-    const point: Manifest = {
+    const point: PointManifest = {
       transfer: checkpoint.transfer,
       tree: this.#tree,
       finishedSeconds: this.store.clock.now().seconds,
@@ -446,15 +449,15 @@ export class StoreIncoming implements Incoming<Point> {
     const garbage = record.garbage === 'none' && hasGarbage ? 'expired' : record.garbage;
     await this.#append({ point, garbage, checkpoint: undefined, points: [...record.points, this.#last + 1] });
     onProgress?.(1);
-    return pointOf(this.#last, point);
+    return manifestToPoint(this.#last, point);
   }
 
   /** The repository may have returned to an earlier state during the transfer. */
   async #confirmPacks(): Promise<void> {
     const { objects } = this.store;
-    const prefix = runPrefix(this.begun.checkpoint.run);
+    const prefix = packRunPrefix(this.begun.checkpoint.run);
     let listedBytes = (await bytesUnder(objects, prefix)) - this.begun.foundBytes;
-    for (const run of this.#laterRuns) listedBytes += await bytesUnder(objects, runPrefix(run));
+    for (const run of this.#laterRuns) listedBytes += await bytesUnder(objects, packRunPrefix(run));
     if (listedBytes >= this.#data.uploadedBytes + this.#treePacks.uploadedBytes) return;
     // The sweep of another writer is the likelier cause.
     await this.store.log.assertLast(this.#last);

@@ -4,8 +4,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { checksum } from '../../../base/native/checksums.js';
-import type { StoredObject } from './packs/objects.js';
-import { runPrefix } from './packs/pack-format.js';
+import type { RepositoryObject } from './packs/objects.js';
+import { packRunPrefix } from './packs/pack-format.js';
 
 const MODULUS = 2 ** 48;
 
@@ -16,8 +16,8 @@ export class Inventory {
   ) {}
 
   /** @param sign 1 for an object that exists or is new, and -1 for one that was deleted */
-  readonly count = ({ key, bytes, isArchived = false }: StoredObject, sign: 1 | -1): void => {
-    if (!key.startsWith('packs/') || key >= runPrefix(this.run + 1)) return;
+  readonly count = ({ key, bytes, isArchived = false }: RepositoryObject, sign: 1 | -1): void => {
+    if (!key.startsWith('packs/') || key >= packRunPrefix(this.run + 1)) return;
     const hash = checksum(Buffer.from(`${key} ${bytes} ${isArchived}`)).readUIntLE(0, 6);
     this.digest = (this.digest + MODULUS + sign * hash) % MODULUS;
   };

@@ -10,7 +10,7 @@ import { newUuid } from '../../../base/data/ids.js';
 import { refuse } from '../../../base/errors.js';
 import type { RepositoryHeader, RepositoryKey } from './api.js';
 import { FORMAT_VERSION } from './header.js';
-import { Sealer } from './packs/sealer.js';
+import { PackSealer } from './packs/sealer.js';
 
 /** Returns what `createRepository` needs. */
 export async function newRepositoryKey(
@@ -22,7 +22,7 @@ export async function newRepositoryKey(
     key: RepositoryKey,
     slots: RepositoryHeader['slots'],
   ): { header: RepositoryHeader; key: RepositoryKey } => {
-    const keyCheck = new Sealer(key, environment.random).keyCheck(slots);
+    const keyCheck = new PackSealer(key, environment.random).keyCheck(slots);
     return { header: { format: 'ostraka-backup', version: FORMAT_VERSION, id, keyCheck, slots }, key };
   };
   if (secret === 'unencrypted') return described({ store: id }, []);

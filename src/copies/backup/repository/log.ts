@@ -13,8 +13,8 @@ import { flag, integer, text } from '../../../base/data/schemas.js';
 import { ignoreFailure, isErrno, type OperatingError } from '../../../base/errors.js';
 import { positionSchema, transferSchema } from '../../../metadata/index/schema/mirror-rows.js';
 import { BLOCK_BYTES_MAX, METADATA_COPIES, REQUESTS_MAX } from '../limits.js';
-import type { Objects, StoredObject } from './packs/objects.js';
-import type { Sealer } from './packs/sealer.js';
+import type { Objects, RepositoryObject } from './packs/objects.js';
+import type { PackSealer } from './packs/sealer.js';
 
 const whole = integer(0);
 /** A sum of sparse files may pass 2^53. */
@@ -24,7 +24,7 @@ const LOADS_MAX = 5;
 
 /** `root` has one character for each byte. */
 const treeSchema = v.object({ root: text, top: whole, nodes: whole, bytes: sum });
-export type Tree = v.InferOutput<typeof treeSchema>;
+export type TreeReference = v.InferOutput<typeof treeSchema>;
 
 const manifestSchema = v.object({
   transfer: transferSchema,
@@ -38,7 +38,7 @@ const manifestSchema = v.object({
   /** Object Lock retains the header and all packs of the point at least until then. */
   retainedUntilSeconds: whole,
 });
-export type Manifest = v.InferOutput<typeof manifestSchema>;
+export type PointManifest = v.InferOutput<typeof manifestSchema>;
 
 const checkpointSchema = v.object({
   transfer: transferSchema,
@@ -54,7 +54,7 @@ const checkpointSchema = v.object({
   /** The file of the newest point with which the scan for chunks continues. */
   scanned: v.optional(whole),
 });
-export type Checkpoint = v.InferOutput<typeof checkpointSchema>;
+export type RepositoryCheckpoint = v.InferOutput<typeof checkpointSchema>;
 
 const extentSchema = v.object({ pack: text, offset: whole, bytes: whole });
 const indexSchema = v.object({
@@ -79,16 +79,16 @@ const recordSchema = v.object({
   sweep: v.optional(v.picklist(['routine', 'thorough'])),
   chunks: v.optional(indexSchema),
 });
-export type LogRecord = v.InferOutput<typeof recordSchema>;
+export type RepositoryLogRecord = v.InferOutput<typeof recordSchema>;
 
-type Listing = ReadonlyMap<number, readonly StoredObject[]>;
+type Listing = ReadonlyMap<number, readonly RepositoryObject[]>;
 
-export interface LogState {
+export interface RepositoryLogState {
   /** The highest number in use, or 0. */
   readonly last: number;
   /** The newest authentic record. It has no checkpoint unless it is the last. */
-  readonly head: LogRecord | undefined;
-  readonly points: ReadonlyMap<number, Manifest>;
+  readonly head: RepositoryLogRecord | undefined;
+  readonly points: ReadonlyMap<number, PointManifest>;
   /** The records that are not authentic, and may be points. */
   readonly damaged: readonly number[];
   /** The copies of each record. */
@@ -102,28 +102,28 @@ export const recordKey = (number: number): string => `log/${String(number).padSt
  * either its removal has begun, or its manifest has arrived after another writer took over. It can be restored, but is
  * never the base of a transfer.
  */
-export function expectedPoints({ head, damaged }: LogState): number[] {
+export function expectedPoints({ head, damaged }: RepositoryLogState): number[] {
   return [...new Set([...(head?.points ?? []), ...damaged])].sort((a, b) => a - b);
 }
 
 /** Returns the points that should exist, but have no record. */
-export const missingPoints = (state: LogState): number[] =>
+export const missingPoints = (state: RepositoryLogState): number[] =>
   expectedPoints(state).filter((number) => !state.objects.has(number));
 
 const lastOf = (listed: Listing): number => [...listed.keys()].at(-1) ?? 0;
 
-export class Log {
+export class RepositoryLog {
   /** A record never changes. Only the manifest of each is kept, or undefined if it has none. */
-  readonly #known = new Map<number, Manifest | undefined>();
-  #head: { readonly number: number; readonly record: LogRecord } | undefined;
+  readonly #known = new Map<number, PointManifest | undefined>();
+  #head: { readonly number: number; readonly record: RepositoryLogRecord } | undefined;
 
   constructor(
     private readonly objects: Objects,
-    private readonly sealer: Sealer,
+    private readonly sealer: PackSealer,
   ) {}
 
   async #list(): Promise<Listing> {
-    const listed = new Map<number, StoredObject[]>();
+    const listed = new Map<number, RepositoryObject[]>();
     for (const object of await this.objects.list('log/')) {
       const number = Number(/^log\/([0-3]\d{9})(?:\.\d{1,9})?$/.exec(object.key)?.[1]);
       if (Number.isNaN(number)) continue;
@@ -134,7 +134,7 @@ export class Log {
     return new Map([...listed].sort(([a], [b]) => a - b));
   }
 
-  #learn(number: number, record: LogRecord): void {
+  #learn(number: number, record: RepositoryLogRecord): void {
     this.#known.set(number, record.point);
     if (number >= (this.#head?.number ?? 0)) this.#head = { number, record };
   }
@@ -142,14 +142,14 @@ export class Log {
   /** `block` is undefined if the copy is gone, and `content` unless it is authentic. */
   async #readCopy(
     number: number,
-    copy: StoredObject,
+    copy: RepositoryObject,
   ): Promise<{ block: Buffer | undefined; content: Buffer | undefined }> {
     const block = await this.objects.read(copy, 0, Math.min(copy.bytes, BLOCK_BYTES_MAX));
     return { block, content: block && (await this.sealer.openBlock(recordKey(number), block)) };
   }
 
   /** Returns false if the record is gone. */
-  async #read(number: number, copies: readonly StoredObject[]): Promise<boolean> {
+  async #read(number: number, copies: readonly RepositoryObject[]): Promise<boolean> {
     let exists = false;
     for (const copy of copies) {
       const { block, content } = await this.#readCopy(number, copy);
@@ -163,7 +163,7 @@ export class Log {
   }
 
   /** Gives a record a second good copy if it has only one, and returns true in that case. */
-  async repair(number: number, copies: readonly StoredObject[]): Promise<boolean> {
+  async repair(number: number, copies: readonly RepositoryObject[]): Promise<boolean> {
     const read = await inParallel(copies, 1, async (copy) => ({ copy, ...(await this.#readCopy(number, copy)) }));
     const good = read.flatMap(({ block, content }) => (content === undefined || block === undefined ? [] : [block]));
     if (good.length === 0 || good.length >= METADATA_COPIES) return false;
@@ -176,7 +176,7 @@ export class Log {
     return true;
   }
 
-  async load(): Promise<LogState> {
+  async load(): Promise<RepositoryLogState> {
     for (let loads = 0; loads < LOADS_MAX; loads++) {
       const objects = await this.#list();
       if (this.#head !== undefined && !objects.has(this.#head.number)) {
@@ -205,11 +205,11 @@ export class Log {
    * Returns the manifests of the points among these numbers. It leaves out a manifest that has arrived after its
    * transfer was repeated, because a sweep may have deleted its packs.
    */
-  #pointsAmong(numbers: readonly number[]): Map<number, Manifest> {
+  #pointsAmong(numbers: readonly number[]): Map<number, PointManifest> {
     const listed = new Set(this.#head?.record.points);
     const listedNumbers = numbers.filter((number) => listed.has(number));
     const states = new Set(listedNumbers.map((number) => this.#known.get(number)?.transfer.target.id));
-    const points = new Map<number, Manifest>();
+    const points = new Map<number, PointManifest>();
     for (const number of numbers) {
       const manifest = this.#known.get(number);
       if (manifest !== undefined && (listed.has(number) || !states.has(manifest.transfer.target.id))) {
@@ -233,7 +233,7 @@ export class Log {
    * Creates the record after `last`, and deletes those that it supersedes. Returns the records that exist afterwards.
    * @throws OperatingError EBUSY if `last` is no longer the last
    */
-  async append(last: number, record: LogRecord): Promise<Listing> {
+  async append(last: number, record: RepositoryLogRecord): Promise<Listing> {
     const number = last + 1;
     const key = recordKey(last + 1);
     // Some stores ignore the condition of a write.

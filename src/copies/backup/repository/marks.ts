@@ -7,9 +7,17 @@ import { inParallel } from '../../../base/async/in-parallel.js';
 import { isErrno } from '../../../base/errors.js';
 import { MARKS_MAX, METADATA_COPIES, PACK_MARKS, REQUESTS_MAX, VISITED_MAX } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { addRange, type Extent, firstPackId, listPacks, type PackId, type Ranges, runOf } from './packs/pack-format.js';
-import { ACCOUNTS, decodePiece, idOf, kindOf, ROW } from './rows.js';
-import { extentOf, type NodeRef, type TreeNode } from './tree.js';
+import {
+  addRange,
+  type PackExtent,
+  firstPackId,
+  listPacks,
+  type PackId,
+  type PackRanges,
+  packRunNumber,
+} from './packs/pack-format.js';
+import { ACCOUNTS, decodePiece, rowNodeId, rowKind, ROW } from './rows.js';
+import { nodeExtent, type NodeRef, type TreeNode } from './tree.js';
 
 export interface MarkOptions {
   /** Gets the failure to read a node. If it returns, marking continues without what lies below that node. */
@@ -18,7 +26,7 @@ export interface MarkOptions {
   readonly afterRun?: number;
   readonly marksMax?: number | undefined;
   /** Further metadata that is needed. */
-  readonly extents?: readonly Extent[] | undefined;
+  readonly extents?: readonly PackExtent[] | undefined;
 }
 
 /** One pass. It knows all about the packs from `from` up to `to`, and nothing about the others. */
@@ -50,7 +58,7 @@ export class Marks {
   }
 
   /** The packs of this pass that are needed. */
-  get packs(): ReadonlyMap<PackId, Ranges> {
+  get packs(): ReadonlyMap<PackId, PackRanges> {
     return this.#packs;
   }
 
@@ -71,7 +79,7 @@ export class Marks {
   ): Promise<void> {
     const read = (ref: NodeRef): Promise<TreeNode | undefined> => store.trees.node(ref).catch(options.onFailure);
     const unknown = refs.filter(
-      (ref) => ref !== '' && !visited.has(ref) && runOf(extentOf(ref).pack) > (options.afterRun ?? -1),
+      (ref) => ref !== '' && !visited.has(ref) && packRunNumber(nodeExtent(ref).pack) > (options.afterRun ?? -1),
     );
     for (let at = 0; at < unknown.length; at += REQUESTS_MAX) {
       await store.pause();
@@ -79,23 +87,23 @@ export class Marks {
       const nodes = await inParallel(some, REQUESTS_MAX, read);
       for (const [index, node] of nodes.entries()) {
         const ref = some[index] ?? '';
-        this.#mark(extentOf(ref), true);
+        this.#mark(nodeExtent(ref), true);
         if (node === undefined) continue;
-        if (visited.size < (node.height === 0 ? VISITED_MAX / 2 : VISITED_MAX)) visited.add(copyOf(ref));
+        if (visited.size < (node.height === 0 ? VISITED_MAX / 2 : VISITED_MAX)) visited.add(detachNodeRef(ref));
         if (node.height > 0) {
           await this.#walk(store, node.values, visited, options);
         } else {
           node.keys.forEach((key, row) => {
-            if (kindOf(key) !== ROW.content) return;
+            if (rowKind(key) !== ROW.content) return;
             const { extent } = decodePiece(key, node.values[row] ?? '');
-            this.#mark(extent, idOf(key) === ACCOUNTS);
+            this.#mark(extent, rowNodeId(key) === ACCOUNTS);
           });
         }
       }
     }
   }
 
-  #mark(extent: Extent | undefined, isMetadata: boolean): void {
+  #mark(extent: PackExtent | undefined, isMetadata: boolean): void {
     this.hasLostRanges ||= extent === undefined;
     if (extent === undefined || !this.isInPass(extent.pack)) return;
     if (isMetadata) this.#withMetadata.add(extent.pack);
@@ -121,7 +129,7 @@ export class Marks {
 }
 
 /** Whether a tree can be read, and all the packs that it needs exist. */
-export async function isComplete(store: RepositoryDependencies, root: NodeRef): Promise<boolean> {
+export async function isTreeComplete(store: RepositoryDependencies, root: NodeRef): Promise<boolean> {
   try {
     for await (const marks of Marks.passes(store, [root])) {
       let found = 0;
@@ -136,4 +144,4 @@ export async function isComplete(store: RepositoryDependencies, root: NodeRef): 
 }
 
 /** A slice of a string would keep its whole node in memory. */
-export const copyOf = (ref: NodeRef): NodeRef => Buffer.from(ref, 'latin1').toString('latin1');
+export const detachNodeRef = (ref: NodeRef): NodeRef => Buffer.from(ref, 'latin1').toString('latin1');

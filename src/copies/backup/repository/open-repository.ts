@@ -7,20 +7,20 @@ import { DirectoryClient } from '../../../data/disk/directory-client.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
 import type { Risk, VersionedClient } from '../../../data/disk/s3/versioned-client.js';
 import { partAddress } from '../transfer/part-address.js';
-import type { Repository, Point, RepositoryHeader, RepositoryKey, RepositoryOptions } from './api.js';
+import type { Repository, RestorePoint, RepositoryHeader, RepositoryKey, RepositoryOptions } from './api.js';
 import { readBarriers } from './barriers.js';
 import { Check } from './check.js';
 import { Expiry } from './expiry.js';
 import { readFileRange } from './file-range.js';
 import { readHeader, repairHeader, writeHeader } from './header.js';
 import { beginIncoming } from './begin-incoming.js';
-import { expectedPoints, type Manifest } from './log.js';
+import { expectedPoints, type PointManifest } from './log.js';
 import { Objects } from './packs/objects.js';
 import { ignoreDamage } from './packs/pack-reader.js';
 import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
-import { changeKey, finishKeyChange, headerFor } from './own-header.js';
-import { pointOf, RepositoryDependencies } from './dependencies.js';
-import { Sealer } from './packs/sealer.js';
+import { rewriteHeaderKey, finishKeyChange, loadRepositoryHeader } from './own-header.js';
+import { manifestToPoint, RepositoryDependencies } from './dependencies.js';
+import { PackSealer } from './packs/sealer.js';
 
 type Connect = (options: RepositoryOptions) => Promise<VersionedClient>;
 
@@ -70,7 +70,7 @@ export async function createRepository(
 export async function createSibling(options: RepositoryOptions, key: RepositoryKey, first: string): Promise<void> {
   const firstOptions = { ...options, address: first };
   const header = await withObjects(firstOptions, connectStore, (objects) =>
-    headerFor(dependenciesOf(objects, options, key), key),
+    loadRepositoryHeader(dependenciesOf(objects, options, key), key),
   );
   await withObjects(options, connectNew, async (objects) => {
     const present = await readHeader(objects);
@@ -112,12 +112,13 @@ const dependenciesOf = (
   objects: Objects,
   { clock, random, parityPercent }: RepositoryOptions,
   key: RepositoryKey,
-): RepositoryDependencies => new RepositoryDependencies(objects, new Sealer(key, random), clock, random, parityPercent);
+): RepositoryDependencies =>
+  new RepositoryDependencies(objects, new PackSealer(key, random), clock, random, parityPercent);
 
 /** Returns the slot of the key in force, or undefined if the repository is not encrypted. */
 export function readCurrentSlot(options: RepositoryOptions, key: RepositoryKey): Promise<KeySlot | undefined> {
   return withObjects(options, connectStore, async (objects) => {
-    const header = await headerFor(dependenciesOf(objects, options, key), key);
+    const header = await loadRepositoryHeader(dependenciesOf(objects, options, key), key);
     return header.slots.at(-1);
   });
 }
@@ -129,9 +130,9 @@ export function changeRepositoryKey(
   slotKey: SlotKey,
   record: (key: RepositoryKey) => Promise<void>,
   connect: Connect = connectStore,
-): ReturnType<typeof changeKey> {
+): ReturnType<typeof rewriteHeaderKey> {
   return withObjects(options, connect, (objects) =>
-    changeKey(dependenciesOf(objects, options, key), key, slotKey, record),
+    rewriteHeaderKey(dependenciesOf(objects, options, key), key, slotKey, record),
   );
 }
 
@@ -148,7 +149,7 @@ export async function openRepository(
   try {
     objects.outlastsOutages = true;
     const newDependencies = (): RepositoryDependencies => dependenciesOf(objects, options, key);
-    return repositoryOf(newDependencies, await headerFor(newDependencies(), key), key);
+    return repositoryOf(newDependencies, await loadRepositoryHeader(newDependencies(), key), key);
   } catch (thrown) {
     objects.close();
     throw thrown;
@@ -162,7 +163,7 @@ function repositoryOf(
 ): Repository {
   const store = newDependencies();
   const { objects, log, rethrow } = store;
-  const manifestOf = async ({ number, state }: Point): Promise<Manifest> => {
+  const manifestOf = async ({ number, state }: RestorePoint): Promise<PointManifest> => {
     const { points } = await log.load();
     const manifest = points.get(number);
     if (manifest?.transfer.target.id !== state.id) {
@@ -170,14 +171,14 @@ function repositoryOf(
     }
     return manifest;
   };
-  let manifests: ReadonlyMap<number, Manifest> | undefined;
+  let manifests: ReadonlyMap<number, PointManifest> | undefined;
   let check: Check | undefined;
   return {
     traffic: objects.traffic,
     suspects: store.packs.suspects,
     async points() {
       const { points } = await log.load();
-      return [...points].map(([number, manifest]) => pointOf(number, manifest));
+      return [...points].map(([number, manifest]) => manifestToPoint(number, manifest));
     },
     async unreadablePoints() {
       const state = await log.load();

@@ -5,23 +5,23 @@ import { isUuid } from '../../../base/data/ids.js';
 import { allSettled, ignoreFailure } from '../../../base/errors.js';
 import { checksum } from '../../../base/native/checksums.js';
 import { type Included, includedState } from '../../../engine/namespace/api/included-paths.js';
-import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
 import { NO_FILES } from '../../../engine/namespace/api/missing-files.js';
-import type { BrowseScope, Outgoing } from '../../../engine/namespace/api/mirrors.js';
+import type { BrowseScope, OutgoingTransfer } from '../../../engine/namespace/api/mirrors.js';
 import {
   type Change,
   CHANGE_DATA_BYTES_MAX,
-  type Position,
+  type ChangePosition,
   Resumption,
   type ShareChange,
 } from '../../../engine/namespace/api/tree-changes.js';
 import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
-import type { Manifest, Tree } from './log.js';
-import type { Found } from './packs/pack-reader.js';
+import type { PointManifest, TreeReference } from './log.js';
+import type { PackBytes } from './packs/pack-reader.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { PointWalk, select, type Selection, type Step as WalkStep } from './point-walk.js';
-import { ACCOUNTS, decodePiece, type Piece, ROW, rowKey, slicePiece } from './rows.js';
-import { shareFrom, sharingSteps } from './shared-pieces.js';
+import { PointWalk, select, type PointSelection, type PointWalkStep as WalkStep } from './point-walk.js';
+import { ACCOUNTS, decodePiece, type BackupFilePiece, ROW, rowKey, slicePiece } from './rows.js';
+import { sliceShare, sharingSteps } from './shared-pieces.js';
 
 /** About what a change takes apart from its large fields. */
 const CHANGE_BYTES = 256;
@@ -42,7 +42,7 @@ function bytesOf(step: Step): number {
 }
 
 /** A part of a tree is another state than the whole. */
-function transferOf({ source, path, target }: Transfer, names: readonly string[]): Transfer {
+function transferOf({ source, path, target }: TreeTransfer, names: readonly string[]): TreeTransfer {
   if (names.length === 0) return { source, path, target };
   const within = Buffer.from(names.join('/'), 'latin1');
   const id = checksum(Buffer.from(target.id), within).toString('hex');
@@ -52,10 +52,10 @@ function transferOf({ source, path, target }: Transfer, names: readonly string[]
 
 export async function openOutgoing(
   store: RepositoryDependencies,
-  { transfer, tree }: Manifest,
+  { transfer, tree }: PointManifest,
   path: readonly string[],
   included?: Included,
-): Promise<Outgoing> {
+): Promise<OutgoingTransfer> {
   // Without its root, nothing of a point is left.
   await store.trees.node(tree.root);
   const isWhole = path.length === 0 && included === undefined;
@@ -69,7 +69,7 @@ export async function openOutgoing(
 
 export async function readAccounts(
   store: RepositoryDependencies,
-  { tree, hasAccounts }: Manifest,
+  { tree, hasAccounts }: PointManifest,
 ): Promise<Buffer | undefined> {
   if (!hasAccounts) return undefined;
   const pieces: Buffer[] = [];
@@ -81,7 +81,10 @@ export async function readAccounts(
   return Buffer.concat(pieces);
 }
 
-export async function readDefinitions(store: RepositoryDependencies, { tree }: Manifest): Promise<Buffer | undefined> {
+export async function readDefinitions(
+  store: RepositoryDependencies,
+  { tree }: PointManifest,
+): Promise<Buffer | undefined> {
   const pieces: Buffer[] = [];
   const rows = store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.xattr), rowKey(ACCOUNTS, ROW.xattr + 1));
   for await (const [, value] of rows) {
@@ -90,18 +93,18 @@ export async function readDefinitions(store: RepositoryDependencies, { tree }: M
   return pieces.length === 0 ? undefined : Buffer.concat(pieces);
 }
 
-class StoreOutgoing implements Outgoing {
+class StoreOutgoing implements OutgoingTransfer {
   /** The files with damaged rows. Damaged data arrives as `lost` changes. */
   missing = NO_FILES;
 
   constructor(
     private readonly store: RepositoryDependencies,
-    private readonly selection: Selection,
-    readonly transfer: Transfer,
-    private readonly totals: Pick<Tree, 'nodes' | 'bytes'> | undefined,
+    private readonly selection: PointSelection,
+    readonly transfer: TreeTransfer,
+    private readonly totals: Pick<TreeReference, 'nodes' | 'bytes'> | undefined,
   ) {}
 
-  changes(from?: Position, _mayReuse?: boolean, mayShare = false): Batches {
+  changes(from?: ChangePosition, _mayReuse?: boolean, mayShare = false): Batches {
     return this.#withData(new PointWalk(this.store, this.selection), from, mayShare);
   }
 
@@ -119,7 +122,7 @@ class StoreOutgoing implements Outgoing {
     }
   }
 
-  async *#withData(walk: PointWalk, from: Position | undefined, mayShare: boolean): Batches {
+  async *#withData(walk: PointWalk, from: ChangePosition | undefined, mayShare: boolean): Batches {
     const ahead: Promise<Change[][]>[] = [];
     this.missing = walk.missing;
     try {
@@ -140,7 +143,7 @@ class StoreOutgoing implements Outgoing {
 
   /** Yields what the receiver lacks. No piece with data is longer than one change. */
   async *#windows(
-    from: Position | undefined,
+    from: ChangePosition | undefined,
     mayShare: boolean,
     walk = new PointWalk(this.store, this.selection),
   ): AsyncGenerator<readonly Step[], void, undefined> {
@@ -183,7 +186,11 @@ class StoreOutgoing implements Outgoing {
     return batches;
   }
 
-  async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
+  async measure(
+    signal: AbortSignal,
+    from?: ChangePosition,
+    mayShare = false,
+  ): Promise<{ count: number; bytes: number }> {
     if (this.totals !== undefined && (from?.count ?? 0) === 0) {
       return { count: this.totals.nodes, bytes: this.totals.bytes };
     }
@@ -204,7 +211,7 @@ class StoreOutgoing implements Outgoing {
 }
 
 /** Turns what was found of a piece into changes. The rest is lost. */
-function contentOf({ offset, bytes, extent }: Piece, found: readonly Found[] = []): Change[] {
+function contentOf({ offset, bytes, extent }: BackupFilePiece, found: readonly PackBytes[] = []): Change[] {
   const changes: Change[] = [];
   let at = offset;
   for (const { data, ...part } of found) {
@@ -224,7 +231,7 @@ function lackingParts(step: Step, resumption: Resumption): Step[] {
 }
 
 function divide(piece: Extract<Step, { offset: number }>, from: number): Step[] {
-  if (piece.kind === 'share') return shareFrom(piece, from);
+  if (piece.kind === 'share') return sliceShare(piece, from);
   const parts: Step[] = [];
   const end = piece.offset + piece.bytes;
   const bytes = piece.extent === undefined ? piece.bytes : CHANGE_DATA_BYTES_MAX;

@@ -15,7 +15,7 @@ import {
   readHeader,
   removeEarlierHeaders,
   repairHeader,
-  revisionOf,
+  headerRevision,
 } from './header.js';
 import type { RepositoryDependencies } from './dependencies.js';
 
@@ -32,7 +32,7 @@ function headerWith(
  * its place.
  * @throws OperatingError as `openRepository` does
  */
-export async function headerFor(
+export async function loadRepositoryHeader(
   store: RepositoryDependencies,
   key: RepositoryKey,
   needsSlot = true,
@@ -41,7 +41,7 @@ export async function headerFor(
   const current = await currentHeader(objects, sealer);
   // A copy of the repository from before a change of the key must not bring the old key back unnoticed.
   if (current !== undefined) {
-    if (key.slot === undefined || key.slot.number <= revisionOf(current)) return current;
+    if (key.slot === undefined || key.slot.number <= headerRevision(current)) return current;
     return headerWith(store, key, [key.slot]);
   }
 
@@ -84,14 +84,14 @@ export async function finishKeyChange(
  * ones.
  * @throws OperatingError E2BIG if too many earlier keys cannot be deleted
  */
-export async function changeKey(
+export async function rewriteHeaderKey(
   store: RepositoryDependencies,
   key: RepositoryKey,
   slotKey: SlotKey,
   record: (key: RepositoryKey) => Promise<void>,
 ): Promise<{ readonly slot: KeySlot; readonly oldKeyOpens: boolean }> {
   const { objects, sealer } = store;
-  const old = await headerFor(store, key, false);
+  const old = await loadRepositoryHeader(store, key, false);
   await finishKeyChange(store, key, old);
   // A header that is damaged or missing is about to be written again.
   const present = await readHeader(objects).catch(ignoreCodes('EBADMSG', 'ENOTEMPTY'));
@@ -104,7 +104,7 @@ export async function changeKey(
   }
 
   const keys = new PoolKeys(Buffer.from(must(key.master, 'the repository is encrypted'), 'hex'));
-  const slot = wrapSlot(store, keys, key.store, { ...slotKey, number: revisionOf(old) + 1, kind: 'key-file' });
+  const slot = wrapSlot(store, keys, key.store, { ...slotKey, number: headerRevision(old) + 1, kind: 'key-file' });
   const header = headerWith(store, key, [slot]);
   await repairHeader(objects, header);
 

@@ -8,8 +8,8 @@ import { checksum } from '../../../base/native/checksums.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
 import { CHUNK_WINDOW_BYTES, READ_BYTES, WINDOW_CHANGES } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { addExtent, type Extent } from './packs/pack-format.js';
-import { decodePiece, idOf, kindOf, type Piece, ROW, rowKey, slicePiece } from './rows.js';
+import { addExtent, type PackExtent } from './packs/pack-format.js';
+import { decodePiece, rowNodeId, rowKind, type BackupFilePiece, ROW, rowKey, slicePiece } from './rows.js';
 import type { NodeRef } from './tree.js';
 import type { ChunkIndex } from './chunk-index.js';
 import { Cutter } from './chunks/cutter.js';
@@ -20,7 +20,7 @@ export class PointScan {
   readonly #cutter: Cutter;
   /** The digests of the pieces of files, so that a thousand clones are read once. */
   readonly #seen = new LRUCache<string, true>({ maxSize: LAYOUTS_MAX, sizeCalculation: () => 1 });
-  readonly #window: { readonly file: NodeId; readonly offset: number; readonly extent: Extent }[] = [];
+  readonly #window: { readonly file: NodeId; readonly offset: number; readonly extent: PackExtent }[] = [];
   #windowBytes = 0;
   #reached = { file: 0, offset: 0 };
 
@@ -58,17 +58,17 @@ export class PointScan {
     return this.#read(true);
   }
 
-  async *#pieces(first: NodeId, last: NodeId): AsyncGenerator<readonly [NodeId, Piece], void, undefined> {
+  async *#pieces(first: NodeId, last: NodeId): AsyncGenerator<readonly [NodeId, BackupFilePiece], void, undefined> {
     const pages = this.store.trees.readablePages(this.root, rowKey(first, ROW.content), rowKey(last, ROW.content + 1));
     for await (const { keys, values } of pages) {
       await this.store.pause();
       for (const [at, key] of keys.entries()) {
-        if (kindOf(key) === ROW.content) yield [idOf(key), decodePiece(key, values[at] ?? '')];
+        if (rowKind(key) === ROW.content) yield [rowNodeId(key), decodePiece(key, values[at] ?? '')];
       }
     }
   }
 
-  async #addPiece(file: NodeId, piece: Piece): Promise<void> {
+  async #addPiece(file: NodeId, piece: BackupFilePiece): Promise<void> {
     const end = piece.offset + piece.bytes;
     for (let offset = piece.offset; offset < end; offset += READ_BYTES) {
       const { extent } = slicePiece(piece, offset, offset + READ_BYTES);

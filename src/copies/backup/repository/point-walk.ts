@@ -8,24 +8,24 @@ import { DecodeError } from '../../../base/data/bytes.js';
 import { type MissingFile, MissingList } from '../../../engine/namespace/api/missing-files.js';
 import type { BrowseScope } from '../../../engine/namespace/api/mirrors.js';
 import { isDirectory, isRegular, S_IFDIR } from '../../../engine/namespace/api/modes.js';
-import type { NodeAttributes, NodeId, Place, StructureChange } from '../../../engine/namespace/api/tree-changes.js';
+import type { NodeAttributes, NodeId, NodeLink, StructureChange } from '../../../engine/namespace/api/tree-changes.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { nameFromStored } from '../../../base/printable.js';
 import { type Included, includedNames } from '../../../engine/namespace/api/included-paths.js';
 import { ENTRIES_AT_ONCE, REQUESTS_MAX, TREE_NODE_BYTES } from '../limits.js';
-import type { Tree } from './log.js';
+import type { TreeReference } from './log.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import * as rows from './rows.js';
-import { type Link, type Piece, ROW, rowKey } from './rows.js';
-import { extentOf, type NodeRef, type Page } from './tree.js';
+import { type BackupLink, type BackupFilePiece, ROW, rowKey } from './rows.js';
+import { nodeExtent, type NodeRef, type TreePage } from './tree.js';
 
-export type Step = StructureChange | (Piece & { readonly kind: 'piece' });
+export type PointWalkStep = StructureChange | (BackupFilePiece & { readonly kind: 'piece' });
 
 /** A directory, with all its entries or with only one. */
-export interface Selection {
+export interface PointSelection {
   readonly root: NodeRef;
   readonly top: NodeId;
-  readonly only?: Link | undefined;
+  readonly only?: BackupLink | undefined;
   readonly isPart?: boolean;
   readonly included?: Included;
 }
@@ -35,15 +35,15 @@ const ownRows = (
   root: NodeRef,
   id: NodeId,
   from = rowKey(id, ROW.attributes),
-): Promise<Page> => store.trees.page(root, from, rowKey(id, ROW.name), true);
+): Promise<TreePage> => store.trees.page(root, from, rowKey(id, ROW.name), true);
 
 /** @throws OperatingError ENOENT or ENOTDIR */
 export async function select(
   store: RepositoryDependencies,
-  { root, top }: Tree,
+  { root, top }: TreeReference,
   path: readonly string[],
-): Promise<Selection> {
-  let selection: Selection = { root, top };
+): Promise<PointSelection> {
+  let selection: PointSelection = { root, top };
   for (const [depth, name] of path.entries()) {
     const shown = (names: number): string => `"${nameFromStored(path.slice(0, names).join('/'))}"`;
     if (selection.only !== undefined) {
@@ -52,7 +52,7 @@ export async function select(
 
     const key = rows.nameKey(selection.top, name);
     const [value] = (await store.trees.page(root, key, `${key}\0`)).values;
-    const found = value === undefined ? undefined : rows.decodeLink(key, value);
+    const found = value === undefined ? undefined : rows.decodeLinkRow(key, value);
     if (found === undefined) {
       throw store.objects.failure(
         'ENOENT',
@@ -101,7 +101,7 @@ interface Directory {
   readonly from?: string;
 }
 
-type Steps = AsyncGenerator<readonly Step[], void, undefined>;
+type Steps = AsyncGenerator<readonly PointWalkStep[], void, undefined>;
 
 /**
  * Lists a point, or a part of it, as the changes that build it. Its methods throw a DecodeError for a tree that is
@@ -114,12 +114,12 @@ export class PointWalk {
   readonly #seen = new IdSet();
   readonly #damaged = new IdSet();
   /** The link whose steps were yielded last, and the path of its directory. */
-  #place: Place = { kind: 'top' };
+  #place: NodeLink = { kind: 'top' };
   #above: readonly string[] = [];
 
   constructor(
     private readonly store: RepositoryDependencies,
-    private readonly selection: Selection,
+    private readonly selection: PointSelection,
     private readonly scope?: BrowseScope,
   ) {}
 
@@ -154,16 +154,16 @@ export class PointWalk {
       if (scope?.enters(directory.id, directory.path.length) === false) continue;
       await store.pause();
       const names = includedNames(this.selection.included, directory.path);
-      const isKept = ({ place }: Link): boolean =>
+      const isKept = ({ place }: BackupLink): boolean =>
         names === undefined || (place.kind === 'name' && names.has(place.name));
-      const links: Link[] = [];
+      const links: BackupLink[] = [];
       let from: string | undefined = directory.from ?? this.#firstKey(directory);
       this.#above = directory.path;
       this.#place = { kind: 'top' };
       while (from !== undefined && links.length < ENTRIES_AT_ONCE) {
-        const page: Page = await store.trees.page(root, from, rowKey(directory.id, endKind), true);
+        const page: TreePage = await store.trees.page(root, from, rowKey(directory.id, endKind), true);
         if (page.isDamaged) this.#noteDamage(directory.id);
-        const found = page.keys.map((key, at) => rows.decodeLink(key, page.values[at] ?? ''));
+        const found = page.keys.map((key, at) => rows.decodeLinkRow(key, page.values[at] ?? ''));
         links.push(...found.filter(isKept));
         from = page.next;
       }
@@ -198,12 +198,12 @@ export class PointWalk {
     const { root, top } = this.selection;
     const all = new IdSet();
     const named = new IdSet();
-    const name = `lost+found-${extentOf(root).pack.slice(-8)}`;
+    const name = `lost+found-${nodeExtent(root).pack.slice(-8)}`;
     for await (const { keys, values } of store.trees.readablePages(root, rowKey(rows.ACCOUNTS + 1, 0))) {
       await store.pause();
       for (const [at, key] of keys.entries()) {
-        if (rows.kindOf(key) >= ROW.name) named.add(rows.decodeLink(key, values[at] ?? '').id);
-        if (rows.kindOf(key) === ROW.name || rows.kindOf(key) === ROW.attributes) all.add(rows.idOf(key));
+        if (rows.rowKind(key) >= ROW.name) named.add(rows.decodeLinkRow(key, values[at] ?? '').id);
+        if (rows.rowKind(key) === ROW.name || rows.rowKind(key) === ROW.attributes) all.add(rows.rowNodeId(key));
       }
     }
 
@@ -226,8 +226,8 @@ export class PointWalk {
    * Reads the nodes in the order of the tree, however their names are sorted. It leaves out those that are too large to
    * keep.
    */
-  async #firstPages(links: readonly Link[]): Promise<Map<NodeId, Page>> {
-    const pages = new Map<NodeId, Page>();
+  async #firstPages(links: readonly BackupLink[]): Promise<Map<NodeId, TreePage>> {
+    const pages = new Map<NodeId, TreePage>();
     const ids = links.map(({ id }) => id).sort((a, b) => a - b);
     await inParallel(ids, REQUESTS_MAX, async (id) => {
       if (id === 0) return;
@@ -239,10 +239,10 @@ export class PointWalk {
   }
 
   /** A node whose attributes cannot be read is left out, unless it has entries. */
-  async #attributesOf(id: NodeId, { keys, values, next, isDamaged }: Page): Promise<NodeAttributes | undefined> {
+  async #attributesOf(id: NodeId, { keys, values, next, isDamaged }: TreePage): Promise<NodeAttributes | undefined> {
     if (keys[0] === rowKey(id, ROW.attributes)) {
       const attributes = rows.decodeAttributes(values[0] ?? '');
-      if (next === undefined || rows.kindOf(next) > ROW.xattr) return attributes;
+      if (next === undefined || rows.rowKind(next) > ROW.xattr) return attributes;
       // Without its ACL, the mode would let more users in.
       for await (const page of this.store.trees.readablePages(this.selection.root, next, rowKey(id, ROW.content))) {
         if (page.isDamaged) return { ...attributes, mode: attributes.mode & ~0o077 };
@@ -261,7 +261,7 @@ export class PointWalk {
   }
 
   /** @param directories gets the node if it is one */
-  async *#node(id: NodeId, place: Place, first: Page, directories: Directory[]): Steps {
+  async *#node(id: NodeId, place: NodeLink, first: TreePage, directories: Directory[]): Steps {
     const { root, only, included } = this.selection;
     this.#place = place;
     const attributes = await this.#attributesOf(id, first);
@@ -270,7 +270,7 @@ export class PointWalk {
     const isFolder = isDirectory(attributes.mode);
     const mayHaveLinks = !isFolder && only === undefined && this.scope === undefined;
     // The row that says whether the node has several links may begin the next leaf.
-    const hasLinks = mayHaveLinks && rows.kindOf(first.keys[1] ?? first.next ?? '') === ROW.linked;
+    const hasLinks = mayHaveLinks && rows.rowKind(first.keys[1] ?? first.next ?? '') === ROW.linked;
     if (!isFolder && place.kind === 'top') throw new DecodeError('the top is no directory');
     if (this.#seen.has(id)) {
       if (isFolder || place.kind === 'top') throw new DecodeError('a directory has two links');
@@ -279,13 +279,13 @@ export class PointWalk {
     }
     if (isFolder || hasLinks) this.#seen.add(id);
     if (isFolder) directories.push({ id, path: this.#path });
-    const node: Step = { kind: 'node', id, place, attributes, base: 0, hasLinks };
+    const node: PointWalkStep = { kind: 'node', id, place, attributes, base: 0, hasLinks };
     if (this.scope?.withContent === false) return yield [node];
 
     let page = first;
     let end = 0;
     let hasGap = false;
-    for (let steps: Step[] = [node]; ; steps = []) {
+    for (let steps: PointWalkStep[] = [node]; ; steps = []) {
       // What a damaged page may have held must not read as a hole.
       const endGap = (offset: number): void => {
         if (hasGap && offset > end && isRegular(attributes.mode)) {
@@ -296,12 +296,12 @@ export class PointWalk {
       hasGap ||= page.isDamaged === true;
       if (hasGap) this.#noteDamage(id);
       for (const [at, key] of page.keys.entries()) {
-        const kind = rows.kindOf(key);
+        const kind = rows.rowKind(key);
         const value = page.values[at] ?? '';
         if (kind === ROW.xattr) {
           steps.push({ kind: 'xattr', name: rows.xattrName(key), value: Buffer.from(value, 'latin1') });
         } else if (kind === ROW.bucket && only === undefined && includedNames(included, this.#path) === undefined) {
-          steps.push({ kind: 'bucket', id, bucket: rows.decodeBucket(value) });
+          steps.push({ kind: 'bucket', id, bucket: rows.decodeCarriedBucket(value) });
           const directory = directories.at(-1);
           if (directory !== undefined) directory.isBucket = true;
         } else if (kind === ROW.content) {

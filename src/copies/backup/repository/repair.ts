@@ -3,7 +3,7 @@
  * Its bytes come from the pack's parity and other generations, and what those lack comes from the pool's snapshots.
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
-import type { ReadRange } from '../../../engine/namespace/api/mirrors.js';
+import type { FileRangeReader } from '../../../engine/namespace/api/mirrors.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
 import { REPAIR_PIECES_MAX, UPLOADS_MAX } from '../limits.js';
 import type { Marks } from './marks.js';
@@ -11,34 +11,34 @@ import {
   addRange,
   coversAll,
   eachRange,
-  type Extent,
+  type PackExtent,
   type PackId,
-  type Ranges,
-  readsOf,
+  type PackRanges,
+  groupPackReads,
   subtract,
 } from './packs/pack-format.js';
 import { PackBuilder } from './packs/pack-writer.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { decodePiece, idOf, kindOf, ROW } from './rows.js';
+import { decodePiece, rowNodeId, rowKind, ROW } from './rows.js';
 import type { NodeRef } from './tree.js';
 
 /** A point whose files the pool still has. */
-export interface Source {
+export interface RepairSource {
   readonly root: NodeRef;
-  readonly read: ReadRange;
+  readonly read: FileRangeReader;
 }
 
 /** Where the pool has the bytes of an extent. */
 interface Original {
-  readonly extent: Extent;
+  readonly extent: PackExtent;
   readonly file: NodeId;
   readonly offset: number;
-  readonly read: ReadRange;
+  readonly read: FileRangeReader;
 }
 
 export interface Repaired {
   /** The needed ranges that cannot be read afterwards. */
-  readonly lacking: Ranges;
+  readonly lacking: PackRanges;
   readonly isRewritten: boolean;
   /** Why the new generation could not be written. */
   readonly failure?: string;
@@ -46,14 +46,14 @@ export interface Repaired {
 
 export interface RepairOptions {
   readonly marks: Marks;
-  readonly sources: readonly Source[];
+  readonly sources: readonly RepairSource[];
   /** The marks are those of all trees, so a generation that adds nothing to the marked ranges may go. */
   readonly mayDelete: boolean;
   readonly retainedUntilSeconds: number;
   readonly onPack: (id: PackId, result: Repaired) => void;
 }
 
-export class Repair {
+export class RepositoryRepair {
   constructor(
     private readonly store: RepositoryDependencies,
     private readonly options: RepairOptions,
@@ -77,12 +77,12 @@ export class Repair {
       for await (const { keys, values } of this.store.trees.readablePages(root)) {
         await this.store.pause();
         for (const [at, key] of keys.entries()) {
-          if (kindOf(key) !== ROW.content) continue;
+          if (rowKind(key) !== ROW.content) continue;
           const { extent, offset } = decodePiece(key, values[at] ?? '');
           if (extent === undefined) continue;
           const originals = found.get(extent.pack);
           if (originals === undefined) continue;
-          originals.push({ extent, file: idOf(key), offset, read });
+          originals.push({ extent, file: rowNodeId(key), offset, read });
           count++;
         }
         if (count <= REPAIR_PIECES_MAX) continue;
@@ -119,7 +119,7 @@ export class Repair {
     };
     const copyUpTo = async (end: number): Promise<void> => {
       const uncopied = subtract(readable, ranges);
-      for (const extents of readsOf(id, subtract(uncopied, [end, Infinity]))) {
+      for (const extents of groupPackReads(id, subtract(uncopied, [end, Infinity]))) {
         for (const extent of extents) {
           for (const { offset, data } of await packs.salvage(generations, extent)) await append(offset, data);
         }
@@ -129,7 +129,7 @@ export class Repair {
       const unreadable = subtract([extent.offset, extent.offset + extent.bytes], readable);
       const appendedEnd = ranges.at(-1) ?? 0;
       const gaps = subtract(unreadable, [-1, appendedEnd]);
-      for (const gap of [...readsOf(id, gaps)].flat()) {
+      for (const gap of [...groupPackReads(id, gaps)].flat()) {
         const data = await read(file, offset + gap.offset - extent.offset, gap.bytes);
         if (data !== undefined) await copyUpTo(gap.offset).then(() => append(gap.offset, data));
       }

@@ -6,7 +6,7 @@ import { inParallel } from '../../../base/async/in-parallel.js';
 import { headerObjects } from './header.js';
 import { REQUESTS_MAX, RETENTION_MARGIN, RETENTION_SLACK } from '../limits.js';
 import { Marks } from './marks.js';
-import { coversAll, type ListedPack, listPacks, type PackObject, runPrefix } from './packs/pack-format.js';
+import { coversAll, type ListedPack, listPacks, type PackObject, packRunPrefix } from './packs/pack-format.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import type { NodeRef } from './tree.js';
 
@@ -53,7 +53,7 @@ export async function retainPoint(
   for (const header of await headerObjects(objects, store.sealer)) await objects.retain(header, untilSeconds);
   if (isKnown) {
     for await (const page of objects.pages('packs/')) {
-      const newPacks = page.filter(({ key }) => key >= runPrefix(run));
+      const newPacks = page.filter(({ key }) => key >= packRunPrefix(run));
       await inParallel(newPacks, REQUESTS_MAX, (pack) => objects.retain(pack, knownSeconds));
     }
     return knownSeconds;

@@ -13,7 +13,7 @@ import type {
   NodeId,
   VersionPlace,
 } from '../../../engine/namespace/api/tree-changes.js';
-import { type Extent, getExtent, putExtent } from './packs/pack-format.js';
+import { type PackExtent, getExtent, putPackExtent } from './packs/pack-format.js';
 
 /** The rows before `name` belong to the node itself, and are replaced with it. */
 export const ROW = { attributes: 0, linked: 1, xattr: 2, content: 3, bucket: 4, name: 5, version: 6, end: 7 } as const;
@@ -23,15 +23,15 @@ const NUMBER_BYTES = 7;
 const KEY_HEAD_BYTES = NUMBER_BYTES + 1;
 
 /** A range of a file. Without an extent, the sender had lost it. */
-export interface Piece {
+export interface BackupFilePiece {
   readonly offset: number;
   readonly bytes: number;
-  readonly extent: Extent | undefined;
+  readonly extent: PackExtent | undefined;
   /** The epoch of the index of chunks, if the piece has arrived as data. */
   readonly epoch?: number | undefined;
 }
 
-export interface Link {
+export interface BackupLink {
   /** The node that the link leads to, or 0 for a delete marker. */
   readonly id: NodeId;
   readonly place: NamePlace | VersionPlace;
@@ -66,8 +66,8 @@ function numberAt(key: string, start: number): number {
 
 export const rowKey = (id: NodeId, kind: number, rest = ''): string =>
   numberText(id) + String.fromCharCode(kind) + rest;
-export const idOf = (key: string): NodeId => numberAt(key, 0);
-export const kindOf = (key: string): number => key.charCodeAt(NUMBER_BYTES);
+export const rowNodeId = (key: string): NodeId => numberAt(key, 0);
+export const rowKind = (key: string): number => key.charCodeAt(NUMBER_BYTES);
 export const xattrName = (key: string): string => key.slice(KEY_HEAD_BYTES);
 
 export function encodeAttributes(attributes: NodeAttributes): string {
@@ -78,30 +78,30 @@ export function encodeAttributes(attributes: NodeAttributes): string {
 export const decodeAttributes = (value: string): NodeAttributes => getAttributes(readerOf(value));
 
 /** Decodes only the size, which follows the mode, the owner, the group and the device. */
-export function sizeOf(attributes: string): number {
+export function decodeFileSize(attributes: string): number {
   const reader = readerOf(attributes.slice(0, 40));
   for (let skipped = 0; skipped < 4; skipped++) reader.varint();
   return reader.varint();
 }
 
-export function encodeBucket(bucket: CarriedBucket): string {
+export function encodeCarriedBucket(bucket: CarriedBucket): string {
   putBucket(scratch.reset(), bucket);
   return textOf(scratch);
 }
 
-export const decodeBucket = (value: string): CarriedBucket => getBucket(readerOf(value));
+export const decodeCarriedBucket = (value: string): CarriedBucket => getBucket(readerOf(value));
 
 /** A piece is found by its end, so the first row from this key on is the first piece that ends at `end` or later. */
-export const pieceKey = (id: NodeId, end: number): string => rowKey(id, ROW.content, numberText(end));
+export const filePieceKey = (id: NodeId, end: number): string => rowKey(id, ROW.content, numberText(end));
 
-export function encodePiece({ bytes, extent, epoch }: Piece): string {
+export function encodePiece({ bytes, extent, epoch }: BackupFilePiece): string {
   if (extent === undefined) return textOf(scratch.reset().u8(0).varint(bytes));
-  putExtent(scratch.reset().u8(1), extent);
+  putPackExtent(scratch.reset().u8(1), extent);
   if (epoch !== undefined) scratch.varint(epoch);
   return textOf(scratch);
 }
 
-export function decodePiece(key: string, value: string): Piece {
+export function decodePiece(key: string, value: string): BackupFilePiece {
   const reader = readerOf(value);
   const extent = reader.u8() === 0 ? undefined : getExtent(reader);
   const bytes = extent?.bytes ?? reader.varint();
@@ -111,7 +111,7 @@ export function decodePiece(key: string, value: string): Piece {
 }
 
 /** Returns the part of a piece between two offsets of the file. They must overlap it. */
-export function slicePiece({ offset, bytes, extent }: Piece, from: number, to: number): Piece {
+export function slicePiece({ offset, bytes, extent }: BackupFilePiece, from: number, to: number): BackupFilePiece {
   const start = Math.max(offset, from);
   const end = Math.min(offset + bytes, to);
   return {
@@ -126,25 +126,25 @@ export const definitionsKey = (offset: number): string => rowKey(ACCOUNTS, ROW.x
 export const nameKey = (parent: NodeId, name: string): string => rowKey(parent, ROW.name, name);
 
 /** Links are sorted as a pool sends them, so a restore reads the packs in the order in which they were written. */
-export function linkKey({ place }: Link): string {
+export function linkKey({ place }: BackupLink): string {
   return place.kind === 'name'
     ? nameKey(place.parent, place.name)
     : rowKey(place.bucket, ROW.version, place.key + numberText(place.order));
 }
 
-export function encodeLink({ id, place, deleted }: Link): string {
+export function encodeLink({ id, place, deleted }: BackupLink): string {
   scratch.reset().varint(id);
   if (place.kind === 'version') scratch.varint(place.version);
   if (deleted !== undefined) scratch.varint(deleted.seconds).varint(deleted.nanoseconds);
   return textOf(scratch);
 }
 
-export function decodeLink(key: string, value: string): Link {
+export function decodeLinkRow(key: string, value: string): BackupLink {
   const directory = numberAt(key, 0);
   const rest = key.slice(KEY_HEAD_BYTES);
   const reader = readerOf(value);
   const id = reader.varint();
-  if (kindOf(key) === ROW.name) return { id, place: { kind: 'name', parent: directory, name: rest } };
+  if (rowKind(key) === ROW.name) return { id, place: { kind: 'name', parent: directory, name: rest } };
 
   const order = numberAt(key, key.length - NUMBER_BYTES);
   const place = {

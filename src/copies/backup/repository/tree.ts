@@ -9,7 +9,7 @@ import { inParallel } from '../../../base/async/in-parallel.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import { countBelow, rank } from '../../../base/data/sorted.js';
 import { MERGE_WIDTH, NODE_CACHE_BYTES, TREE_NODE_BYTES } from '../limits.js';
-import { type Extent, getExtent, putExtent } from './packs/pack-format.js';
+import { type PackExtent, getExtent, putPackExtent } from './packs/pack-format.js';
 import { ignoreDamage, type PackReader } from './packs/pack-reader.js';
 import type { PackWriter } from './packs/pack-writer.js';
 
@@ -27,7 +27,7 @@ export interface TreeNode extends Items {
 }
 
 /** Rows of one leaf, and the key from which more may follow. */
-export interface Page extends Items {
+export interface TreePage extends Items {
   readonly next: string | undefined;
   /** The rows up to `next` cannot be read. */
   readonly isDamaged?: boolean;
@@ -50,7 +50,7 @@ const ITEM_HEAD_BYTES = 5;
 /** Even with the longest keys, each level has fewer nodes than the one below. */
 const BRANCH_ITEMS_MIN = 4;
 
-export const extentOf = (ref: NodeRef): Extent => getExtent(new ByteReader(Buffer.from(ref, 'latin1')));
+export const nodeExtent = (ref: NodeRef): PackExtent => getExtent(new ByteReader(Buffer.from(ref, 'latin1')));
 const isSame = (a: readonly string[], b: readonly string[]): boolean =>
   a.length === b.length && a.every((each, at) => each === b[at]);
 
@@ -93,7 +93,7 @@ export class Trees {
     let node = this.#nodes.get(ref);
     if (node !== undefined) return node;
     if (ref === '') return { height: 0, keys: [], values: [] };
-    const content = await this.packs.readCached(extentOf(ref));
+    const content = await this.packs.readCached(nodeExtent(ref));
     node = this.#nodes.get(ref) ?? decodeNode(content);
     this.#nodes.set(ref, node, { size: Math.max(content.length, TREE_NODE_BYTES / 4) });
     return node;
@@ -108,7 +108,7 @@ export class Trees {
    * Returns the first rows from `from` up to `to`. There may be none although more follow.
    * @param skipsDamage returns a damaged page for a node that cannot be read
    */
-  async page(root: NodeRef, from: string, to: string, skipsDamage = false): Promise<Page> {
+  async page(root: NodeRef, from: string, to: string, skipsDamage = false): Promise<TreePage> {
     let next: string | undefined;
     for (let ref = root, height = -1; ;) {
       let node = this.#nodes.get(ref);
@@ -129,9 +129,9 @@ export class Trees {
   }
 
   /** Yields all pages of a range, also the damaged ones. */
-  async *readablePages(root: NodeRef, from = '', to = '\xff'): AsyncGenerator<Page, void, undefined> {
+  async *readablePages(root: NodeRef, from = '', to = '\xff'): AsyncGenerator<TreePage, void, undefined> {
     for (let next: string | undefined = from; next !== undefined;) {
-      const page: Page = await this.page(root, next, to, true);
+      const page: TreePage = await this.page(root, next, to, true);
       yield page;
       next = page.next;
     }
@@ -143,7 +143,7 @@ export class Trees {
     to: string,
   ): AsyncGenerator<readonly [key: string, value: string], void, undefined> {
     for (let next: string | undefined = from; next !== undefined;) {
-      const page: Page = await this.page(root, next, to);
+      const page: TreePage = await this.page(root, next, to);
       for (const [at, key] of page.keys.entries()) yield [key, page.values[at] ?? ''];
       next = page.next;
     }
@@ -280,7 +280,7 @@ export class TreeMerge {
 
       above.keys.push(keys[first] ?? '');
       const extent = this.writer.append(Buffer.from(parts.join(''), 'latin1'));
-      const ref = putExtent(this.#scratch.reset(), extent).view().toString('latin1');
+      const ref = putPackExtent(this.#scratch.reset(), extent).view().toString('latin1');
       above.values.push(ref);
       await this.writer.room();
       await this.store.pause();

@@ -2,7 +2,14 @@
 import { LRUCache } from 'lru-cache';
 import { SUSPECTS_MAX, USABLE_CACHE_BOUNDS } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { covers, type Extent, type PackId, type PackObject, type Ranges, runOf } from './packs/pack-format.js';
+import {
+  coversPackRange,
+  type PackExtent,
+  type PackId,
+  type PackObject,
+  type PackRanges,
+  packRunNumber,
+} from './packs/pack-format.js';
 import { hasWholeSize } from './packs/pack-reader.js';
 
 export interface ReuseRules {
@@ -22,7 +29,7 @@ export interface ReuseRules {
 const PACK_BOUNDS = 32;
 
 export class UsableExtents {
-  readonly #ranges = new LRUCache<PackId, Ranges>({
+  readonly #ranges = new LRUCache<PackId, PackRanges>({
     maxSize: USABLE_CACHE_BOUNDS,
     sizeCalculation: (ranges) => PACK_BOUNDS + ranges.length,
     fetchMethod: (id) => this.#examine(id),
@@ -34,17 +41,17 @@ export class UsableExtents {
     private readonly rules: ReuseRules,
   ) {}
 
-  async has(extents: readonly Extent[]): Promise<boolean> {
+  async has(extents: readonly PackExtent[]): Promise<boolean> {
     for (const { pack, offset, bytes } of extents) {
-      if (runOf(pack) >= this.rules.run) continue;
+      if (packRunNumber(pack) >= this.rules.run) continue;
       const ranges = await this.#ranges.fetch(pack);
-      if (!covers(ranges ?? [], offset, offset + bytes)) return false;
+      if (!coversPackRange(ranges ?? [], offset, offset + bytes)) return false;
     }
     return true;
   }
 
   /** Only the newest generation counts, because a sweep deletes the others. */
-  async #examine(id: PackId): Promise<Ranges> {
+  async #examine(id: PackId): Promise<PackRanges> {
     const { packs, objects, clock } = this.store;
     const { retainedUntilSeconds } = this.rules;
     const generations = await packs.generationsOf(id);
@@ -54,11 +61,11 @@ export class UsableExtents {
     return this.#readable(id, newest);
   }
 
-  async #readable(id: PackId, object: PackObject): Promise<Ranges> {
+  async #readable(id: PackId, object: PackObject): Promise<PackRanges> {
     const { packs } = this.store;
     const { suspects, unverifiedRun } = this.rules;
     const isSuspect = suspects.size >= SUSPECTS_MAX || suspects.has(id) || packs.suspects.has(id);
-    const pack = isSuspect || runOf(id) <= unverifiedRun ? undefined : await packs.tryToOpen(object);
+    const pack = isSuspect || packRunNumber(id) <= unverifiedRun ? undefined : await packs.tryToOpen(object);
     if (pack !== undefined && hasWholeSize(pack, object)) return pack.ranges;
 
     const { isIntact, readable } = await packs.inspect(object);

@@ -9,22 +9,22 @@ import { ownUid } from '../../../pool/config/folders.js';
 import { PUBLIC_BLOCKS } from '../../../frontend/s3/access/bucket-rules.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import {
-  identityOf,
+  inodeIdentity,
   ownerOfBarrier,
   type RestorePlan,
   type TreeSettings,
 } from '../../../engine/namespace/api/restore-plan.js';
-import { barriersAbove, directoriesOn, settingsWithin } from '../../../engine/history/mirrors/tree-settings.js';
-import { rowAt } from '../../../engine/history/mirrors/tree-states.js';
+import { barriersAbove, listPathDirectories, settingsWithin } from '../../../engine/history/mirrors/tree-settings.js';
+import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
-import { accessText, admitsEveryone, admitsOnly } from '../../../engine/namespace/tree/private-paths.js';
+import { accessFingerprint, admitsEveryone, admitsOnly } from '../../../engine/namespace/tree/private-paths.js';
 import { ownUsers } from '../transfer/accounts.js';
-import { type Carried, parseDefinitions, stateAt } from '../common/carried-definitions.js';
+import { type Carried, parseDefinitions, openSavedState } from '../common/carried-definitions.js';
 import { type Definer, RestoredDefinitions } from './restored-definitions.js';
-import { shown, type Site, stored } from '../common/site.js';
-import type { Download } from '../destinations/destination.js';
+import { shown, type BackupContext, stored } from '../common/site.js';
+import type { PointDownload } from '../destinations/destination.js';
 import { unconfirmedText } from '../common/damage-text.js';
-import { barriersInBackup, originOf } from './points/point-paths.js';
+import { barriersInBackup, originalPath } from './points/point-paths.js';
 
 /** A report has room for this many notes. */
 const NOTES_MAX = 200;
@@ -51,20 +51,20 @@ export class RestorePlanner {
   readonly #isInPlace: boolean;
 
   private constructor(
-    private readonly site: Site,
-    private readonly download: Download,
+    private readonly site: BackupContext,
+    private readonly download: PointDownload,
     private readonly options: PlanOptions,
   ) {
     const { into, path, included, exact } = options;
     this.#carried = parseDefinitions(download.definitions?.toString());
-    this.#origin = originOf(download, this.#carried, path);
+    this.#origin = originalPath(download, this.#carried, path);
     this.#isInPlace = shown(into).normalize() === shown(this.#origin).normalize();
     const isPart = options.isOneOfAll !== true && (path.length > 0 || included !== undefined);
     this.isCopy = !exact && (isPart || (into.length > 0 && !this.#isInPlace));
   }
 
   /** A refusal does not wait for the data. */
-  static async open(site: Site, download: Download, options: PlanOptions): Promise<RestorePlanner> {
+  static async open(site: BackupContext, download: PointDownload, options: PlanOptions): Promise<RestorePlanner> {
     const planner = new RestorePlanner(site, download, options);
     await planner.#destination();
     return planner;
@@ -81,7 +81,7 @@ export class RestorePlanner {
   async #destination(): Promise<InodeRow[]> {
     const { into, exact } = this.options;
     const { metadataStore } = this.site.pool.namespace;
-    const rows = await directoriesOn(metadataStore, stored(into));
+    const rows = await listPathDirectories(metadataStore, stored(into));
     const [bucket] = rows.map(({ ino }) => metadataStore.buckets.get(ino)).filter((each) => each !== undefined);
     // The buckets of a restore that the pool is completing are that restore's own.
     const isChanging = metadataStore.mirrors.changing?.directory === rows.at(-1)?.ino;
@@ -140,20 +140,20 @@ export class RestorePlanner {
   /** Returns true in the pool that made the point, and in one that was restored from it. */
   async #hasOriginals(): Promise<boolean> {
     const { path = [], identity = '' } = this.#carried ?? {};
-    const rows = await directoriesOn(stateAt(this.site), stored(path));
+    const rows = await listPathDirectories(openSavedState(this.site), stored(path));
     if (this.#isOwn) return true;
     // A point without an identity may be of this tree, unless the pool holds nothing but the restore.
     if (identity === '') return (rows[0]?.size ?? 0) > 1;
-    return rows.some((row) => identityOf(row) === identity);
+    return rows.some((row) => inodeIdentity(row) === identity);
   }
 
   /** The top of a single file is its directory. */
   async #original(): Promise<number> {
-    const live = stateAt(this.site);
+    const live = openSavedState(this.site);
     const path = stored(this.#origin);
-    const row = await rowAt(live, path).catch(ignoreFailure);
+    const row = await findPathRow(live, path).catch(ignoreFailure);
     if (row === undefined) return 0;
-    const directories = await directoriesOn(live, path);
+    const directories = await listPathDirectories(live, path);
     return directories.at(-1)?.ino ?? 0;
   }
 
@@ -176,14 +176,14 @@ export class RestorePlanner {
     isMoved: boolean,
   ): Promise<Pick<RestorePlan, 'isExposed' | 'keepers' | 'replaced'>> {
     const { site, download, options } = this;
-    const live = stateAt(site);
+    const live = openSavedState(site);
     const parents = destination.slice(0, -1);
     const top = must(destination.at(-1), 'the root');
     const operator = ownUid();
     if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
 
     const isPrepared = site.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
-    const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessText(live, top) : undefined;
+    const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessFingerprint(live, top) : undefined;
     const present = await barriersAbove(live, stored(options.into));
     const inBackup = barriersInBackup(download, this.#carried, options.path);
     const aboveOriginals = hasOriginals ? await barriersAbove(live, stored(this.#origin)) : [];

@@ -3,30 +3,30 @@
  * repeated.
  */
 import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError, orElse } from '../../../base/errors.js';
-import { rowAt } from '../../../engine/history/mirrors/tree-states.js';
+import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import { chosenPaths, type Included } from '../../../engine/namespace/api/included-paths.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
-import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
 import { pump } from '../transfer/pump.js';
 import { choosePoint, type PointChoice } from './points/choose-point.js';
 import { unrestoredNotes } from './points/predecessor.js';
 import { RestorePlanner, type PlanOptions } from './restore-planner.js';
-import { incompleteOf, type ReceiveResult } from '../common/results.js';
-import { shown, type Site, stored, type Work } from '../common/site.js';
-import type { Destination, Download } from '../destinations/destination.js';
-import { parseDefinitions, stateAt } from '../common/carried-definitions.js';
+import { describeIncomplete, type ReceiveResult } from '../common/results.js';
+import { shown, type BackupContext, stored, type BackupWork } from '../common/site.js';
+import type { BackupDestination, PointDownload } from '../destinations/destination.js';
+import { parseDefinitions, openSavedState } from '../common/carried-definitions.js';
 import { chooseParts, type OpenPart } from './partitions/choose-parts.js';
 import { joinedDownload } from './partitions/joined-download.js';
 import { partNotes } from '../common/part-record.js';
 import { refuseSeveralPaths, spelledChoice } from './points/point-paths.js';
 
-export type RestoreOptions = PointChoice &
+export type BackupRestoreOptions = PointChoice &
   PlanOptions & {
     /** All paths of the request. One that lies inside another must exist too. */
     readonly named?: readonly (readonly string[])[];
   };
 
-async function refuseMirror(site: Site, into: readonly string[]): Promise<void> {
+async function refuseMirror(site: BackupContext, into: readonly string[]): Promise<void> {
   // A mirror would take a later state of its source in place of its files.
   const { holds, receipt } = (await site.mirrors.at(stored(into))) ?? {};
   if (holds !== undefined && receipt?.promotes !== true) {
@@ -36,18 +36,18 @@ async function refuseMirror(site: Site, into: readonly string[]): Promise<void> 
 
 /** Gives the paths the spellings that they have in the point. */
 async function respelled(
-  options: RestoreOptions,
-  open: (path: readonly string[]) => Promise<Download>,
-): Promise<RestoreOptions> {
+  options: BackupRestoreOptions,
+  open: (path: readonly string[]) => Promise<PointDownload>,
+): Promise<BackupRestoreOptions> {
   const choice = await spelledChoice(options.named ?? chosenPaths(options), open);
   return { ...options, ...choice };
 }
 
-export async function restore(
-  site: Site,
-  destination: Destination,
-  typed: RestoreOptions,
-  work: Work,
+export async function restoreBackup(
+  site: BackupContext,
+  destination: BackupDestination,
+  typed: BackupRestoreOptions,
+  work: BackupWork,
 ): Promise<ReceiveResult> {
   await refuseMirror(site, typed.into);
   const { point, notes } = await choosePoint(destination, typed);
@@ -73,11 +73,11 @@ export async function restore(
  * @param own the partition to whose points the choice refers
  */
 export async function restoreCluster(
-  site: Site,
+  site: BackupContext,
   open: OpenPart,
   own: number,
-  typed: RestoreOptions,
-  work: Work,
+  typed: BackupRestoreOptions,
+  work: BackupWork,
 ): Promise<ReceiveResult> {
   await refuseMirror(site, typed.into);
   refuseSeveralPaths(typed.included);
@@ -90,13 +90,17 @@ export async function restoreCluster(
   return { ...result, notes: [...result.notes, ...notes] };
 }
 
-export async function isOccupied(site: Site, path: readonly string[]): Promise<boolean> {
-  const row = await rowAt(stateAt(site), stored(path));
+export async function isOccupied(site: BackupContext, path: readonly string[]): Promise<boolean> {
+  const row = await findPathRow(openSavedState(site), stored(path));
   return row !== undefined && (row.size > 0 || !isDirectory(row.mode));
 }
 
 /** Returns the directories of a point with several, if they return to a common directory that has other files. */
-async function separateDirectories(site: Site, download: Download, options: RestoreOptions): Promise<Included> {
+async function separateDirectories(
+  site: BackupContext,
+  download: PointDownload,
+  options: BackupRestoreOptions,
+): Promise<Included> {
   const { into } = options;
   const { path = [], included } = parseDefinitions(download.definitions?.toString()) ?? {};
   const isWhole = options.path.length === 0 && options.included === undefined;
@@ -110,14 +114,14 @@ async function separateDirectories(site: Site, download: Download, options: Rest
  * that an earlier attempt has restored.
  */
 async function receiveEach(
-  site: Site,
-  open: (path: readonly string[]) => Promise<Download>,
+  site: BackupContext,
+  open: (path: readonly string[]) => Promise<PointDownload>,
   directories: NonNullable<Included>,
-  options: RestoreOptions,
-  work: Work,
+  options: BackupRestoreOptions,
+  work: BackupWork,
 ): Promise<ReceiveResult> {
   const hint = 'Restore into a new directory, and move the files from there.';
-  const pending: RestoreOptions[] = [];
+  const pending: BackupRestoreOptions[] = [];
   for (const path of directories) {
     const into = [...options.into, ...path];
     await refuseMirror(site, into);
@@ -148,11 +152,11 @@ async function receiveEach(
 }
 
 async function receive(
-  site: Site,
-  download: Download,
+  site: BackupContext,
+  download: PointDownload,
   at: number,
-  options: RestoreOptions,
-  work: Work,
+  options: BackupRestoreOptions,
+  work: BackupWork,
 ): Promise<ReceiveResult> {
   const into = stored(options.into);
   const { transfer } = download.outgoing;
@@ -165,7 +169,11 @@ async function receive(
     explainFailure(site, options.into, thrown),
   );
   return {
-    ...incompleteOf(options.into, [download.outgoing.missing, await site.mirrors.knownMissing(into)], download.damaged),
+    ...describeIncomplete(
+      options.into,
+      [download.outgoing.missing, await site.mirrors.knownMissing(into)],
+      download.damaged,
+    ),
     into: shown(options.into),
     snapshot: planner.isCopy ? '' : snapshot.name,
     state_at: at,
@@ -177,15 +185,15 @@ async function receive(
 const abortHint = (into: readonly string[]): string =>
   `To free what has arrived instead, run "ostraka receive POOL --into ${shown(into)} --abort".`;
 
-async function isInterrupted(site: Site, into: readonly string[]): Promise<boolean> {
+async function isInterrupted(site: BackupContext, into: readonly string[]): Promise<boolean> {
   const mirror = await site.mirrors.at(stored(into)).catch(ignoreFailure);
   return mirror?.receipt?.phase === 'staging';
 }
 
 async function explainRefusal(
-  site: Site,
+  site: BackupContext,
   into: readonly string[],
-  transfer: Transfer,
+  transfer: TreeTransfer,
   thrown: unknown,
 ): Promise<never> {
   if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
@@ -211,7 +219,7 @@ async function explainRefusal(
   );
 }
 
-async function explainFailure(site: Site, into: readonly string[], thrown: unknown): Promise<never> {
+async function explainFailure(site: BackupContext, into: readonly string[], thrown: unknown): Promise<never> {
   const { code, message, hint = '', disk, path } = asOperatingError(thrown);
   if (!(await isInterrupted(site, into))) throw thrown;
   throw new OperatingError(code, message, {

@@ -7,7 +7,7 @@ import { formatCode } from '../../../base/values/code.js';
 import { isOwnerId, type OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import type { TreeSettings } from '../../../engine/namespace/api/restore-plan.js';
 import type { Carried } from '../common/carried-definitions.js';
-import type { Site } from '../common/site.js';
+import type { BackupContext } from '../common/site.js';
 
 type CarriedTarget = Carried['targets'][number];
 
@@ -27,7 +27,7 @@ export interface Definer {
 
 export class RestoredDefinitions {
   constructor(
-    private readonly site: Site,
+    private readonly site: BackupContext,
     private readonly definer: Definer,
     private readonly carried: Carried,
     private readonly note: (text: string) => void,

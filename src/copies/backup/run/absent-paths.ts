@@ -1,23 +1,23 @@
 /** Finds the directories of a backup that the pool no longer has. */
 import { refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
-import { rowAt } from '../../../engine/history/mirrors/tree-states.js';
+import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import { chosenPaths } from '../../../engine/namespace/api/included-paths.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
-import { stateAt } from '../common/carried-definitions.js';
+import { openSavedState } from '../common/carried-definitions.js';
 import { shown, stored } from '../common/site.js';
-import type { Run } from './run.js';
+import type { BackupRun } from './run.js';
 
 /** The logs and alerts of an encrypted pool conceal what is in quotes. */
 export const quotedPaths = (paths: readonly string[]): string => paths.map((path) => `"${path}"`).join(', ');
 
 /** Without a snapshot, it looks at the present files. @throws OperatingError if all directories are gone */
-export async function findAbsentPaths({ site, backup }: Run, snapshot?: Snapshot): Promise<string[]> {
+export async function findAbsentPaths({ site, backup }: BackupRun, snapshot?: Snapshot): Promise<string[]> {
   const paths = chosenPaths(backup);
   const absent: string[] = [];
   for (const path of paths) {
-    const row = await rowAt(stateAt(site, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
+    const row = await findPathRow(openSavedState(site, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
     if (row !== undefined && isDirectory(row.mode)) continue;
     absent.push(shown(path));
     if (absent.length < paths.length) continue;

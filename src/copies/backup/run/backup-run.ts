@@ -4,25 +4,25 @@
  */
 import type { KeptState } from '../../../engine/namespace/api/mirrors.js';
 import { type MissingFiles, NO_FILES } from '../../../engine/namespace/api/missing-files.js';
-import { isPresent } from '../../../engine/namespace/api/present-files.js';
+import { isPresentState } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { Backup } from '../common/definitions.js';
 import type { RunResult } from '../common/results.js';
 import { compare } from './compare.js';
 import { expire } from './expire.js';
-import { open, type Opened, usableBase } from './open.js';
+import { open, type OpenedDestination, usableBase } from './open.js';
 import { checkOutdated } from './outdated.js';
 import { snapshotOrPresent } from './own-snapshots.js';
 import { type NewPoint, recordResult } from './result.js';
-import type { Run } from './run.js';
-import { type Retries, send } from './send.js';
+import type { BackupRun } from './run.js';
+import { type AllowedRetries, sendPoint } from './send.js';
 import { verify } from './verify.js';
 
 /** A run makes this many points at most: the changes, what the destination turns out to lack, and the whole tree. */
 const POINTS_MAX = 3;
 
 /** @param all the backups of the pool */
-export async function runBackup(run: Run, all: readonly Backup[]): Promise<RunResult> {
+export async function runBackup(run: BackupRun, all: readonly Backup[]): Promise<RunResult> {
   const { reusesData } = run.destination;
   const opened = await open(run, all);
   const resumed = await resume(run, opened);
@@ -39,22 +39,22 @@ export async function runBackup(run: Run, all: readonly Backup[]): Promise<RunRe
 }
 
 async function makePoint(
-  run: Run,
-  { isShared }: Opened,
+  run: BackupRun,
+  { isShared }: OpenedDestination,
   snapshot: Snapshot,
   base: KeptState | undefined,
-  retries: Retries,
+  retries: AllowedRetries,
 ): Promise<NewPoint> {
   const previousSeconds = run.backup.lastRunSeconds;
   const compared = await compare(run, snapshot, base?.snapshot, isShared);
-  const sent = await send(run, compared, base, retries);
+  const sent = await sendPoint(run, compared, base, retries);
   await verify(run, compared, sent);
   await expire(run, sent.delivery);
   return { snapshot, sent, previousSeconds };
 }
 
 /** Completes an interrupted transfer. Returns false if there is none, or if it was given up. */
-async function resume(run: Run, opened: Opened): Promise<boolean> {
+async function resume(run: BackupRun, opened: OpenedDestination): Promise<boolean> {
   const { pending } = opened;
   if (pending === undefined) return false;
   try {
@@ -70,9 +70,13 @@ async function resume(run: Run, opened: Opened): Promise<boolean> {
  * Returns what a further point must carry in order to be more complete than a damaged one, if it can be.
  * @param lacked what the destination lacked of the base
  */
-function remedyFor(run: Run, { snapshot, sent }: NewPoint, lacked: MissingFiles): 'changes' | 'whole' | undefined {
+function remedyFor(
+  run: BackupRun,
+  { snapshot, sent }: NewPoint,
+  lacked: MissingFiles,
+): 'changes' | 'whole' | undefined {
   const { damage, missing = NO_FILES, startsOver } = run.backup;
-  if (damage?.newest !== true || isPresent(snapshot)) return undefined;
+  if (damage?.newest !== true || isPresentState(snapshot)) return undefined;
   // The list had no room for all, and some of its files can be read again.
   const hasUnlisted = lacked.count > lacked.files.length && missing.count < lacked.count;
   if (startsOver === true || hasUnlisted) return 'whole';

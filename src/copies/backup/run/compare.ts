@@ -1,12 +1,12 @@
 /** The second phase of a run: finds out what a snapshot has lost, and whether older points may therefore expire. */
-import { isPresent } from '../../../engine/namespace/api/present-files.js';
+import { isPresentState } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { GuardRecord } from '../common/guard-record.js';
 import { findAbsentPaths } from './absent-paths.js';
 import { recordDepartures } from './departed-keys.js';
 import { ChangeGuard } from './guard/change-guard.js';
 import { spellingWarnings } from './path-warnings.js';
-import type { Run } from './run.js';
+import type { BackupRun } from './run.js';
 
 export interface Compared {
   readonly snapshot: Snapshot;
@@ -20,7 +20,7 @@ export interface Compared {
 
 /** @param isShared another backup has its points at the destination too */
 export async function compare(
-  run: Run,
+  run: BackupRun,
   snapshot: Snapshot,
   base: Snapshot | undefined,
   isShared: boolean,
@@ -28,7 +28,7 @@ export async function compare(
   const { site, record, destination, work } = run;
   const absentPaths = await findAbsentPaths(run, snapshot);
   for (const warning of await spellingWarnings(site, run.backup)) run.notes.add(warning);
-  if (isPresent(snapshot)) return { snapshot, absentPaths, keepsAll: true, guard: run.backup.guard };
+  if (isPresentState(snapshot)) return { snapshot, absentPaths, keepsAll: true, guard: run.backup.guard };
 
   const changeGuard = new ChangeGuard(site, record, destination, work.signal);
   const haveKeysMoved = await recordDepartures(site, record, snapshot, base);

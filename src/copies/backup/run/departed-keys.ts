@@ -7,10 +7,10 @@ import { ALL_KEYS, otherSpans } from '../../../base/data/bucket-layout.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { copiesReportSchema } from '../common/backup-report.js';
-import { stateAt } from '../common/carried-definitions.js';
+import { openSavedState } from '../common/carried-definitions.js';
 import type { BackupRecord } from '../common/definitions.js';
-import { commonSpans, type PartRecord, partRecordOf } from '../common/part-record.js';
-import type { Site, SiteCluster } from '../common/site.js';
+import { commonSpans, type PartRecord, buildPartRecord } from '../common/part-record.js';
+import type { BackupContext, SiteCluster } from '../common/site.js';
 
 /** Returns the time of the oldest good copy among the other partitions, or undefined if one does not answer. */
 async function othersCopiedAt(cluster: SiteCluster, whole: string): Promise<number | undefined> {
@@ -39,7 +39,7 @@ function departure(before: PartRecord, after: PartRecord): 'certain' | 'possible
 
 /** Sets or clears the backup's `keysLeftSeconds`. Returns true if keys are known to have moved since the base. */
 export async function recordDepartures(
-  site: Site,
+  site: BackupContext,
   record: BackupRecord,
   snapshot: Snapshot,
   base: Snapshot | undefined,
@@ -49,7 +49,7 @@ export async function recordDepartures(
   if (cluster === undefined || whole === undefined) return false;
   const recordOf = (each: Snapshot): Promise<PartRecord> => {
     const owned = snapshots.find(({ id }) => id === each.id)?.owned ?? [];
-    return partRecordOf(site, cluster, stateAt(site, each), owned);
+    return buildPartRecord(site, cluster, openSavedState(site, each), owned);
   };
   const found = base && departure(await recordOf(base), await recordOf(snapshot));
   if (found === 'none' && keysLeftSeconds === undefined) return false;

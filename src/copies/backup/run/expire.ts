@@ -1,15 +1,15 @@
 /** The fifth phase of a run: removes the points that the retention no longer keeps. */
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
-import type { Delivery } from '../destinations/destination.js';
-import type { Run } from './run.js';
+import type { BackupDelivery } from '../destinations/destination.js';
+import type { BackupRun } from './run.js';
 import { KnownPoints } from './vanished-points.js';
 import { Verification } from './verification.js';
 
-export function expire(run: Run, delivery: Delivery): Promise<void> {
+export function expire(run: BackupRun, delivery: BackupDelivery): Promise<void> {
   return new KnownPoints(run.site, run.record, run.destination).whileRemoving(() => removeOld(run, delivery));
 }
 
-async function removeOld(run: Run, delivery: Delivery): Promise<void> {
+async function removeOld(run: BackupRun, delivery: BackupDelivery): Promise<void> {
   const { site, record, destination, work } = run;
   if (site.pool.namespace.gate.undecided) {
     run.notes.add('Nothing expires until the recovery of this pool is accepted.');

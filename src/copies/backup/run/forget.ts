@@ -1,8 +1,8 @@
 /** Removes points from a backup's repository at the operator's request. */
 import { refuse } from '../../../base/errors.js';
 import type { Backup, BackupRecord } from '../common/definitions.js';
-import type { Site } from '../common/site.js';
-import type { Delivered, Destination } from '../destinations/destination.js';
+import type { BackupContext } from '../common/site.js';
+import type { Delivered, BackupDestination } from '../destinations/destination.js';
 import { lastCopies, lastCopiesText } from '../common/last-copies.js';
 import type { PointReport } from '../common/results.js';
 import { KnownPoints } from './vanished-points.js';
@@ -18,8 +18,8 @@ function guardedPoints(all: readonly PointReport[], damaged: readonly string[], 
 }
 
 export async function forgetPoints(
-  site: Site,
-  destination: Destination,
+  site: BackupContext,
+  destination: BackupDestination,
   record: BackupRecord,
   named: readonly string[] | 'damaged',
   takesLastCopy: boolean,

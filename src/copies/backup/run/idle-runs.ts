@@ -10,12 +10,17 @@ import { sha256Of } from '../../../base/crypto/sha256.js';
 import { ignoreFailure, orElse } from '../../../base/errors.js';
 import { DAY_SECONDS } from '../../../base/limits.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
-import { isDue as beginsPeriod, NO_SCHEDULE, type Period, PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
-import { definitionsFor } from '../common/carried-definitions.js';
-import { type Backup, type Definitions, exclusionsIdOf, exclusionsOf } from '../common/definitions.js';
-import type { Delivery, Destination } from '../destinations/destination.js';
-import { isDue } from '../common/schedule.js';
-import type { Site } from '../common/site.js';
+import {
+  isSnapshotDue as beginsPeriod,
+  NO_SCHEDULE,
+  type Period,
+  PERIODS,
+} from '../../../pool/jobs/snapshot-schedule.js';
+import { collectDefinitions } from '../common/carried-definitions.js';
+import { type Backup, type Definitions, digestExclusions, backupExclusions } from '../common/definitions.js';
+import type { BackupDelivery, BackupDestination } from '../destinations/destination.js';
+import { isBackupDue } from '../common/schedule.js';
+import type { BackupContext } from '../common/site.js';
 import { countVanished } from './vanished-points.js';
 import { VERIFY_SECONDS } from './verification.js';
 
@@ -24,14 +29,14 @@ const STANDS_SECONDS_MAX = 7 * DAY_SECONDS;
 /** The comparison with a snapshot waits for the commits of closed files. A pool that needs longer is not idle. */
 const COMPARISON_MS_MAX = 1000;
 
-type WithDestination = <T>(use: (destination: Destination) => Promise<T>) => Promise<T>;
+type WithDestination = <T>(use: (destination: BackupDestination) => Promise<T>) => Promise<T>;
 
 function isSamePeriod(period: Period, earlierSeconds: number, laterSeconds: number): boolean {
   const earlier = { created: { seconds: earlierSeconds, nanoseconds: 0 }, scheduled: true, heldUntilSeconds: 0 };
   return !beginsPeriod({ ...NO_SCHEDULE, [period]: 1 }, [earlier], laterSeconds);
 }
 
-function digestOf({ definitions, accounts }: Pick<Delivery, 'definitions' | 'accounts'>): string {
+function digestOf({ definitions, accounts }: Pick<BackupDelivery, 'definitions' | 'accounts'>): string {
   const json = JSON.stringify([definitions?.toString(), accounts?.toString()]);
   return sha256Of(json).toString('base64');
 }
@@ -39,7 +44,7 @@ function digestOf({ definitions, accounts }: Pick<Delivery, 'definitions' | 'acc
 /** Describes the point of a run that has done all its work. @param previousSeconds the time of the run before */
 export function describePoint(
   snapshot: Snapshot,
-  delivery: Delivery,
+  delivery: BackupDelivery,
   previousSeconds = snapshot.created.seconds,
 ): Backup['lastPoint'] {
   // The expiry that this run leaves out is up to a later one.
@@ -76,7 +81,7 @@ function isVerificationDue(backup: Backup, nowSeconds: number): boolean {
 }
 
 /** Makes the check of a run without reading data back, and returns true if it leaves nothing for a run to do. */
-async function isInOrder(destination: Destination, backup: Backup): Promise<boolean> {
+async function isInOrder(destination: BackupDestination, backup: Backup): Promise<boolean> {
   const { lastState, findings } = backup;
   if (await destination.needsUpkeep()) return false;
   const points = await destination.points();
@@ -87,7 +92,7 @@ async function isInOrder(destination: Destination, backup: Backup): Promise<bool
 }
 
 /** Returns the time of the last skipped run, at which the pool still equalled the good copy. */
-export function unchangedAt(backup: Backup): number | undefined {
+export function lastSkipTime(backup: Backup): number | undefined {
   const { lastRunSeconds = 0, lastGood } = backup;
   return isLastCopyGood(backup) && lastRunSeconds > (lastGood?.at ?? 0) ? lastRunSeconds : undefined;
 }
@@ -97,7 +102,7 @@ export class IdleRuns {
   readonly #examinedSeconds = new Map<string, number>();
 
   constructor(
-    private readonly site: Site,
+    private readonly site: BackupContext,
     private readonly definitions: Pick<Definitions, 'remember' | 'hasUnsaved' | 'update'>,
   ) {}
 
@@ -123,7 +128,7 @@ export class IdleRuns {
    */
   async withSkippedRuns(backup: Backup): Promise<Backup> {
     const nowSeconds = this.site.clock.now().seconds;
-    if (!isDue(backup, nowSeconds) || !isSound(backup)) return backup;
+    if (!isBackupDue(backup, nowSeconds) || !isSound(backup)) return backup;
     const snapshot = await this.#unchangedSnapshot(backup);
     if (snapshot === undefined) return backup;
     return { ...backup, lastRunSeconds: Math.min(nowSeconds, snapshot.created.seconds + STANDS_SECONDS_MAX) };
@@ -170,8 +175,8 @@ export class IdleRuns {
   }
 
   async #presentDigest(backup: Backup, snapshot: Snapshot): Promise<string> {
-    const exclusionsId = exclusionsIdOf(exclusionsOf(backup));
-    const definitions = await definitionsFor(this.site, { ...backup, exclusionsId }, snapshot, new Set());
+    const exclusionsId = digestExclusions(backupExclusions(backup));
+    const definitions = await collectDefinitions(this.site, { ...backup, exclusionsId }, snapshot, new Set());
     const accounts = backup.accounts ? await this.site.exportAccounts() : undefined;
     return digestOf({ definitions, accounts });
   }

@@ -1,13 +1,13 @@
 /** The first phase of a run: finds out what the destination has, and from which snapshot the run can continue. */
 import { isDeepStrictEqual } from 'node:util';
 import type { KeptState } from '../../../engine/namespace/api/mirrors.js';
-import { type Backup, exclusionsOf } from '../common/definitions.js';
+import { type Backup, backupExclusions } from '../common/definitions.js';
 import { findAbsentPaths } from './absent-paths.js';
 import { dropSnapshotsExcept, isOwnSnapshot } from './own-snapshots.js';
-import type { Run } from './run.js';
+import type { BackupRun } from './run.js';
 import { KnownPoints } from './vanished-points.js';
 
-export interface Opened {
+export interface OpenedDestination {
   readonly base: KeptState | undefined;
   /** An interrupted transfer that can go on, with its own base. */
   readonly pending: { readonly target: KeptState; readonly base: KeptState | undefined } | undefined;
@@ -17,7 +17,7 @@ export interface Opened {
 }
 
 /** @param all the backups of the pool */
-export async function open(run: Run, all: readonly Backup[]): Promise<Opened> {
+export async function open(run: BackupRun, all: readonly Backup[]): Promise<OpenedDestination> {
   const { site, backup, destination, work } = run;
   // A directory that is gone has no states, and would lose its base below.
   await findAbsentPaths(run);
@@ -31,7 +31,7 @@ export async function open(run: Run, all: readonly Backup[]): Promise<Opened> {
   const canResume =
     interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
   // The operator may have interrupted a run in order to exclude what it was sending.
-  const current = own.filter(({ snapshot }) => isDeepStrictEqual(run.exclusionsAt(snapshot), exclusionsOf(backup)));
+  const current = own.filter(({ snapshot }) => isDeepStrictEqual(run.exclusionsAt(snapshot), backupExclusions(backup)));
   const target = canResume ? current.find(({ state }) => state.id === interrupted.target.id) : undefined;
   await dropSnapshotsExcept(run, [base?.snapshot, target?.snapshot]);
   const pending = target && { target, base: interrupted?.base === undefined ? undefined : base };
@@ -42,7 +42,7 @@ export async function open(run: Run, all: readonly Backup[]): Promise<Opened> {
  * A link or another host name can lead two backups to one destination. A copy of a repository has the same id, but
  * soon lacks the other's last point.
  */
-async function hasRival(run: Run, all: readonly Backup[]): Promise<boolean> {
+async function hasRival(run: BackupRun, all: readonly Backup[]): Promise<boolean> {
   const { name, target } = run.backup;
   const others = all.filter((each) => each.name !== name && each.target.key?.store === target.key?.store);
   if (others.length === 0) return false;
@@ -57,7 +57,7 @@ async function hasRival(run: Run, all: readonly Backup[]): Promise<boolean> {
 }
 
 /** Returns undefined for a damaged state, unless it is the last one, of which the backup knows what it lacks. */
-export async function usableBase(run: Run, base: KeptState | undefined): Promise<KeptState | undefined> {
+export async function usableBase(run: BackupRun, base: KeptState | undefined): Promise<KeptState | undefined> {
   const { lastState, startsOver, damage } = run.backup;
   if (base?.state.id === lastState) return startsOver === true ? undefined : base;
   if (damage === undefined) return base;

@@ -2,12 +2,12 @@
 import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import type { KeptState } from '../../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
-import type { Opened } from './open.js';
+import type { OpenedDestination } from './open.js';
 import { dropSnapshotsExcept, takeSnapshot } from './own-snapshots.js';
-import type { Run } from './run.js';
-import { outgoingOf } from './send.js';
+import type { BackupRun } from './run.js';
+import { createRunOutgoing } from './send.js';
 
-type Pending = NonNullable<Opened['pending']>;
+type Pending = NonNullable<OpenedDestination['pending']>;
 
 /**
  * A transfer that does not fit is dropped once the present files need less than this share of its room. Where the next
@@ -16,7 +16,7 @@ type Pending = NonNullable<Opened['pending']>;
 const SMALLER_SHARE = 0.9;
 
 /** Throws the failure, unless the transfer only stands in the way of the present files. */
-export async function checkOutdated(run: Run, pending: Pending, thrown: unknown): Promise<void> {
+export async function checkOutdated(run: BackupRun, pending: Pending, thrown: unknown): Promise<void> {
   const { code, message, hint = '' } = asOperatingError(thrown);
   if (code === 'ESTALE') return;
   if (code !== 'ENOSPC' && code !== 'EDQUOT') throw thrown;
@@ -27,10 +27,10 @@ export async function checkOutdated(run: Run, pending: Pending, thrown: unknown)
   refuse(code, message, `${hint} ${remedy}`.trim());
 }
 
-async function hasShrunkSince(run: Run, { target, base }: Pending): Promise<boolean> {
+async function hasShrunkSince(run: BackupRun, { target, base }: Pending): Promise<boolean> {
   const { reusesData } = run.destination;
   const bytesOf = async (snapshot: Snapshot, since: KeptState | undefined): Promise<number> => {
-    const outgoing = await outgoingOf(run, snapshot, since);
+    const outgoing = await createRunOutgoing(run, snapshot, since);
     const { bytes } = await outgoing.measure(run.work.signal);
     return bytes;
   };

@@ -5,10 +5,10 @@ import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/
 import { presentFiles } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { timeName } from '../../../pool/jobs/snapshot-schedule.js';
-import { type Backup, exclusionsOf, isHeldBy } from '../common/definitions.js';
+import { type Backup, backupExclusions, isHeldByGuard } from '../common/definitions.js';
 import { watchOwnership } from '../common/part-record.js';
-import type { Site } from '../common/site.js';
-import type { Run } from './run.js';
+import type { BackupContext } from '../common/site.js';
+import type { BackupRun } from './run.js';
 
 export function isOwnSnapshot({ snapshots }: Backup, snapshot: Snapshot): boolean {
   return snapshots.some(({ name, id }) => name === snapshot.name && (id === undefined || id === snapshot.id));
@@ -18,7 +18,7 @@ export function isOwnSnapshot({ snapshots }: Backup, snapshot: Snapshot): boolea
  * A read-only pool may be out of date, or have a successor. Only the operator therefore makes its files the newest
  * point (I14).
  */
-export async function snapshotOrPresent(run: Run): Promise<Snapshot> {
+export async function snapshotOrPresent(run: BackupRun): Promise<Snapshot> {
   const { pool, clock } = run.site;
   try {
     if (pool.readOnlyReason !== undefined) refuse('EROFS', 'the pool is read-only');
@@ -32,7 +32,7 @@ export async function snapshotOrPresent(run: Run): Promise<Snapshot> {
   }
 }
 
-export async function takeSnapshot(run: Run): Promise<Snapshot> {
+export async function takeSnapshot(run: BackupRun): Promise<Snapshot> {
   const { site, record } = run;
   const { snapshots } = site.pool.namespace;
   const { cluster } = site;
@@ -51,7 +51,7 @@ export async function takeSnapshot(run: Run): Promise<Snapshot> {
       throw thrown;
     });
   const owned = cluster === undefined ? undefined : ownership();
-  const taken = { name, id: snapshot.id, owned, exclusions: exclusionsOf(run.backup) };
+  const taken = { name, id: snapshot.id, owned, exclusions: backupExclusions(run.backup) };
   await record.update({ snapshots: [...earlier, taken] });
   if (cluster !== undefined) {
     const revisionAfter = await cluster.mapRevision().catch(ignoreFailure);
@@ -66,10 +66,10 @@ export async function takeSnapshot(run: Run): Promise<Snapshot> {
  * Deletes the backup's own snapshots except the given ones. It also keeps what the guard holds, and the snapshot with
  * which the guard will compare.
  */
-export async function dropSnapshotsExcept(run: Run, kept: readonly (Snapshot | undefined)[]): Promise<void> {
+export async function dropSnapshotsExcept(run: BackupRun, kept: readonly (Snapshot | undefined)[]): Promise<void> {
   const { site, backup } = run;
   if (site.pool.readOnlyReason !== undefined) return;
-  const isGuarded = (each: Snapshot): boolean => each.id === backup.guard?.last.snapshot || isHeldBy(backup, each);
+  const isGuarded = (each: Snapshot): boolean => each.id === backup.guard?.last.snapshot || isHeldByGuard(backup, each);
   const guarded = site.pool.namespace.snapshots.all().filter(isGuarded);
   const left = await dropOwnSnapshots(site, backup.snapshots, [...kept, ...guarded]);
   if (left.length < backup.snapshots.length) await run.record.update({ snapshots: left });
@@ -77,7 +77,7 @@ export async function dropSnapshotsExcept(run: Run, kept: readonly (Snapshot | u
 
 /** Deletes a backup's snapshots, except the given ones, and returns those that are left. */
 export async function dropOwnSnapshots(
-  site: Site,
+  site: BackupContext,
   own: Backup['snapshots'],
   kept: readonly (Snapshot | undefined)[],
 ): Promise<Backup['snapshots']> {

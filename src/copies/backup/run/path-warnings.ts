@@ -1,14 +1,14 @@
 /** Says what a backup of some directories leaves out, although their names suggest that it is copied. */
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
-import { shellWord, storedName } from '../../../base/printable.js';
-import { directoriesOn } from '../../../engine/history/mirrors/tree-settings.js';
+import { shellWordForMessage, storedName } from '../../../base/printable.js';
+import { listPathDirectories } from '../../../engine/history/mirrors/tree-settings.js';
 import { chosenPaths, type PathChoice } from '../../../engine/namespace/api/included-paths.js';
-import { shown, type Site, stored } from '../common/site.js';
+import { shown, type BackupContext, stored } from '../common/site.js';
 
 const withEscapes = (path: string): string =>
   storedName(path).replace(/[\x80-\xff]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16)}`);
 
-export async function spellingWarnings({ pool }: Site, choice: PathChoice): Promise<string[]> {
+export async function spellingWarnings({ pool }: BackupContext, choice: PathChoice): Promise<string[]> {
   const paths = chosenPaths(choice);
   const texts = paths.map(shown);
   const warnings: string[] = [];
@@ -17,20 +17,20 @@ export async function spellingWarnings({ pool }: Site, choice: PathChoice): Prom
       const twin = path.map((name) => name.normalize(form));
       const isTooLong = stored(twin).some((name) => name.length > NAME_BYTES_MAX);
       if (isTooLong || texts.includes(shown(twin))) continue;
-      const found = await directoriesOn(pool.namespace.metadataStore, stored(twin));
+      const found = await listPathDirectories(pool.namespace.metadataStore, stored(twin));
       if (found.length <= twin.length) continue;
-      const option = `--path ${shellWord(withEscapes(shown(twin)))}`;
+      const option = `--path ${shellWordForMessage(withEscapes(shown(twin)))}`;
       warnings.push(`${shown(path)} exists in a second Unicode spelling, which is not copied. For that, add ${option}`);
     }
   }
   return warnings;
 }
 
-export async function pathWarnings(site: Site, choice: PathChoice): Promise<string[]> {
+export async function pathWarnings(site: BackupContext, choice: PathChoice): Promise<string[]> {
   const { metadataStore } = site.pool.namespace;
   const warnings = new Set(await spellingWarnings(site, choice));
   for (const path of chosenPaths(choice)) {
-    const directories = await directoriesOn(metadataStore, stored(path));
+    const directories = await listPathDirectories(metadataStore, stored(path));
     const [bucket] = directories.slice(0, -1).flatMap(({ ino }) => metadataStore.buckets.get(ino) ?? []);
     if (bucket === undefined) continue;
     warnings.add(

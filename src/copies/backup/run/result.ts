@@ -2,10 +2,10 @@
 import { refuse } from '../../../base/errors.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { damageRemedy, damageText, massChangeText, vanishedText } from '../common/damage-text.js';
-import { INCOMPLETE, incompleteOf, type RunResult } from '../common/results.js';
+import { INCOMPLETE, describeIncomplete, type RunResult } from '../common/results.js';
 import { quotedPaths } from './absent-paths.js';
 import { describePoint } from './idle-runs.js';
-import type { Run } from './run.js';
+import type { BackupRun } from './run.js';
 import type { Sent } from './send.js';
 
 /** The last point that a run has made. */
@@ -16,7 +16,7 @@ export interface NewPoint {
   readonly previousSeconds: number | undefined;
 }
 
-export async function recordResult(run: Run, point: NewPoint, resumed: boolean): Promise<RunResult> {
+export async function recordResult(run: BackupRun, point: NewPoint, resumed: boolean): Promise<RunResult> {
   const { backup, site, destination } = run;
   const { snapshot, sent, previousSeconds } = point;
   const { damage, missing, absentPaths } = backup;
@@ -39,7 +39,7 @@ export async function recordResult(run: Run, point: NewPoint, resumed: boolean):
     is_full: sent.report.is_full,
     resumed,
     bucket_map: run.bucketMap,
-    ...incompleteOf(backup.path, [missing], absentPaths),
+    ...describeIncomplete(backup.path, [missing], absentPaths),
     ...(absentPaths && { absent_paths: absentPaths }),
     expired_points: run.expiredPoints,
     repaired_objects: run.repairedObjects,
@@ -47,7 +47,7 @@ export async function recordResult(run: Run, point: NewPoint, resumed: boolean):
   };
 }
 
-function warningsOf({ backup }: Run): string[] {
+function warningsOf({ backup }: BackupRun): string[] {
   const { name, damage, risks = [], massChange, vanishedPoints } = backup;
   const isOlderDamaged = damage?.newest === false;
   return [

@@ -1,19 +1,19 @@
 /** What the phases of one run share. */
-import type { Exclusions } from '../../../engine/namespace/api/exclusions.js';
+import type { BackupExclusions } from '../../../engine/namespace/api/exclusions.js';
 import type { KeptState } from '../../../engine/namespace/api/mirrors.js';
 import { type MissingFiles, NO_FILES } from '../../../engine/namespace/api/missing-files.js';
-import { isPresent } from '../../../engine/namespace/api/present-files.js';
+import { isPresentState } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
-import { type Backup, type BackupRecord, exclusionsOf } from '../common/definitions.js';
-import type { Site, Work } from '../common/site.js';
-import type { Delivered, Destination } from '../destinations/destination.js';
+import { type Backup, type BackupRecord, backupExclusions } from '../common/definitions.js';
+import type { BackupContext, BackupWork } from '../common/site.js';
+import type { Delivered, BackupDestination } from '../destinations/destination.js';
 
-export interface RunWork extends Work {
+export interface RunWork extends BackupWork {
   readonly force: boolean;
   readonly isScheduled: boolean;
 }
 
-export class Run {
+export class BackupRun {
   /** The notes and, below, the counters for the run's result. */
   readonly notes = new Set<string>();
   expiredPoints = 0;
@@ -21,9 +21,9 @@ export class Run {
   bucketMap: string | undefined;
 
   constructor(
-    readonly site: Site,
+    readonly site: BackupContext,
     readonly record: BackupRecord,
-    readonly destination: Destination,
+    readonly destination: BackupDestination,
     readonly work: RunWork,
   ) {}
 
@@ -43,8 +43,8 @@ export class Run {
   }
 
   /** Returns what the run that has taken a snapshot leaves out. */
-  exclusionsAt(snapshot: Snapshot): Exclusions | undefined {
-    if (isPresent(snapshot)) return exclusionsOf(this.backup);
+  exclusionsAt(snapshot: Snapshot): BackupExclusions | undefined {
+    if (isPresentState(snapshot)) return backupExclusions(this.backup);
     return this.backup.snapshots.find(({ id }) => id === snapshot.id)?.exclusions;
   }
 }

@@ -4,22 +4,22 @@ import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js
 import { chosenPaths } from '../../../engine/namespace/api/included-paths.js';
 import type { KeptState, PoolOutgoing } from '../../../engine/namespace/api/mirrors.js';
 import type { MissingFiles } from '../../../engine/namespace/api/missing-files.js';
-import { isPresent } from '../../../engine/namespace/api/present-files.js';
+import { isPresentState } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { BackupReport } from '../common/backup-report.js';
-import { definitionsFor } from '../common/carried-definitions.js';
+import { collectDefinitions } from '../common/carried-definitions.js';
 import { massChangeText } from '../common/damage-text.js';
-import { exclusionsIdOf } from '../common/definitions.js';
+import { digestExclusions } from '../common/definitions.js';
 import { shown, stored } from '../common/site.js';
-import type { Delivery } from '../destinations/destination.js';
+import type { BackupDelivery } from '../destinations/destination.js';
 import { pump } from '../transfer/pump.js';
 import type { Compared } from './compare.js';
 import { expire } from './expire.js';
-import type { Run } from './run.js';
-import { evidenceOf } from './verification.js';
+import type { BackupRun } from './run.js';
+import { collectPackEvidence } from './verification.js';
 
 /** The failures after which a transfer is tried once more. */
-export interface Retries {
+export interface AllowedRetries {
   /** A repository may have the base from another pool, or of a directory that was replaced. */
   readonly withoutBase: boolean;
   /** A full repository has room again once it has freed the data of a transfer that was given up. */
@@ -31,13 +31,13 @@ export interface Sent {
   /** The state that was sent, with the snapshot that holds it. Undefined for the present files. */
   readonly kept: KeptState | undefined;
   readonly outgoing: PoolOutgoing;
-  readonly delivery: Delivery;
+  readonly delivery: BackupDelivery;
   /** What the destination is known to lack. */
   readonly missing: MissingFiles;
   readonly report: NonNullable<BackupReport['last_good']>;
 }
 
-export function outgoingOf(run: Run, snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
+export function createRunOutgoing(run: BackupRun, snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
   const { site, backup } = run;
   return site.mirrors.outgoing({
     pool: site.id,
@@ -52,11 +52,11 @@ export function outgoingOf(run: Run, snapshot: Snapshot, base?: KeptState): Prom
   });
 }
 
-export async function send(
-  run: Run,
+export async function sendPoint(
+  run: BackupRun,
   compared: Compared,
   first: KeptState | undefined,
-  allowed: Retries,
+  allowed: AllowedRetries,
 ): Promise<Sent> {
   const { site, destination } = run;
   const { snapshot } = compared;
@@ -66,9 +66,9 @@ export async function send(
   let retries = allowed;
   for (;;) {
     // The directory may have been replaced since the base.
-    const increment = base && (await outgoingOf(run, snapshot, base).catch(ignoreFailure));
-    const outgoing = increment ?? (await outgoingOf(run, snapshot));
-    if (kept === undefined && !isPresent(snapshot)) {
+    const increment = base && (await createRunOutgoing(run, snapshot, base).catch(ignoreFailure));
+    const outgoing = increment ?? (await createRunOutgoing(run, snapshot));
+    if (kept === undefined && !isPresentState(snapshot)) {
       refuse('ENOTDIR', `${shown(run.backup.path)} is not a directory any more`);
     }
     const delivery = await describeDelivery(run, compared, outgoing, base);
@@ -98,7 +98,7 @@ export async function send(
 }
 
 /** Returns what the destination is known to lack. */
-async function deliver(run: Run, outgoing: PoolOutgoing, delivery: Delivery): Promise<MissingFiles> {
+async function deliver(run: BackupRun, outgoing: PoolOutgoing, delivery: BackupDelivery): Promise<MissingFiles> {
   try {
     const delivered = await pump(outgoing, await run.destination.incoming(delivery), 'sending', run.work);
     run.count(delivered);
@@ -111,18 +111,18 @@ async function deliver(run: Run, outgoing: PoolOutgoing, delivery: Delivery): Pr
 }
 
 /** The usual advice for a full destination would give up the points from before a mass change. */
-function refuseFull({ backup: { name, massChange } }: Run, error: Error): never {
+function refuseFull({ backup: { name, massChange } }: BackupRun, error: Error): never {
   const hint = massChangeText({ name, mass_change: massChange?.report }, 'POOL');
   if (hint === undefined) throw error;
   refuse('ENOSPC', `${error.message}, after most files have changed`, hint);
 }
 
 async function describeDelivery(
-  run: Run,
+  run: BackupRun,
   { snapshot, absentPaths, keepsAll, guard }: Compared,
   { transfer }: PoolOutgoing,
   base: KeptState | undefined,
-): Promise<Delivery> {
+): Promise<BackupDelivery> {
   const { site, backup, destination, work, notes } = run;
   if (keepsAll && (await destination.canKeepAll?.()) === false) {
     notes.add(
@@ -132,25 +132,25 @@ async function describeDelivery(
   // A mirror has no changes of its own to return, and must not make its source read-only.
   const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
   const included = backup.included?.filter((rest) => !absentPaths.includes(shown([...backup.path, ...rest])));
-  const exclusionsId = exclusionsIdOf(run.exclusionsAt(snapshot));
+  const exclusionsId = digestExclusions(run.exclusionsAt(snapshot));
   return {
     transfer,
     paths: included && chosenPaths({ path: backup.path, included }).map(shown),
     exclusionsId,
     unconfirmedSince: backup.massChange?.report.since,
-    evidence: evidenceOf(backup),
+    evidence: collectPackEvidence(backup),
     force: work.force,
     isReturn,
     keepsAll,
     expiresOthers: backup.expiresOthers,
     accounts: backup.accounts ? await exportAccounts(run) : undefined,
-    definitions: await definitionsFor(site, { ...backup, included, guard, exclusionsId }, snapshot, notes),
+    definitions: await collectDefinitions(site, { ...backup, included, guard, exclusionsId }, snapshot, notes),
     keep: keepsAll ? undefined : backup.keep,
   };
 }
 
 /** Lost secrets must not hold up the files. */
-function exportAccounts({ site, notes }: Run): Promise<Buffer | undefined> {
+function exportAccounts({ site, notes }: BackupRun): Promise<Buffer | undefined> {
   return site.exportAccounts().catch((thrown: unknown) => {
     notes.add(`The accounts were left out, because ${asOperatingError(thrown).message}.`);
     return undefined;

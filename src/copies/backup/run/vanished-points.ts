@@ -5,8 +5,8 @@
 import { ignoreFailure } from '../../../base/errors.js';
 import type { Backup, BackupRecord } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
-import type { Site } from '../common/site.js';
-import type { Destination } from '../destinations/destination.js';
+import type { BackupContext } from '../common/site.js';
+import type { BackupDestination } from '../destinations/destination.js';
 import { KNOWN_POINTS_MAX } from '../limits.js';
 
 /** Returns how many of the known points are not among these. Two points may have the same time. */
@@ -33,9 +33,9 @@ function timesOf(points: readonly PointReport[]): number[] {
 
 export class KnownPoints {
   constructor(
-    private readonly site: Site,
+    private readonly site: BackupContext,
     private readonly record: BackupRecord,
-    private readonly destination: Pick<Destination, 'points' | 'expiresOnArrival'>,
+    private readonly destination: Pick<BackupDestination, 'points' | 'expiresOnArrival'>,
   ) {}
 
   /** Records the points that have vanished since the last look, until the operator confirms that. */

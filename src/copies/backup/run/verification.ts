@@ -2,11 +2,17 @@
 import { GiB } from '../../../base/limits.js';
 import { chosenPaths } from '../../../engine/namespace/api/included-paths.js';
 import type { MissingFiles } from '../../../engine/namespace/api/missing-files.js';
-import type { ReadRange } from '../../../engine/namespace/api/mirrors.js';
+import type { FileRangeReader } from '../../../engine/namespace/api/mirrors.js';
 import type { Backup, BackupChanges, BackupRecord } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
-import { isAmong, shown, type Site } from '../common/site.js';
-import type { CheckRequest, DamagedPoint, Delivery, Destination, Verdict } from '../destinations/destination.js';
+import { isAmong, shown, type BackupContext } from '../common/site.js';
+import type {
+  CheckRequest,
+  DamagedPointReport,
+  BackupDelivery,
+  BackupDestination,
+  VerificationVerdict,
+} from '../destinations/destination.js';
 
 /** The default period in which the runs read all of a backup back. */
 export const VERIFY_SECONDS = 30 * 86_400;
@@ -22,11 +28,16 @@ export interface NewCopy {
   readonly missing: MissingFiles;
   readonly absentPaths: Backup['absentPaths'];
   /** Reads the states that the pool still has, by their ids. */
-  readonly sources: ReadonlyMap<string, ReadRange>;
+  readonly sources: ReadonlyMap<string, FileRangeReader>;
 }
 
 /** An operator who has turned the reading off has accepted that old packs go unread. */
-export function evidenceOf({ findings, suspects = [], verifiedSeconds, verifySeconds }: Backup): Delivery['evidence'] {
+export function collectPackEvidence({
+  findings,
+  suspects = [],
+  verifiedSeconds,
+  verifySeconds,
+}: Backup): BackupDelivery['evidence'] {
   const readsBack = verifySeconds !== 0;
   if (findings === undefined && readsBack) return undefined;
   return {
@@ -37,8 +48,8 @@ export function evidenceOf({ findings, suspects = [], verifiedSeconds, verifySec
 
 export class Verification {
   constructor(
-    private readonly site: Site,
-    private readonly destination: Destination,
+    private readonly site: BackupContext,
+    private readonly destination: BackupDestination,
     private readonly record: BackupRecord,
   ) {}
 
@@ -65,7 +76,7 @@ export class Verification {
     return repaired;
   }
 
-  onRequest(how: { readonly latest: boolean; readonly quick: boolean }): Promise<Verdict> {
+  onRequest(how: { readonly latest: boolean; readonly quick: boolean }): Promise<VerificationVerdict> {
     return this.#check(how, !how.latest && !how.quick, {});
   }
 
@@ -93,7 +104,12 @@ export class Verification {
     }
   }
 
-  async #check(how: CheckRequest, readsAll: boolean, fields: BackupChanges, copy?: NewCopy): Promise<Verdict> {
+  async #check(
+    how: CheckRequest,
+    readsAll: boolean,
+    fields: BackupChanges,
+    copy?: NewCopy,
+  ): Promise<VerificationVerdict> {
     const { site, destination, backup } = this;
     const state = copy?.state ?? backup.lastState;
     const verdict = await destination.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
@@ -107,7 +123,7 @@ export class Verification {
     }
     if (points.length === 0 || verdict.points === 0) problems.unshift('The destination has no point in time.');
 
-    let newestDamage: DamagedPoint | undefined = verdict.damaged.find(({ point }) => point === newest?.point);
+    let newestDamage: DamagedPointReport | undefined = verdict.damaged.find(({ point }) => point === newest?.point);
     if (newest !== undefined && copy !== undefined && copy.missing.count > 0) {
       newestDamage ??= { point: newest.point, missing: copy.missing, needsWholeCopy: false };
     }

@@ -1,16 +1,16 @@
 /** The fourth phase of a run: checks the new point, and then makes its snapshot the base. */
 import { ignoreFailure } from '../../../base/errors.js';
-import { isPresent } from '../../../engine/namespace/api/present-files.js';
+import { isPresentState } from '../../../engine/namespace/api/present-files.js';
 import type { Compared } from './compare.js';
 import { dropSnapshotsExcept } from './own-snapshots.js';
-import type { Run } from './run.js';
-import { outgoingOf, type Sent } from './send.js';
+import type { BackupRun } from './run.js';
+import { createRunOutgoing, type Sent } from './send.js';
 import { Verification } from './verification.js';
 
-export async function verify(run: Run, { snapshot, absentPaths, guard }: Compared, sent: Sent): Promise<void> {
+export async function verify(run: BackupRun, { snapshot, absentPaths, guard }: Compared, sent: Sent): Promise<void> {
   const { site, record, destination, work } = run;
   const { base, outgoing, missing, report } = sent;
-  const older = base && (await outgoingOf(run, base.snapshot).catch(ignoreFailure));
+  const older = base && (await createRunOutgoing(run, base.snapshot).catch(ignoreFailure));
   const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
   work.gauge.begin('checking');
   // What the destination itself has lost may be missing from its older points too.
@@ -26,7 +26,7 @@ export async function verify(run: Run, { snapshot, absentPaths, guard }: Compare
   });
 
   // Nothing can continue from the present files, so the base stays.
-  if (isPresent(snapshot)) return;
+  if (isPresentState(snapshot)) return;
   await record.update({ guard });
   await dropSnapshotsExcept(run, [snapshot]);
 }

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { type Clock, limitWait } from '../../../base/async/clock.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import { text } from '../../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
@@ -26,14 +26,14 @@ const QUOTED_BYTES_MAX = 80;
 const SILENCE_MS = 120_000;
 
 /** The two pipes to the other machine. */
-export interface Connection {
+export interface SshConnection {
   readonly input: BytePipe;
   readonly output: BytePipe;
   /** Resolves when the other end has finished. It never rejects. */
   close(): Promise<void>;
 }
 
-export class Channel<In extends object, Out extends object> {
+export class SshChannel<In extends object, Out extends object> {
   sentBytes = 0;
   /** What is left of the data frame that is being read. */
   #dataLeft = 0;
@@ -47,7 +47,7 @@ export class Channel<In extends object, Out extends object> {
 
   #frame(kind: number, pieces: readonly Buffer[]): Buffer[] {
     const prefix = Buffer.alloc(PREFIX_BYTES, kind);
-    const bytes = lengthOf(pieces);
+    const bytes = totalLength(pieces);
     prefix.writeUInt32LE(bytes, 1);
     this.sentBytes += PREFIX_BYTES + bytes;
     return [prefix, ...pieces];

@@ -43,7 +43,7 @@ export const requestSchema = v.variant('kind', [
   v.object({ kind: v.literal('read'), state: uuid, file: missingFileSchema }),
   v.object({ kind: v.literal('ping') }),
 ]);
-export type Request = Infer<typeof requestSchema>;
+export type SshRequest = Infer<typeof requestSchema>;
 
 const progressSchema = v.object({ done_bytes: whole, total_bytes: v.nullable(whole), fraction: v.nullable(decimal) });
 export type RemoteProgress = Infer<typeof progressSchema>;
@@ -53,7 +53,7 @@ export const replySchema = v.variant('kind', [
   v.object({ kind: v.literal('error'), code: words, message: words, hint: v.optional(words) }),
   v.object({ kind: v.literal('progress'), progress: progressSchema }),
 ]);
-export type Reply = Infer<typeof replySchema>;
+export type SshReply = Infer<typeof replySchema>;
 
 export const helloSchema = v.object({
   /** The states of the directory, oldest first. `snapshot` is the name of the snapshot that holds one. */
@@ -68,7 +68,7 @@ export const helloSchema = v.object({
   /** The source has sent that state without a snapshot, so the mirror takes changes since an earlier one. */
   takesEarlierBase: v.optional(flag),
 });
-export type Hello = Infer<typeof helloSchema>;
+export type SshHello = Infer<typeof helloSchema>;
 
 export const readySchema = v.object({ position: positionSchema, takesShares: v.optional(flag) });
 /** An earlier release does not tell which files a state lacks. */
@@ -92,7 +92,7 @@ export const openedSchema = v.object({
   /** The state has no file at all. An earlier release does not tell. */
   isEmpty: v.optional(flag),
 });
-export type Opened = Infer<typeof openedSchema>;
+export type SshOpened = Infer<typeof openedSchema>;
 export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });
 export type StateChecked = Infer<typeof checkedSchema>;
 

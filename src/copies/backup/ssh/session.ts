@@ -1,6 +1,6 @@
 /**
- * The calling end of a session with `ostraka backup serve`. It shows the other pool's directory as an `Incoming` or an
- * `Outgoing`.
+ * The calling end of a session with `ostraka backup serve`. It shows the other pool's directory as an
+ * `IncomingTransfer` or an `OutgoingTransfer`.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -11,12 +11,12 @@ import { asOperatingError, OperatingError, refuse } from '../../../base/errors.j
 import { KiB } from '../../../base/limits.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
-import type { Incoming, Outgoing } from '../../../engine/namespace/api/mirrors.js';
-import { type Change, isSamePosition, type Position, START } from '../../../engine/namespace/api/tree-changes.js';
+import type { IncomingTransfer, OutgoingTransfer } from '../../../engine/namespace/api/mirrors.js';
+import { type Change, isSamePosition, type ChangePosition, START } from '../../../engine/namespace/api/tree-changes.js';
 import type { Throttle } from '../transfer/pump.js';
 import { StreamReader, StreamWriter } from '../stream/stream-format.js';
 import type { SshAddress } from './address.js';
-import { Channel, type Connection, connectionLost, unexpected } from './channel.js';
+import { SshChannel, type SshConnection, connectionLost, unexpected } from './channel.js';
 import * as protocol from './protocol.js';
 
 const PING_MS = 10_000;
@@ -30,21 +30,21 @@ export interface SessionOptions {
   readonly onProgress?: ((progress: protocol.RemoteProgress) => void) | undefined;
 }
 
-type Receive = Omit<Extract<protocol.Request, { kind: 'receive' }>, 'kind'>;
+type Receive = Omit<Extract<protocol.SshRequest, { kind: 'receive' }>, 'kind'>;
 
 /** Calls must not overlap. After a failure within a stream, only `close` is left. */
-export class Session {
-  readonly #channel: Channel<protocol.Reply, protocol.Request>;
+export class SshSession {
+  readonly #channel: SshChannel<protocol.SshReply, protocol.SshRequest>;
   readonly #stopPings: Cancel;
   #isUploading = false;
   #isExtended: boolean | undefined;
 
   constructor(
     private readonly address: SshAddress,
-    private readonly connection: Connection,
+    private readonly connection: SshConnection,
     private readonly options: SessionOptions,
   ) {
-    this.#channel = new Channel(connection.input, connection.output, protocol.replySchema, options.clock);
+    this.#channel = new SshChannel(connection.input, connection.output, protocol.replySchema, options.clock);
     this.#stopPings = repeatEvery(options.clock, PING_MS, () => this.#channel.offer({ kind: 'ping' }));
   }
 
@@ -53,12 +53,12 @@ export class Session {
   }
 
   /** Sends the greeting, and returns the other end's answer. It comes first, and may be repeated. */
-  hello(): Promise<protocol.Hello> {
+  hello(): Promise<protocol.SshHello> {
     const { pool, path } = this.address;
     return this.#ask({ kind: 'hello', version: protocol.PROTOCOL_VERSION, pool, path }, protocol.helloSchema);
   }
 
-  async incoming(request: Receive, accounts: Buffer | undefined): Promise<Incoming<protocol.Published>> {
+  async incoming(request: Receive, accounts: Buffer | undefined): Promise<IncomingTransfer<protocol.Published>> {
     const { position, takesShares } = await this.#ask({ kind: 'receive', ...request }, protocol.readySchema);
     const writer = new StreamWriter();
     this.#isUploading = true;
@@ -86,7 +86,7 @@ export class Session {
     path: readonly string[],
     accounts: boolean,
     included?: Included,
-  ): Promise<Outgoing & protocol.Opened & { readonly accounts: Buffer | undefined }> {
+  ): Promise<OutgoingTransfer & protocol.SshOpened & { readonly accounts: Buffer | undefined }> {
     const { transfer, ...more } = await this.#ask(
       { kind: 'open', state, path, accounts, included },
       protocol.openedSchema,
@@ -99,7 +99,7 @@ export class Session {
       );
     }
     const reader = new StreamReader({ next: async () => ({ value: await this.#download() }) });
-    const start = (from: Position, takesShares: boolean): Promise<void> =>
+    const start = (from: ChangePosition, takesShares: boolean): Promise<void> =>
       this.#channel.send({ kind: 'send', from, takesShares });
     return {
       transfer,
@@ -156,7 +156,7 @@ export class Session {
     return piece;
   }
 
-  async #ask<T>(request: protocol.Request, schema: v.GenericSchema<unknown, T>): Promise<T> {
+  async #ask<T>(request: protocol.SshRequest, schema: v.GenericSchema<unknown, T>): Promise<T> {
     await this.#channel.send(request);
     return this.#answer(schema);
   }

@@ -8,7 +8,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../../base/errors.js';
 import { BytePipe } from '../transfer/byte-pipe.js';
 import type { SshAddress } from './address.js';
-import type { Connection } from './channel.js';
+import type { SshConnection } from './channel.js';
 
 /**
  * A daemon has nobody to ask, and must notice a dead link. A terminal would alter the bytes, and a master process would
@@ -54,7 +54,7 @@ export function sshArguments({ user, host, port, pool }: SshAddress): string[] {
  * Gives a failure of ssh its code. That takes the text of the error output, because the status is ambiguous: ssh exits
  * with 255 if it cannot log in, but also if the link breaks or the other machine's command is killed.
  */
-export function failureOf(
+export function classifySshFailure(
   { user, host, port }: SshAddress,
   status: number | string,
   errors: string,
@@ -99,7 +99,7 @@ function lowerPriority(pid: number | undefined): void {
 }
 
 /** If ssh fails, the connection's input ends with the cause. @param signal kills ssh @throws OperatingError */
-export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal): Connection {
+export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal): SshConnection {
   signal.throwIfAborted();
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => INHERITED.includes(name)));
   const input = new BytePipe();
@@ -141,7 +141,7 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
   }
 
   void Promise.all([ended, filled]).then(([end]) =>
-    input.end(end instanceof OperatingError ? end : failureOf(address, end, errors, hasAnswered)),
+    input.end(end instanceof OperatingError ? end : classifySshFailure(address, end, errors, hasAnswered)),
   );
   const close = async (): Promise<void> => {
     output.end();

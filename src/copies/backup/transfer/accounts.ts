@@ -139,7 +139,7 @@ export function exportAccounts(accounts: AccountView, managed: ExportedEntries =
 }
 
 /** Returns the record of `ostraka apply` in an export. Earlier releases ignore it. @throws OperatingError EBADMSG */
-export function managedEntriesIn(bytes: Buffer): ExportedEntries {
+export function parseManagedEntries(bytes: Buffer): ExportedEntries {
   const schema = v.pipe(v.string(), v.parseJson(), v.object({ managed: v.optional(exportedEntriesSchema, []) }));
   const parsed = v.safeParse(schema, bytes.toString());
   return parsed.success ? parsed.output.managed : refuse('EBADMSG', 'the accounts in the copy cannot be read');

@@ -123,14 +123,14 @@ export class BytePipe {
     while (sink.writable) {
       const next = await this.next().catch(ignoreFailure);
       if (next === undefined || next.done === true) break;
-      await writeAll(sink, [next.value, ...this.take(PIPE_BYTES / 2)]).catch(ignoreFailure);
+      await writeToStream(sink, [next.value, ...this.take(PIPE_BYTES / 2)]).catch(ignoreFailure);
     }
     sink.end();
   }
 }
 
 /** Resolves when the stream has passed the pieces on. @throws OperatingError */
-export function writeAll(sink: Writable, pieces: readonly Buffer[]): Promise<void> {
+export function writeToStream(sink: Writable, pieces: readonly Buffer[]): Promise<void> {
   return new Promise((resolve, reject) => {
     sink.cork();
     for (const piece of pieces.slice(0, -1)) sink.write(piece);

@@ -1,7 +1,7 @@
 /** Moves the changes of a transfer from its sending end to its receiving end, and limits the rate of a transfer. */
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../../base/errors.js';
-import type { Incoming, Outgoing } from '../../../engine/namespace/api/mirrors.js';
+import type { IncomingTransfer, OutgoingTransfer } from '../../../engine/namespace/api/mirrors.js';
 import { type Change, isContent } from '../../../engine/namespace/api/tree-changes.js';
 
 /** Measuring reads all metadata a second time, so a transfer that ends within this time goes without an estimate. */
@@ -9,19 +9,19 @@ const MEASURE_AFTER_MS = 1000;
 /** After a pause, a transfer may make up for this much of the time that it has not used. */
 const BURST_MS = 200;
 
-export type Step = 'connecting' | 'sending' | 'receiving' | 'publishing' | 'expiring' | 'checking';
+export type TransferPhase = 'connecting' | 'sending' | 'receiving' | 'publishing' | 'expiring' | 'checking';
 
 /** A number of structure changes, and of bytes of data. */
-export interface Amount {
+export interface TransferAmount {
   readonly count: number;
   readonly bytes: number;
 }
 
 /** Is told how a transfer advances. */
 export interface Gauge {
-  begin(step: Step): void;
-  expect(total: Amount): void;
-  advance(done: Amount): void;
+  begin(step: TransferPhase): void;
+  expect(total: TransferAmount): void;
+  advance(done: TransferAmount): void;
   /** Takes the place of `expect` and `advance`, with a number from 0 to 1. */
   reach(fraction: number): void;
 }
@@ -35,7 +35,7 @@ export interface Watch {
   readonly measureAfterMs?: number | undefined;
 }
 
-function amountOf(changes: readonly Change[]): Amount {
+function amountOf(changes: readonly Change[]): TransferAmount {
   let count = 0;
   let bytes = 0;
   for (const change of changes) {
@@ -47,8 +47,12 @@ function amountOf(changes: readonly Change[]): Amount {
 
 /** Gives each batch to `take`, and measures the whole transfer meanwhile. */
 export async function readChanges(
-  outgoing: Outgoing,
-  { position: from, copiesData, takesShares }: Pick<Incoming<unknown>, 'position' | 'copiesData' | 'takesShares'>,
+  outgoing: OutgoingTransfer,
+  {
+    position: from,
+    copiesData,
+    takesShares,
+  }: Pick<IncomingTransfer<unknown>, 'position' | 'copiesData' | 'takesShares'>,
   { clock, gauge, signal, measureAfterMs = MEASURE_AFTER_MS }: Watch,
   take: (changes: readonly Change[]) => Promise<void> | void,
 ): Promise<void> {
@@ -74,9 +78,9 @@ export async function readChanges(
 
 /** Completes a transfer, or leaves it ready to be resumed. It closes `incoming` in either case. */
 export async function pump<Result>(
-  outgoing: Outgoing,
-  incoming: Incoming<Result>,
-  step: Step,
+  outgoing: OutgoingTransfer,
+  incoming: IncomingTransfer<Result>,
+  step: TransferPhase,
   watch: Watch,
 ): Promise<Result> {
   const { gauge, signal } = watch;
@@ -97,7 +101,7 @@ export const cancelled = (why: string): OperatingError => new OperatingError('EC
 export type Throttle = (bytes: number) => Promise<void>;
 
 /** The throttle rejects when `signal` aborts. Several callers share the rate. */
-export function throttleTo(bytesPerSecond: number, clock: Clock, signal: AbortSignal): Throttle {
+export function createThrottle(bytesPerSecond: number, clock: Clock, signal: AbortSignal): Throttle {
   let freeMs = clock.monotonicMs();
   return async (bytes) => {
     freeMs = Math.max(freeMs, clock.monotonicMs() - BURST_MS) + (bytes * 1000) / bytesPerSecond;

@@ -12,7 +12,7 @@ export interface RetryOptions {
 }
 
 /** One series of failures. */
-export class Retries {
+export class RetrySeries {
   #sinceMs: number | undefined;
   #failures = 0;
 

@@ -29,7 +29,7 @@ const READ_BYTES = [16 * MiB, 128 * KiB, 4 * KiB];
 const PROBES_MAX = 16;
 
 /** Whether the medium or the file system is damaged at this place. */
-export const isUnreadable = (thrown: unknown): boolean =>
+export const isMediumError = (thrown: unknown): boolean =>
   (['EIO', 'EBADMSG', 'ENODATA'] as const).some((code) => isErrno(thrown, code));
 
 export class HeldDirectory {
@@ -155,7 +155,7 @@ export class HeldDirectory {
           try {
             pieces.push(await this.call<Buffer>('read', path, (io) => io.read(file, at, next - at)));
           } catch (thrown) {
-            if (!isUnreadable(thrown)) throw thrown;
+            if (!isMediumError(thrown)) throw thrown;
             await this.checkReadable();
             await readRange(at, next, finer);
           }
@@ -201,7 +201,7 @@ export class HeldDirectory {
       }
     }
     this.#throwIfEnded();
-    if (failures.some(isUnreadable)) throw this.#gone('cannot be read, and may have been unplugged');
+    if (failures.some(isMediumError)) throw this.#gone('cannot be read, and may have been unplugged');
   }
 
   /** Ends the running calls at once. */

@@ -9,7 +9,7 @@ import { IdentityCache } from './identity-cache.js';
 import { LOCK_FILE, openNativeDirectory, type NativeDirectory, type NativeDirectoryOptions } from './native-disk.js';
 
 /** Reads the disk's id from its superblock. Rejects if the superblock is missing or unreadable. */
-export type Identify = (directory: NativeDirectory) => Promise<Uuid>;
+export type IdentifyDirectory = (directory: NativeDirectory) => Promise<Uuid>;
 
 /** A native directory that this process has identified and locked. */
 class NativeDisk implements Disk {
@@ -19,7 +19,7 @@ class NativeDisk implements Disk {
   constructor(
     readonly native: NativeDirectory,
     readonly id: Uuid,
-    private readonly identify: Identify,
+    private readonly identify: IdentifyDirectory,
     private readonly identityFile: string | undefined,
   ) {
     this.health = native.health;
@@ -132,7 +132,11 @@ export interface NativeDiskOptions extends NativeDirectoryOptions {
  * @param identify reads and checks the superblock. `probe` calls it again.
  * @throws OperatingError from `identify`, or EBUSY if another process owns the disk.
  */
-export async function openNativeDisk(path: string, identify: Identify, options: NativeDiskOptions = {}): Promise<Disk> {
+export async function openNativeDisk(
+  path: string,
+  identify: IdentifyDirectory,
+  options: NativeDiskOptions = {},
+): Promise<Disk> {
   const directory = await openNativeDirectory(path, options);
   try {
     const id = await identify(directory);

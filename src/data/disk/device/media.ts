@@ -10,14 +10,14 @@ import type { Disk, DiskFile } from './disk.js';
 const DAMAGE: ReadonlySet<ErrnoName> = new Set(['EIO', 'EBADMSG', 'ENODATA', 'ENOENT']);
 
 /** Returns the message of an error that means that a file is damaged. @throws any other error */
-export function damageOf(thrown: unknown): string {
+export function describeDamage(thrown: unknown): string {
   const error = asOperatingError(thrown);
   if (!DAMAGE.has(error.code)) throw error;
   return error.message;
 }
 
 /** The result of verifying a small file on a disk, with a function that repairs the file. */
-export interface Inspection {
+export interface FileInspection {
   readonly damage: string | undefined;
   readonly rewrite: () => Promise<void>;
 }

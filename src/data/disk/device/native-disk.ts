@@ -13,7 +13,7 @@ import { describeProcess } from '../../../base/describe-process.js';
 import { isDescriptorShortage, retryOnShortage } from '../../../base/async/descriptors.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
-import { noTraffic, type Traffic, type Transfers } from '../../../base/data/traffic.js';
+import { noTraffic, type Traffic, type TrafficCounters } from '../../../base/data/traffic.js';
 import {
   nativeIo,
   type DiskHandle,
@@ -43,7 +43,7 @@ type HealthCounter = keyof DiskHealth;
 function readTraffic(io: NativeIo, disk: DiskHandle): Traffic {
   const figures = new Float64Array(9);
   io.traffic(disk, new Uint8Array(figures.buffer));
-  const row = (at: number): Transfers => ({
+  const row = (at: number): TrafficCounters => ({
     operations: figures[at] ?? 0,
     bytes: figures[at + 1] ?? 0,
     ms: (figures[at + 2] ?? 0) / 1e6,

@@ -12,14 +12,14 @@ import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
 import {
-  type Comparison,
+  type ShardComparison,
   type DigestRequest,
   type Hedging,
   type Remade,
   type ScannedRange,
   type ShardFailure,
   type ShardRecord,
-  type StoreWatch,
+  type StripeStoreObserver,
   type StripeGeometry,
   type StripeIo,
   TooFewShards,
@@ -161,7 +161,7 @@ function together(first: readonly ShardFailure[], second: readonly ShardFailure[
 const tested = new Set<number>();
 
 /** Tests a code before its first use. @throws OperatingError ENOTSUP: ISA-L computes wrong results on this machine */
-export function checkCode(k: number, m: number): void {
+export function checkNativeCode(k: number, m: number): void {
   const code = k * BLOB_SHARDS_MAX + m;
   if (tested.has(code)) return;
   const failure = nativeIo().checkCodec(k, m);
@@ -187,19 +187,19 @@ export class NativeStripeIo implements StripeIo {
   constructor(code = '4+2') {
     const [k = 0, m = 0] = code.split('+').map(Number);
     // A definition with an impossible code is harmless: the superblocks decide which code is used.
-    if (k >= 1 && k + m <= BLOB_SHARDS_MAX) checkCode(k, m);
+    if (k >= 1 && k + m <= BLOB_SHARDS_MAX) checkNativeCode(k, m);
   }
 
   async store(
     geometry: StripeGeometry,
     data: Uint8Array,
     records: readonly ShardRecord[],
-    watch?: StoreWatch,
+    watch?: StripeStoreObserver,
     streamed = false,
     digests?: DigestRequest,
   ): Promise<ShardFailure[]> {
     const { k, m, shardBytes } = geometry;
-    checkCode(k, m);
+    checkNativeCode(k, m);
     const packed = pack(records, true);
     if (packed.records.length === 0 && digests === undefined) return packed.failures;
     lastToken++;
@@ -237,7 +237,7 @@ export class NativeStripeIo implements StripeIo {
     direct: boolean,
   ): Promise<ShardFailure[]> {
     const { k, m, shardBytes } = geometry;
-    checkCode(k, m);
+    checkNativeCode(k, m);
     const packed = pack(records, false);
     lastToken++;
     const token = lastToken;
@@ -266,7 +266,7 @@ export class NativeStripeIo implements StripeIo {
     const read = pack(sources, false);
     const written = pack(targets, true);
     const { k, m, shardBytes } = geometry;
-    checkCode(k, m);
+    checkNativeCode(k, m);
     const statuses = await this.#io.remake(
       k,
       m,
@@ -305,9 +305,9 @@ export class NativeStripeIo implements StripeIo {
     geometry: StripeGeometry,
     records: readonly ShardRecord[],
     seeds: readonly number[],
-  ): Promise<Comparison | undefined> {
+  ): Promise<ShardComparison | undefined> {
     const { k, m, shardBytes } = geometry;
-    checkCode(k, m);
+    checkNativeCode(k, m);
     const packed = pack(records, false);
     const results = await this.#io.compare(k, m, shardBytes, packed.table, packed.prefixes, packSeeds(seeds));
     const count = packed.records.length;

@@ -101,7 +101,7 @@ export interface ComparedShard {
 }
 
 /** The result of comparing a blob's shards with what k of them yield. */
-export interface Comparison {
+export interface ShardComparison {
   /** The good records, in the order given. The first k were the sources. */
   readonly shards: readonly ComparedShard[];
   /**
@@ -140,7 +140,7 @@ export interface StoreUnderWay {
 }
 
 /** A store calls this at its start, and calls the returned function at its end. */
-export type StoreWatch = (store: StoreUnderWay) => () => void;
+export type StripeStoreObserver = (store: StoreUnderWay) => () => void;
 
 export interface StripeIo {
   /**
@@ -154,7 +154,7 @@ export interface StripeIo {
     geometry: StripeGeometry,
     data: Uint8Array,
     records: readonly ShardRecord[],
-    watch?: StoreWatch,
+    watch?: StripeStoreObserver,
     streamed?: boolean,
     digests?: DigestRequest,
   ): Promise<ShardFailure[]>;
@@ -196,7 +196,7 @@ export interface StripeIo {
     geometry: StripeGeometry,
     records: readonly ShardRecord[],
     seeds: readonly number[],
-  ): Promise<Comparison | undefined>;
+  ): Promise<ShardComparison | undefined>;
 }
 
 /** The table of frame CRCs in a record's header. */

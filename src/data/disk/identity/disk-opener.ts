@@ -15,7 +15,7 @@ export interface OpenDirectory extends SuperblockDirectory {
 }
 
 /** Reads a disk's id, and rejects if it is not the expected disk. */
-export type Identify = (directory: SuperblockDirectory) => Promise<Uuid>;
+export type IdentifyDisk = (directory: SuperblockDirectory) => Promise<Uuid>;
 
 export interface DiskOpener {
   /** Opens a directory without writing or locking anything. Rejects with errors such as ENOENT, ENOTDIR or EACCES. */
@@ -25,7 +25,7 @@ export interface DiskOpener {
    * `identify` again.
    * @param forReading also accepts a disk whose file system is read-only
    */
-  openDisk(path: string, identify: Identify, forReading: boolean): Promise<Disk>;
+  openDisk(path: string, identify: IdentifyDisk, forReading: boolean): Promise<Disk>;
 }
 
 /** Whether a disk's `directory` is the address of a store, such as s3://BUCKET/PREFIX, and not a path. */

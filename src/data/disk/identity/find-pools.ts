@@ -5,17 +5,17 @@
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import type { DiskNumber, Uuid } from '../../../base/data/ids.js';
 import { forEachBounded, withDirectory, type DiskOpener } from './disk-opener.js';
-import { compareMemberships, type Member, type Membership } from './membership.js';
+import { compareMemberships, type PoolMember, type Membership } from './membership.js';
 import { readSuperblock } from './superblock-file.js';
-import type { PoolSettings, Superblock } from './superblock.js';
+import type { PermanentSettings, Superblock } from './superblock.js';
 
 export interface FoundPool {
   /** The newest membership on any of the disks, updated with the directories in which members were found. */
   readonly membership: Membership;
-  readonly settings: PoolSettings;
+  readonly settings: PermanentSettings;
   /** Where members were found. */
   readonly found: ReadonlyMap<DiskNumber, string>;
-  readonly missing: readonly Member[];
+  readonly missing: readonly PoolMember[];
   /** The superblocks of all its directories, including duplicates and former members. */
   readonly superblocks: readonly Superblock[];
 }

@@ -17,7 +17,7 @@ import {
   readSuperblock,
 } from './superblock-file.js';
 import { markUnfinished } from './unfinished.js';
-import { SUPERBLOCK_FILE, type PoolSettings, type Superblock } from './superblock.js';
+import { SUPERBLOCK_FILE, type PermanentSettings, type Superblock } from './superblock.js';
 
 export interface InitialiseOptions {
   readonly opener: DiskOpener;
@@ -26,7 +26,7 @@ export interface InitialiseOptions {
    * `lost+found`.
    */
   readonly membership: Membership;
-  readonly settings: PoolSettings;
+  readonly settings: PermanentSettings;
   /** ISO 8601, UTC. */
   readonly created: string;
   /** Given for an encrypted pool. */

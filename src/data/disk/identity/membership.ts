@@ -16,7 +16,7 @@ export type MemberRole = 'data' | 'witness';
  */
 export type MemberState = 'active' | 'draining' | 'failed';
 
-export interface Member {
+export interface PoolMember {
   /** Assigned when the disk joins, and never reused. */
   readonly number: DiskNumber;
   readonly id: Uuid;
@@ -43,7 +43,7 @@ export interface Membership {
   readonly lastNumber: DiskNumber;
   /** Set while a recovery creates new voters. Their index is not valid until the recovery finishes. */
   readonly recovering?: true | undefined;
-  readonly members: readonly Member[];
+  readonly members: readonly PoolMember[];
 }
 
 type Stamp = Pick<Membership, 'epoch' | 'version'>;

@@ -10,7 +10,7 @@ import type { KeySlotList } from '../../../base/crypto/key-slot-format.js';
 import { allSettled, ignoreFailure, OperatingError } from '../../../base/errors.js';
 import type { Disk, DiskFile } from '../device/disk.js';
 import { checkFeatures, ENCRYPTION_FEATURE, STORES_FEATURE } from './features.js';
-import { damageOf, withFile, type Inspection } from '../device/media.js';
+import { describeDamage, withFile, type FileInspection } from '../device/media.js';
 import { isNewer, type Membership } from './membership.js';
 import { RESERVE_FILE } from '../device/reserve-file.js';
 import {
@@ -254,7 +254,7 @@ export async function writeKeySlots(directory: SuperblockDirectory, keySlots: Ke
  * readable at that time, or else the last intact one that this call saw, which may have come from the page cache.
  * @throws OperatingError if the disk cannot be reached.
  */
-export async function inspectSuperblock(directory: SuperblockDirectory): Promise<Inspection> {
+export async function inspectSuperblock(directory: SuperblockDirectory): Promise<FileInspection> {
   let intact = await readFound(directory).catch(ignoreFailure);
   const faults: string[] = [];
   await withFile(directory, SUPERBLOCK_FILE, async (file) => {
@@ -263,7 +263,7 @@ export async function inspectSuperblock(directory: SuperblockDirectory): Promise
     for (const [index, offset] of SLOT_OFFSETS.entries()) {
       const slot = await readSlot(file, offset).catch((error: unknown): Slot => ({
         state: 'damaged',
-        why: damageOf(error),
+        why: describeDamage(error),
       }));
       if (slot.state !== 'good') {
         faults.push(`slot ${index + 1}: ${slot.state === 'damaged' ? slot.why : `it is ${slot.state}`}`);
@@ -298,7 +298,7 @@ async function changeSuperblock(
     await before;
     const { superblock, sequence } = await readFound(directory).catch((error: unknown) => {
       if (fallback === undefined) throw error;
-      damageOf(error);
+      describeDamage(error);
       return fallback;
     });
     const next = change(superblock);

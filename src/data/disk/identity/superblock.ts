@@ -37,14 +37,14 @@ const BODY_BYTES_MAX = SLOT_BYTES - SLOT_HEADER_BYTES;
 const CHECKED_HEADER_BYTES = 24;
 
 /** The settings, other than the erasure code, that `init` fixes permanently. */
-export type PoolSettings = Readonly<Record<string, string | number | boolean>>;
+export type PermanentSettings = Readonly<Record<string, string | number | boolean>>;
 
 export interface Superblock {
   readonly diskId: Uuid;
   readonly diskNumber: DiskNumber;
   /** When the disk joined the pool, ISO 8601, UTC. */
   readonly created: string;
-  readonly settings: PoolSettings;
+  readonly settings: PermanentSettings;
   readonly membership: Membership;
   /** The features that a program must understand to open the pool (features.ts). Omitted if there are none. */
   readonly features?: readonly string[] | undefined;
@@ -52,7 +52,7 @@ export interface Superblock {
   readonly keySlots?: KeySlotList | undefined;
 }
 
-export function isEncrypted({ features, keySlots }: Superblock): boolean {
+export function isEncryptedPool({ features, keySlots }: Superblock): boolean {
   return keySlots !== undefined || features?.includes(ENCRYPTION_FEATURE) === true;
 }
 

@@ -2,7 +2,7 @@
 import { assert } from '../../../base/assert.js';
 
 /** The smallest number of voters that is more than half. */
-export function majorityOf(voterCount: number): number {
+export function majorityCount(voterCount: number): number {
   assert(voterCount >= 1, 'a pool has a voter');
   return Math.floor(voterCount / 2) + 1;
 }
@@ -11,8 +11,8 @@ export function majorityOf(voterCount: number): number {
  * The number of voters that must sync an entry: a majority, and at least m + 1 so that the entry survives the loss of
  * any m voters (I7). If there are fewer voters than that, all must sync it.
  */
-export function acknowledgementsFor(voterCount: number, m: number): number {
-  return Math.min(voterCount, Math.max(majorityOf(voterCount), m + 1));
+export function acknowledgementsNeeded(voterCount: number, m: number): number {
+  return Math.min(voterCount, Math.max(majorityCount(voterCount), m + 1));
 }
 
 /** The directory of a voter's durable replica. */

@@ -8,7 +8,7 @@ import type { Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { newUuid, type Uuid } from '../../../base/data/ids.js';
 import { STORE_INLINE_BYTES_MAX, STORE_PART_BYTES } from '../limits.js';
-import { partKey, runsOf, type Extent, type FileEntry } from './catalog-format.js';
+import { catalogPartKey, listExtentRuns, type CatalogExtent, type CatalogFileEntry } from './catalog-format.js';
 import type { Catalog } from './catalog.js';
 import { ObjectFile, type Opening } from './object-file.js';
 
@@ -29,11 +29,11 @@ export class CatalogFile extends ObjectFile {
   readonly #id: Uuid;
   /** Orders the calls that use the draft. Callers await each before the next. */
   readonly #mutex = new Mutex();
-  #extents: Extent[];
+  #extents: CatalogExtent[];
   #draft: Draft | undefined;
   #changed = false;
 
-  constructor(opening: Opening, catalog: Catalog, random: Random, { id, extents }: FileEntry) {
+  constructor(opening: Opening, catalog: Catalog, random: Random, { id, extents }: CatalogFileEntry) {
     super(opening);
     this.#catalog = catalog;
     this.#random = random;
@@ -43,7 +43,7 @@ export class CatalogFile extends ObjectFile {
   }
 
   runs(): string[] {
-    return [...runsOf(this.#extents), ...(this.#draft ? [this.#draft.run] : [])];
+    return [...listExtentRuns(this.#extents), ...(this.#draft ? [this.#draft.run] : [])];
   }
 
   async write(offset: number, buffers: readonly Uint8Array[]): Promise<void> {
@@ -79,13 +79,13 @@ export class CatalogFile extends ObjectFile {
   }
 
   /** Reads from `within` an extent: at least one byte, and at most `bytes`. */
-  async #piece(extent: Extent, within: number, bytes: number): Promise<Buffer> {
+  async #piece(extent: CatalogExtent, within: number, bytes: number): Promise<Buffer> {
     let piece: Buffer | undefined;
     if ('base64' in extent) {
       piece = Buffer.from(extent.base64, 'base64').subarray(within, within + bytes);
     } else {
       const offset = within % extent.partBytes;
-      const key = partKey(extent.run, Math.floor(within / extent.partBytes));
+      const key = catalogPartKey(extent.run, Math.floor(within / extent.partBytes));
       piece = await this.store.read(key, { offset, bytes: Math.min(bytes, extent.partBytes - offset) });
     }
     if (piece === undefined || piece.length === 0) throw this.store.error('ENODATA', this.path, 'has lost a part');
@@ -145,7 +145,10 @@ export class CatalogFile extends ObjectFile {
   }
 
   async #storePart(draft: Draft): Promise<void> {
-    await this.store.create(partKey(draft.run, draft.storedBytes / STORE_PART_BYTES), Buffer.concat(draft.pieces));
+    await this.store.create(
+      catalogPartKey(draft.run, draft.storedBytes / STORE_PART_BYTES),
+      Buffer.concat(draft.pieces),
+    );
     draft.storedBytes = draft.bytes;
     draft.pieces = [];
   }

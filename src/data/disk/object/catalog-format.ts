@@ -25,11 +25,11 @@ const bodySchema = v.object({
  * A range of a file. Its bytes are in the catalog or in a run of numbered parts. A later extent overrides an earlier
  * one.
  */
-export type Extent = v.InferOutput<typeof extentSchema>;
-export type Contents = v.InferOutput<typeof bodySchema>;
-export type FileEntry = Contents['files'][number];
+export type CatalogExtent = v.InferOutput<typeof extentSchema>;
+export type CatalogContents = v.InferOutput<typeof bodySchema>;
+export type CatalogFileEntry = CatalogContents['files'][number];
 
-export const NO_CONTENTS: Contents = { directories: [], files: [] };
+export const NO_CONTENTS: CatalogContents = { directories: [], files: [] };
 
 /** The fields of a catalog's key. Keys sort by generation and then by sequence. */
 export interface CatalogName {
@@ -50,21 +50,21 @@ export function parseCatalogKey(key: string): CatalogName | undefined {
   return match ? { generation: Number(match[1]), sequence: Number(match[2]), writer: match[3] ?? '' } : undefined;
 }
 
-export function partKey(run: string, part: number): string {
+export function catalogPartKey(run: string, part: number): string {
   return `${PARTS_PREFIX}${run}/${digits(part)}`;
 }
 
-export function runsOf(extents: readonly Extent[]): string[] {
+export function listExtentRuns(extents: readonly CatalogExtent[]): string[] {
   return extents.flatMap((extent) => ('run' in extent ? extent.run : []));
 }
 
 /** The checksum covers the key, so that an older catalog cannot pass for a newer one. */
-export function encodeCatalog(key: string, contents: Contents): Buffer {
+export function encodeCatalog(key: string, contents: CatalogContents): Buffer {
   const body = Buffer.from(JSON.stringify(contents));
   return Buffer.concat([MAGIC, Buffer.of(VERSION), checksum(Buffer.from(key), body), body]);
 }
 
-export function decodeCatalog(key: string, object: Buffer): Contents | 'damaged' | 'newer' {
+export function decodeCatalog(key: string, object: Buffer): CatalogContents | 'damaged' | 'newer' {
   const body = object.subarray(BODY_OFFSET);
   if (!object.subarray(0, MAGIC.length).equals(MAGIC)) return 'damaged';
   if (!object.subarray(MAGIC.length + 1, BODY_OFFSET).equals(checksum(Buffer.from(key), body))) return 'damaged';

@@ -20,13 +20,13 @@ import {
   NO_CONTENTS,
   parseCatalogKey,
 } from './catalog-format.js';
-import { PARTS_PREFIX, runsOf, type CatalogName, type Contents } from './catalog-format.js';
-import type { Store } from './store.js';
+import { PARTS_PREFIX, listExtentRuns, type CatalogName, type CatalogContents } from './catalog-format.js';
+import type { ObjectDiskStore } from './store.js';
 
 /** How often a reader lists again because a writer has replaced the catalog in the meantime. */
 const LOAD_TRIES_MAX = 5;
 
-const allRuns = ({ files }: Contents): string[] => files.flatMap(({ extents }) => runsOf(extents));
+const allRuns = ({ files }: CatalogContents): string[] => files.flatMap(({ extents }) => listExtentRuns(extents));
 
 export class Catalog {
   /** What the last call saw. */
@@ -37,7 +37,7 @@ export class Catalog {
   owned = false;
   /** The open files. The parts that they read or write are not deleted. */
   readonly users = new Set<{ runs(): readonly string[]; publish(): Promise<void>; readonly path: string }>();
-  readonly #store: Store;
+  readonly #store: ObjectDiskStore;
   /** The callers are a few background tasks. */
   readonly #mutex = new Mutex();
   readonly #random: Random;
@@ -47,21 +47,21 @@ export class Catalog {
   #keys: string[] = [];
   #swept = false;
 
-  constructor(store: Store, random: Random) {
+  constructor(store: ObjectDiskStore, random: Random) {
     this.#store = store;
     this.#random = random;
     this.#sent = { generation: 0, sequence: 0, writer: newUuid(random).slice(0, 16) };
   }
 
   /** Reads the catalog in force. This takes one request if it has not changed. */
-  load(): Promise<Contents> {
+  load(): Promise<CatalogContents> {
     return this.#mutex.enqueue(() => this.#load());
   }
 
   /**
    * Makes a change durable. If this fails, the change may still take effect, but only until the next one has succeeded.
    */
-  async change(next: (contents: Contents) => Contents): Promise<void> {
+  async change(next: (contents: CatalogContents) => CatalogContents): Promise<void> {
     const unused = await this.#mutex.enqueue(async () => {
       const before = await this.#load();
       const after = next(before);
@@ -115,7 +115,7 @@ export class Catalog {
     return keys.sort();
   }
 
-  async #load(): Promise<Contents> {
+  async #load(): Promise<CatalogContents> {
     const store = this.#store;
     for (let tries = 1; tries <= LOAD_TRIES_MAX; tries++) {
       const keys = await this.#list();
@@ -147,7 +147,7 @@ export class Catalog {
     store.checkUsable();
   }
 
-  #decode(key: string, object: Buffer): Contents {
+  #decode(key: string, object: Buffer): CatalogContents {
     const decoded = decodeCatalog(key, object);
     if (decoded === 'newer') {
       throw this.#store.error('ENOTSUP', key, 'has a newer format', 'Use a newer release of Ostraka.');
@@ -163,7 +163,7 @@ export class Catalog {
     return decoded;
   }
 
-  async #write(contents: Contents): Promise<void> {
+  async #write(contents: CatalogContents): Promise<void> {
     const { generation, writer } = this.#sent;
     const current = parseCatalogKey(this.#keys.at(-1) ?? '');
     // The first generation is the time, so that a late catalog of an erased disk cannot outrank that of the next disk
@@ -180,7 +180,7 @@ export class Catalog {
     await this.#store.delete(this.#keys.slice(0, -1)).catch(ignoreFailure);
   }
 
-  async #send(name: CatalogName, contents: Contents): Promise<void> {
+  async #send(name: CatalogName, contents: CatalogContents): Promise<void> {
     const key = catalogKey(name, newUuid(this.#random).slice(0, 16));
     this.#sent = name;
     await this.#store.create(key, encodeCatalog(key, contents));

@@ -16,7 +16,8 @@ export const isDirectoryAddress = (address: string): boolean => /^(\/|file:)/i.t
 export const isRelativePath = (text: string): boolean => /^(\.\.?(\/|$)|[^:/]+\/(?!.*:\/\/))/s.test(text);
 
 /** Whether an absolute path is the directory, or lies below it. */
-export const liesIn = (path: string, directory: string): boolean => join(path, '/').startsWith(join(directory, '/'));
+export const isInsideDirectory = (path: string, directory: string): boolean =>
+  join(path, '/').startsWith(join(directory, '/'));
 
 /** @throws OperatingError EINVAL */
 export function normaliseDirectory(text: string): string {

@@ -7,8 +7,8 @@
 import type { Clock } from '../../../base/async/clock.js';
 import { countBelow } from '../../../base/data/sorted.js';
 import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
-import { type HeldDirectory, isUnreadable } from '../device/held-directory.js';
-import type { ListedObject, ListedPage, ListOptions } from './object-client.js';
+import { type HeldDirectory, isMediumError } from '../device/held-directory.js';
+import type { ListedObject, ListedPage, StoreListOptions } from './object-client.js';
 
 const PAGE_OBJECTS = 1000;
 /** The cache is emptied when it has this many names, which take about 100 MiB. */
@@ -70,7 +70,7 @@ export class DirectoryListing {
     names.splice(at, Number(names[at] === name), ...(exists ? [name] : []));
   }
 
-  async page(options: ListOptions): Promise<ListedPage> {
+  async page(options: StoreListOptions): Promise<ListedPage> {
     const [folder, start] = split(options.prefix);
     const isFresh = options.token === undefined && (start === '' || folder === '');
     if (isFresh) this.#forget();
@@ -96,7 +96,7 @@ export class DirectoryListing {
     after = '',
     token = after,
     limit = PAGE_OBJECTS,
-  }: ListOptions): Promise<ListedPage> {
+  }: StoreListOptions): Promise<ListedPage> {
     const objects: ListedObject[] = [];
     const prefixes: string[] = [];
     for await (const found of this.#walk(...split(prefix), token, delimited)) {
@@ -142,7 +142,7 @@ export class DirectoryListing {
       const { code } = asOperatingError(thrown);
       if (code === 'EISDIR') return 'directory';
       if (code === 'ELOOP' || code === 'EINVAL') return { bytes: 0 };
-      if (code !== 'ENOENT' && !isUnreadable(thrown)) throw thrown;
+      if (code !== 'ENOENT' && !isMediumError(thrown)) throw thrown;
       await this.held.checkReadable();
       if (code !== 'ENOENT') return { bytes: 0 };
       this.#vanished++;
@@ -165,8 +165,8 @@ export class DirectoryListing {
       this.#cache.delete(folder);
       await this.held.checkReadable();
       // The packs of one run then count as missing. An empty list of all packs or records would be too large a claim.
-      const isLocal = folder.split('/').length > 2 && (isUnreadable(thrown) || isErrno(thrown, 'ENOTDIR'));
-      if (!isLocal && isUnreadable(thrown)) {
+      const isLocal = folder.split('/').length > 2 && (isMediumError(thrown) || isErrno(thrown, 'ENOTDIR'));
+      if (!isLocal && isMediumError(thrown)) {
         refuse(
           'EIO',
           `the backup's directory "${folder}" cannot be read`,

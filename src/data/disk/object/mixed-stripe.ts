@@ -11,10 +11,10 @@ import { type OperatingError, refuse } from '../../../base/errors.js';
 import { RECORD_PREFIX_BYTES } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { DiskFile } from '../device/disk.js';
-import { checkCode } from '../device/native-stripe.js';
+import { checkNativeCode } from '../device/native-stripe.js';
 import { SCAN_FIELDS, VARIED_BYTE_VALUES_MIN } from '../device/stripe.js';
 import type {
-  Comparison,
+  ShardComparison,
   DigestRequest,
   Hedging,
   Remade,
@@ -22,15 +22,15 @@ import type {
   ShardFailure,
   ShardRecord,
 } from '../device/stripe.js';
-import type { StoreWatch, StripeGeometry, StripeIo } from '../device/stripe.js';
+import type { StripeStoreObserver, StripeGeometry, StripeIo } from '../device/stripe.js';
 import { CODING_SLICE_BYTES, KEPT_HEADERS_MAX } from '../limits.js';
 import { type RecordBuffer, RecordBuffers } from './record-buffers.js';
 import {
   fillHeader,
   HEADER_BYTES,
   headerDigest,
-  headerOf,
-  type Pause,
+  buildShardHeader,
+  type YieldAfterBytes,
   type ReadMemory,
   recordError,
   RecordReader,
@@ -91,7 +91,7 @@ export class MixedStripeIo implements StripeIo {
     geometry: StripeGeometry,
     data: Uint8Array,
     records: readonly ShardRecord[],
-    watch?: StoreWatch,
+    watch?: StripeStoreObserver,
     streamed?: boolean,
     digests?: DigestRequest,
   ): Promise<ShardFailure[]> {
@@ -132,7 +132,7 @@ export class MixedStripeIo implements StripeIo {
     out: Uint8Array,
     hedging?: Hedging,
   ): Promise<ShardFailure[]> {
-    checkCode(geometry.k, geometry.m);
+    checkNativeCode(geometry.k, geometry.m);
     return new StripeFetch(geometry, records, offset, out, this.#memory).run(this.#pauses(), hedging);
   }
 
@@ -180,7 +180,7 @@ export class MixedStripeIo implements StripeIo {
           same(header.subarray(SCAN_FIELDS.identity, SCAN_FIELDS.identity + SCAN_FIELDS.identityBytes), identity) &&
           header.readBigUInt64LE(SCAN_FIELDS.offset) === BigInt(offset + at);
         if (!here || shardBytes === 0 || shard.length !== shardBytes) break;
-        if (!headerOf(prefix, header.readUInt32LE(SCAN_FIELDS.seed), shard).equals(header)) break;
+        if (!buildShardHeader(prefix, header.readUInt32LE(SCAN_FIELDS.seed), shard).equals(header)) break;
         prefixes.push(prefix);
         digests.push(headerDigest(header, shardBytes));
         at += shardBytes;
@@ -209,7 +209,7 @@ export class MixedStripeIo implements StripeIo {
     geometry: StripeGeometry,
     records: readonly ShardRecord[],
     seeds: readonly number[],
-  ): Promise<Comparison | undefined> {
+  ): Promise<ShardComparison | undefined> {
     if (!records.some(onStore)) return this.#native.compare(geometry, records, seeds);
     const { k, shardBytes } = geometry;
     const read = await Promise.all(
@@ -238,7 +238,7 @@ export class MixedStripeIo implements StripeIo {
 
   /** Each wanted shard is copied or computed from `sources`. */
   async #compute({ k, m, shardBytes }: StripeGeometry, sources: Shards, wanted: readonly number[]): Promise<Contents> {
-    checkCode(k, m);
+    checkNativeCode(k, m);
     const { buffers } = this.#memory;
     const contents = new Map([...new Set(wanted)].map((shard) => [shard, buffers.take(HEADER_BYTES + shardBytes)]));
     const targets = sources.map((_, shard) => contents.get(shard)?.bytes.subarray(HEADER_BYTES));
@@ -263,7 +263,11 @@ export class MixedStripeIo implements StripeIo {
     return finished;
   }
 
-  async #write(finished: readonly FinishedRecord[], contents: Contents, watch?: StoreWatch): Promise<ShardFailure[]> {
+  async #write(
+    finished: readonly FinishedRecord[],
+    contents: Contents,
+    watch?: StripeStoreObserver,
+  ): Promise<ShardFailure[]> {
     const late = new Map<number, () => void>();
     const writes = finished.map(async ({ record, content }) => {
       const { shard } = record;
@@ -291,7 +295,7 @@ export class MixedStripeIo implements StripeIo {
     }
   }
 
-  #pauses(): Pause {
+  #pauses(): YieldAfterBytes {
     let sinceBytes = 0;
     return (bytes) => {
       sinceBytes += bytes;

@@ -18,7 +18,7 @@ export interface ListedObject {
   readonly isArchived?: boolean | undefined;
 }
 
-export interface ListOptions {
+export interface StoreListOptions {
   readonly prefix: string;
   /** Keys that have a slash after `prefix` are reported once, in `prefixes`, up to and including that slash. */
   readonly delimited?: boolean;
@@ -30,7 +30,7 @@ export interface ListOptions {
   readonly limit?: number;
 }
 
-export interface ReadRange {
+export interface ObjectReadRange {
   readonly offset: number;
   readonly bytes: number;
   /** Memory of at least that size, which the result may use. Nothing writes to it once the read has succeeded. */
@@ -69,10 +69,10 @@ export interface ObjectClient {
    */
   create(key: string, content: readonly Uint8Array[]): Promise<void>;
   /** Reads a range, or the whole object. The result is shorter than the range only at the end of the object. */
-  read(key: string, range?: ReadRange, signal?: AbortSignal): Promise<Buffer>;
+  read(key: string, range?: ObjectReadRange, signal?: AbortSignal): Promise<Buffer>;
   /** Deletes objects. A missing one is no error. */
   delete(keys: readonly string[]): Promise<void>;
-  list(options: ListOptions): Promise<ListedPage>;
+  list(options: StoreListOptions): Promise<ListedPage>;
   /** Whether the store has just shown a sign of life, so that a late call is waiting for a busy link. */
   isAlive?(): boolean;
   /**

@@ -10,12 +10,18 @@ import type { Capacity, Disk, DiskFile, OpenMode } from '../device/disk.js';
 import type { OpenDirectory } from '../identity/disk-opener.js';
 import { STORE_FREE_BYTES, STORE_TRIAL_BYTES } from '../limits.js';
 import { CatalogFile } from './catalog-file.js';
-import { CATALOG_PREFIX, partKey, PARTS_PREFIX, type Contents, type FileEntry } from './catalog-format.js';
+import {
+  CATALOG_PREFIX,
+  catalogPartKey,
+  PARTS_PREFIX,
+  type CatalogContents,
+  type CatalogFileEntry,
+} from './catalog-format.js';
 import { Catalog } from './catalog.js';
 import type { ObjectClient } from './object-client.js';
 import { SegmentFile } from './segment-file.js';
 import { SegmentObjects, SEGMENTS } from './segment-objects.js';
-import { Store } from './store.js';
+import { ObjectDiskStore } from './store.js';
 
 /** So many names in the root show that it holds other people's objects. A bucket may have millions. */
 const ROOT_NAMES_ENOUGH = 1000;
@@ -29,7 +35,7 @@ function isSegment(path: string): boolean {
 }
 
 export class ObjectDirectory implements OpenDirectory {
-  readonly store: Store;
+  readonly store: ObjectDiskStore;
   readonly catalog: Catalog;
   readonly #segments: SegmentObjects;
   readonly #random: Random;
@@ -42,7 +48,7 @@ export class ObjectDirectory implements OpenDirectory {
     clock: Clock,
     random: Random,
   ) {
-    this.store = new Store(client, clock);
+    this.store = new ObjectDiskStore(client, clock);
     this.catalog = new Catalog(this.store, random);
     this.#segments = new SegmentObjects(this.store);
     this.#random = random;
@@ -150,7 +156,7 @@ export class ObjectDirectory implements OpenDirectory {
   async tryWriting(): Promise<void> {
     const refusal = await this.store.writeRefusal();
     if (refusal !== undefined) throw refusal;
-    const key = partKey(newUuid(this.#random), 0);
+    const key = catalogPartKey(newUuid(this.#random), 0);
     this.catalog.leftParts();
     await this.store.create(key, new Uint8Array(STORE_TRIAL_BYTES));
     this.store.delete([key]).catch(ignoreFailure);
@@ -166,17 +172,17 @@ export class ObjectDirectory implements OpenDirectory {
     return Promise.resolve();
   }
 
-  #paths({ directories, files }: Contents): string[] {
+  #paths({ directories, files }: CatalogContents): string[] {
     return [...directories, ...files.map(({ path }) => path)];
   }
 
-  #checkParent({ directories, files }: Contents, path: string): void {
+  #checkParent({ directories, files }: CatalogContents, path: string): void {
     const parent = parentOf(path);
     if (files.some((file) => file.path === parent)) throw this.store.error('ENOTDIR', parent, 'is not a directory');
     if (parent !== '' && !directories.includes(parent)) throw this.store.error('ENOENT', parent, 'does not exist');
   }
 
-  #find(contents: Contents, path: string): FileEntry {
+  #find(contents: CatalogContents, path: string): CatalogFileEntry {
     this.#checkParent(contents, path);
     const entry = contents.files.find((file) => file.path === path);
     if (entry === undefined) throw this.store.error('ENOENT', path, 'does not exist');

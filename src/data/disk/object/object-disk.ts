@@ -3,7 +3,7 @@ import type { Uuid } from '../../../base/data/ids.js';
 import { addTraffic, noTraffic, type Traffic } from '../../../base/data/traffic.js';
 import type { OperatingError } from '../../../base/errors.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from '../device/disk.js';
-import type { Identify } from '../identity/disk-opener.js';
+import type { IdentifyDisk } from '../identity/disk-opener.js';
 import type { ObjectDirectory } from './object-directory.js';
 
 export class ObjectDisk implements Disk {
@@ -12,12 +12,12 @@ export class ObjectDisk implements Disk {
   readonly health: DiskHealth;
   onFull: (() => Promise<void>) | undefined;
   readonly #opened: ObjectDirectory;
-  readonly #identify: Identify;
+  readonly #identify: IdentifyDisk;
 
   constructor(
     opened: ObjectDirectory,
     readonly id: Uuid,
-    identify: Identify,
+    identify: IdentifyDisk,
   ) {
     this.#opened = opened;
     this.#identify = identify;

@@ -3,11 +3,11 @@
  */
 import { must } from '../../../base/assert.js';
 import type { Disk, DiskFile } from '../device/disk.js';
-import type { Store } from './store.js';
+import type { ObjectDiskStore } from './store.js';
 
 /** How a file was opened. */
 export interface Opening {
-  readonly store: Store;
+  readonly store: ObjectDiskStore;
   readonly path: string;
   readonly writable: boolean;
   /** Undefined until the store has been identified as a disk. */
@@ -17,7 +17,7 @@ export interface Opening {
 export abstract class ObjectFile implements DiskFile {
   readonly path: string;
   poisoned = false;
-  protected readonly store: Store;
+  protected readonly store: ObjectDiskStore;
   readonly #opening: Opening;
 
   constructor(opening: Opening) {

@@ -17,10 +17,10 @@ export const HEADER_BYTES = SHARD_ALIGN_BYTES;
 const HEADER_CRC_OFFSET = HEADER_BYTES - 4;
 
 /** Lets the event loop run once enough bytes have been processed since it last did. */
-export type Pause = (bytes: number) => Promise<void> | undefined;
+export type YieldAfterBytes = (bytes: number) => Promise<void> | undefined;
 
 /** Returns the number of frames that this many bytes take. */
-export const framesOf = (bytes: number): number => Math.ceil(bytes / FRAME_BYTES);
+export const countFrames = (bytes: number): number => Math.ceil(bytes / FRAME_BYTES);
 
 export function recordError({ file }: ShardRecord, code: ErrnoName, why: string): OperatingError {
   const { directory } = file.disk;
@@ -35,7 +35,7 @@ export function headerDigest(header: Uint8Array, shardBytes: number): number {
 }
 
 /** Returns the header for a shard. */
-export function headerOf(prefix: Uint8Array, seed: number, shard: Uint8Array): Buffer {
+export function buildShardHeader(prefix: Uint8Array, seed: number, shard: Uint8Array): Buffer {
   const header = Buffer.alloc(HEADER_BYTES);
   header.set(prefix);
   nativeIo()
@@ -46,12 +46,12 @@ export function headerOf(prefix: Uint8Array, seed: number, shard: Uint8Array): B
 }
 
 export function shardDigest(seed: number, shard: Uint8Array): number {
-  return headerDigest(headerOf(new Uint8Array(), seed, shard), shard.length);
+  return headerDigest(buildShardHeader(new Uint8Array(), seed, shard), shard.length);
 }
 
 /** @param content room for the header, and then the shard */
 export function fillHeader({ prefix, seed }: ShardRecord, content: Buffer): void {
-  headerOf(prefix, seed, content.subarray(HEADER_BYTES)).copy(content);
+  buildShardHeader(prefix, seed, content.subarray(HEADER_BYTES)).copy(content);
 }
 
 /**
@@ -88,7 +88,7 @@ export class RecordReader {
   readonly #held: RecordBuffer[] = [];
   #running = 0;
 
-  /** @param allowsCache see `ReadRange` */
+  /** @param allowsCache see `ObjectReadRange` */
   constructor(
     readonly record: ShardRecord,
     shardBytes: number,
@@ -100,7 +100,7 @@ export class RecordReader {
 
   /** Reads the whole shard. Resolves with undefined if any of it is bad. */
   whole(): Promise<Buffer | undefined> {
-    return this.read(0, framesOf(this.#shardBytes));
+    return this.read(0, countFrames(this.#shardBytes));
   }
 
   /** Reads the frames from `first` up to `end`. Resolves with their bytes if all are good, and never rejects. */
@@ -129,7 +129,7 @@ export class RecordReader {
       return this.failure === undefined ? content : undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown, { disk: this.record.file.disk.directory });
-      for (let frame = 0; frame < framesOf(this.#shardBytes); frame++) this.#fail(error, frame);
+      for (let frame = 0; frame < countFrames(this.#shardBytes); frame++) this.#fail(error, frame);
       return undefined;
     } finally {
       this.#running--;

@@ -9,9 +9,9 @@ import { Semaphore } from '../../../base/async/semaphore.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import { STORE_READS_MAX, STORE_RECORD_BYTES_MAX } from '../limits.js';
-import type { ReadRange } from './object-client.js';
+import type { ObjectReadRange } from './object-client.js';
 import { ObjectFile, type Opening } from './object-file.js';
-import { pieceKey, type Piece, type SegmentObjects } from './segment-objects.js';
+import { segmentPieceKey, type SegmentPiece, type SegmentObjects } from './segment-objects.js';
 
 /** An object that the store has lost reads as damaged bytes, so that a walk goes on to the other records (I16). */
 const LOST_BYTE = 0xff;
@@ -20,7 +20,7 @@ const ignoreLost = ignoreCodes('EBADMSG');
 export class SegmentFile extends ObjectFile {
   readonly #objects: SegmentObjects;
   /** The last object that `size` has seen. Like a file, a segment does not shrink when that is freed. */
-  #last: Piece = { offset: 0, bytes: 0 };
+  #last: SegmentPiece = { offset: 0, bytes: 0 };
 
   constructor(opening: Opening, objects: SegmentObjects) {
     super(opening);
@@ -45,8 +45,8 @@ export class SegmentFile extends ObjectFile {
   }
 
   /** Reads a range of the object at `offset`, in one request. The result is empty if there is no such object. */
-  async readObject(offset: number, range: ReadRange): Promise<Buffer> {
-    return (await this.store.read(pieceKey(this.path, offset), range)) ?? Buffer.alloc(0);
+  async readObject(offset: number, range: ObjectReadRange): Promise<Buffer> {
+    return (await this.store.read(segmentPieceKey(this.path, offset), range)) ?? Buffer.alloc(0);
   }
 
   async read(offset: number, bytes: number): Promise<Buffer> {
@@ -62,7 +62,7 @@ export class SegmentFile extends ObjectFile {
     const out = Buffer.alloc(Math.max(0, Math.min(bytes, size - offset)));
     const end = offset + out.length;
     const requests = new Semaphore(STORE_READS_MAX);
-    const readPiece = async (piece: Piece): Promise<void> => {
+    const readPiece = async (piece: SegmentPiece): Promise<void> => {
       const from = Math.max(offset, piece.offset);
       const until = Math.min(end, endOf(piece));
       const range = { offset: from - piece.offset, bytes: until - from };
@@ -123,6 +123,6 @@ export class SegmentFile extends ObjectFile {
   }
 }
 
-function endOf(piece: Piece | undefined): number {
+function endOf(piece: SegmentPiece | undefined): number {
   return piece === undefined ? 0 : piece.offset + piece.bytes;
 }

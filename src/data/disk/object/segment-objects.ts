@@ -7,13 +7,13 @@ import { ignoreFailure } from '../../../base/errors.js';
 import type { ListedUsage } from '../device/disk.js';
 import { STORE_LISTING_MS, STORE_LISTINGS_MAX, STORE_RECORD_BYTES_MAX, STORE_RECOUNT_MS } from '../limits.js';
 import type { ListedPage } from './object-client.js';
-import type { Store } from './store.js';
+import type { ObjectDiskStore } from './store.js';
 
 /** The directory whose files are segments. It is the same as in storage/format/segment-format.ts. */
 export const SEGMENTS = 'segments';
 const OFFSET_DIGITS = 12;
 
-export interface Piece {
+export interface SegmentPiece {
   readonly offset: number;
   readonly bytes: number;
 }
@@ -21,18 +21,18 @@ export interface Piece {
 /**
  * All objects of a segment that overlap the range from `from` to `to`, in order. `to` is infinite if no others follow.
  */
-export interface Listing {
+export interface SegmentListing {
   readonly from: number;
   readonly to: number;
-  readonly pieces: readonly Piece[];
+  readonly pieces: readonly SegmentPiece[];
   readonly atMs: number;
 }
 
-export function pieceKey(path: string, offset: number): string {
+export function segmentPieceKey(path: string, offset: number): string {
   return `${path}/${String(offset).padStart(OFFSET_DIGITS, '0')}`;
 }
 
-function piecesOf(path: string, { objects }: ListedPage): Piece[] {
+function piecesOf(path: string, { objects }: ListedPage): SegmentPiece[] {
   return objects.flatMap(({ key, bytes }) => {
     const name = key.slice(path.length + 1);
     return name.length === OFFSET_DIGITS && /^\d+$/.test(name) ? { offset: Number(name), bytes } : [];
@@ -40,8 +40,8 @@ function piecesOf(path: string, { objects }: ListedPage): Piece[] {
 }
 
 export class SegmentObjects {
-  readonly #store: Store;
-  readonly #listings = new LRUCache<string, Listing>({ max: STORE_LISTINGS_MAX });
+  readonly #store: ObjectDiskStore;
+  readonly #listings = new LRUCache<string, SegmentListing>({ max: STORE_LISTINGS_MAX });
   /** The listings in progress. One that a write overtakes is not cached. */
   readonly #listing = new Set<{ readonly path: string; overtaken: boolean }>();
   /** The writes in flight by key, and whether their place has been freed in the meantime. */
@@ -52,13 +52,13 @@ export class SegmentObjects {
   #countedMs = -Infinity;
   #listedAt: number | undefined;
 
-  constructor(store: Store) {
+  constructor(store: ObjectDiskStore) {
     this.#store = store;
   }
 
   /** @param create writes the object */
   async put(path: string, offset: number, bytes: number, create: (key: string) => Promise<void>): Promise<void> {
-    const key = pieceKey(path, offset);
+    const key = segmentPieceKey(path, offset);
     const write = { freed: false };
     this.#writing.set(key, write);
     try {
@@ -75,7 +75,7 @@ export class SegmentObjects {
 
   /** Deletes the object at `offset`. If it is still being written, it is deleted when that has ended. */
   async free(path: string, offset: number, bytes: number): Promise<void> {
-    const key = pieceKey(path, offset);
+    const key = segmentPieceKey(path, offset);
     const write = this.#writing.get(key);
     if (write !== undefined) {
       write.freed = true;
@@ -88,10 +88,10 @@ export class SegmentObjects {
   /** Deletes a segment. The header goes last, because it may say that the segment is another pool's. */
   async remove(path: string): Promise<void> {
     this.forget(path);
-    let header: Piece[] = [];
-    const remove = async (pieces: readonly Piece[]): Promise<void> => {
-      await this.#store.delete(pieces.map(({ offset }) => pieceKey(path, offset)));
-      for (const { offset, bytes } of pieces) this.#account(pieceKey(path, offset), -bytes);
+    let header: SegmentPiece[] = [];
+    const remove = async (pieces: readonly SegmentPiece[]): Promise<void> => {
+      await this.#store.delete(pieces.map(({ offset }) => segmentPieceKey(path, offset)));
+      for (const { offset, bytes } of pieces) this.#account(segmentPieceKey(path, offset), -bytes);
     };
     for await (const pieces of this.from(path, 0)) {
       if (pieces[0]?.offset === 0) header = pieces.splice(0, 1);
@@ -101,30 +101,30 @@ export class SegmentObjects {
   }
 
   /** Yields the objects that begin at or after `offset`, a page at a time. */
-  async *from(path: string, offset: number): AsyncGenerator<Piece[], void, undefined> {
+  async *from(path: string, offset: number): AsyncGenerator<SegmentPiece[], void, undefined> {
     for await (const page of this.#pages(path, offset)) yield piecesOf(path, page);
   }
 
   #pages(path: string, offset: number): AsyncGenerator<ListedPage, void, undefined> {
-    return this.#store.pages({ prefix: `${path}/`, after: offset > 0 ? pieceKey(path, offset - 1) : undefined });
+    return this.#store.pages({ prefix: `${path}/`, after: offset > 0 ? segmentPieceKey(path, offset - 1) : undefined });
   }
 
   forget(path: string): void {
     this.#listings.delete(path);
   }
 
-  cached(path: string, from: number, to: number): Listing | undefined {
+  cached(path: string, from: number, to: number): SegmentListing | undefined {
     const listing = this.#listings.get(path);
     if (listing === undefined || this.#store.clock.monotonicMs() - listing.atMs > STORE_LISTING_MS) return undefined;
     return listing.from <= from && to <= listing.to ? listing : undefined;
   }
 
   /** Lists at least the range from `from` to `to`. */
-  async list(path: string, from: number, to: number): Promise<Listing> {
+  async list(path: string, from: number, to: number): Promise<SegmentListing> {
     const cached = this.cached(path, from, to);
     if (cached !== undefined) return cached;
     const progress = { path, overtaken: false };
-    const listing = { from, to: Infinity, pieces: [] as Piece[], atMs: this.#store.clock.monotonicMs() };
+    const listing = { from, to: Infinity, pieces: [] as SegmentPiece[], atMs: this.#store.clock.monotonicMs() };
     this.#listing.add(progress);
     try {
       for await (const page of this.#pages(path, from - STORE_RECORD_BYTES_MAX)) {

@@ -8,7 +8,7 @@ import { newUuid } from '../../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
 import { STORE_RECORD_BYTES_MAX } from '../limits.js';
-import { partKey, PARTS_PREFIX } from './catalog-format.js';
+import { catalogPartKey, PARTS_PREFIX } from './catalog-format.js';
 import { type ObjectClient, UnclearSetting } from './object-client.js';
 
 /** The large object repeats a random block of this size. It is odd, so that the bytes at a wrong offset differ. */
@@ -28,7 +28,7 @@ class Trial {
     random: Random,
   ) {
     const run = newUuid(random);
-    this.keys = [partKey(run, 0), partKey(run, 1)];
+    this.keys = [catalogPartKey(run, 0), catalogPartKey(run, 1)];
     this.#prefix = `${PARTS_PREFIX}${run}/`;
     this.#block = Buffer.from(random.bytes(BLOCK_BYTES));
   }

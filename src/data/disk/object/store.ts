@@ -5,16 +5,16 @@
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
-import { noTraffic, type Transfers } from '../../../base/data/traffic.js';
+import { noTraffic, type TrafficCounters } from '../../../base/data/traffic.js';
 import { asOperatingError, type ErrnoName, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
 import type { DiskHealth } from '../device/disk.js';
-import { type ListedPage, type ListOptions, type ObjectClient, type ReadRange } from './object-client.js';
+import { type ListedPage, type StoreListOptions, type ObjectClient, type ObjectReadRange } from './object-client.js';
 import { STORE_SPACE_AGE_MS } from '../limits.js';
 
 /** A store that has refused a write counts as full for this long, unless it takes one of that size. */
 const FULL_MS = 900_000;
 
-export class Store {
+export class ObjectDiskStore {
   readonly health: DiskHealth = { readErrors: 0, writeErrors: 0, syncErrors: 0, checksumErrors: 0, stalls: 0 };
   readonly traffic = noTraffic();
   readonly address: string;
@@ -110,7 +110,7 @@ export class Store {
   }
 
   /** Resolves with undefined if the object does not exist. */
-  async read(key: string, range?: ReadRange): Promise<Buffer | undefined> {
+  async read(key: string, range?: ObjectReadRange): Promise<Buffer | undefined> {
     const read = (): Promise<Buffer | undefined> =>
       this.#client.read(key, range).catch((thrown: unknown) => {
         if (asOperatingError(thrown).code !== 'ENOENT') throw thrown;
@@ -130,7 +130,7 @@ export class Store {
     for await (const { objects } of this.pages({ prefix })) await this.delete(objects.map(({ key }) => key));
   }
 
-  async *pages(options: ListOptions): AsyncGenerator<ListedPage, void, undefined> {
+  async *pages(options: StoreListOptions): AsyncGenerator<ListedPage, void, undefined> {
     let token: string | undefined;
     do {
       const page = await this.#call('readErrors', () => this.#client.list({ ...options, token }));
@@ -152,7 +152,7 @@ export class Store {
     return [...names];
   }
 
-  #call<T>(counter: keyof DiskHealth, request: () => Promise<T>, transfers?: Transfers): Promise<T> {
+  #call<T>(counter: keyof DiskHealth, request: () => Promise<T>, transfers?: TrafficCounters): Promise<T> {
     if (this.#ended !== undefined) return Promise.reject(this.#ended);
     const startedMs = this.clock.monotonicMs();
     return new Promise((resolve, reject) => {

@@ -13,7 +13,7 @@ import {
   type StripeGeometry,
   TooFewShards,
 } from '../device/stripe.js';
-import { recordError, RecordReader, type Pause, type ReadMemory } from './record-io.js';
+import { recordError, RecordReader, type YieldAfterBytes, type ReadMemory } from './record-io.js';
 
 /** The part of the range that lies in one frame of a data shard. */
 interface Wanted {
@@ -56,7 +56,7 @@ export class StripeFetch {
     this.#wanted = wantedFrames(geometry.shardBytes, offset, out);
   }
 
-  async run(pause: Pause, hedging: Hedging | undefined): Promise<ShardFailure[]> {
+  async run(pause: YieldAfterBytes, hedging: Hedging | undefined): Promise<ShardFailure[]> {
     for (const reader of this.#readers) {
       this.#start(
         reader,

@@ -6,7 +6,7 @@ import { freeChunk } from '../../../base/data/free-chunk.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { checkCopied } from '../../../base/net/shared-reads.js';
 import { readXmlTree } from '../../../base/values/xml-reader.js';
-import type { ReadRange } from '../object/object-client.js';
+import type { ObjectReadRange } from '../object/object-client.js';
 import { StoreError } from './failures.js';
 import { DOCUMENT_BYTES_MAX } from './limits.js';
 import type { Attempt } from './requests.js';
@@ -31,7 +31,7 @@ export class AnswerElement {
   }
 }
 
-export function dateMsOf(text: string | undefined): number | undefined {
+export function parseDateMs(text: string | undefined): number | undefined {
   const ms = Date.parse(text ?? '');
   return Number.isNaN(ms) ? undefined : ms;
 }
@@ -66,7 +66,7 @@ function readPieces(
 }
 
 /** Resolves with undefined if the body is no XML. An empty one counts as an empty element. */
-export async function readDocument(
+export async function readXmlAnswer(
   answer: IncomingMessage,
   attempt: Attempt,
   disk: string,
@@ -89,7 +89,7 @@ export async function readContent(
   answer: IncomingMessage,
   attempt: Attempt,
   disk: string,
-  range?: ReadRange,
+  range?: ObjectReadRange,
 ): Promise<Buffer> {
   const { 'content-range': sentRange = '', 'content-length': sentBytes = 0 } = answer.headers;
   // A server may ignore the range, and send the whole object.

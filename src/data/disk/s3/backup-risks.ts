@@ -9,13 +9,13 @@ import type { BucketHttp } from './bucket-http.js';
 import {
   askSetting,
   type BucketLock,
-  type BucketPlace,
+  type StorePrefix,
   deletesAfterRetention,
-  lockOf,
+  parseBucketLock,
   refusedSetting,
-  type Setting,
+  type StoreSetting,
 } from './bucket-settings.js';
-import { type LifecycleRule, lifecycleRulesOf, scopeOf } from './lifecycle-rules.js';
+import { type LifecycleRule, parseLifecycleRules, parseRuleScope } from './lifecycle-rules.js';
 import type { Requests } from './requests.js';
 import type { Risk } from './versioned-client.js';
 
@@ -31,12 +31,12 @@ interface Tiering {
 }
 
 export interface BucketSettings {
-  readonly isVersioned: Setting<boolean>;
-  readonly rules: Setting<readonly LifecycleRule[]>;
-  readonly lock: Setting<BucketLock>;
+  readonly isVersioned: StoreSetting<boolean>;
+  readonly rules: StoreSetting<readonly LifecycleRule[]>;
+  readonly lock: StoreSetting<BucketLock>;
   /** The bucket's Intelligent-Tiering configurations. They are read only if objects can get into that class. */
-  readonly tiering: Setting<readonly Tiering[]>;
-  readonly deletesAfterRetention: Setting<boolean>;
+  readonly tiering: StoreSetting<readonly Tiering[]>;
+  readonly deletesAfterRetention: StoreSetting<boolean>;
   /** The headers of the backup's header, which show the effect of settings that cannot be read. */
   readonly sample: IncomingHttpHeaders | undefined;
 }
@@ -137,7 +137,7 @@ function complianceRisks({ deletesAfterRetention: deletes }: BucketSettings): Ri
 }
 
 /** Returns the settings of a bucket that could destroy the backup under a prefix, or make it unreadable. */
-export function risksOf(settings: BucketSettings, prefix: string): Risk[] {
+export function listBackupRisks(settings: BucketSettings, prefix: string): Risk[] {
   return [
     ...lifecycleRisks(settings, prefix),
     ...complianceRisks(settings),
@@ -146,10 +146,10 @@ export function risksOf(settings: BucketSettings, prefix: string): Risk[] {
   ];
 }
 
-function tieringOf(page: AnswerElement): Setting<Tiering[]> {
+function tieringOf(page: AnswerElement): StoreSetting<Tiering[]> {
   if (page.textOf('IsTruncated') === 'true') return 'unknown';
   const active = page.all('IntelligentTieringConfiguration').filter((each) => each.textOf('Status') !== 'Disabled');
-  return active.map((each) => ({ id: each.textOf('Id') ?? '', prefixes: scopeOf(each).prefixes }));
+  return active.map((each) => ({ id: each.textOf('Id') ?? '', prefixes: parseRuleScope(each).prefixes }));
 }
 
 async function askSample(http: BucketHttp, requests: Requests, prefix: string): Promise<BucketSettings['sample']> {
@@ -168,22 +168,22 @@ async function askSample(http: BucketHttp, requests: Requests, prefix: string): 
 export async function backupRisks(
   http: BucketHttp,
   requests: Requests,
-  { prefix }: BucketPlace,
+  { prefix }: StorePrefix,
   usesVersions: boolean,
 ): Promise<Risk[]> {
-  const ask = async <T>(name: string, read: (setting: AnswerElement) => Setting<T>): Promise<Setting<T>> => {
+  const ask = async <T>(name: string, read: (setting: AnswerElement) => StoreSetting<T>): Promise<StoreSetting<T>> => {
     const setting = await askSetting(http, requests, name);
     return setting === undefined || setting === 'unknown' ? setting : read(setting);
   };
   const [isVersioned, rules, head] = await Promise.all([
     usesVersions || ask('versioning', (versioning) => versioning.first('Status') !== undefined),
-    ask('lifecycle', lifecycleRulesOf),
+    ask('lifecycle', parseLifecycleRules),
     askSample(http, requests, prefix).catch(refusedSetting),
   ]);
   const sample = head === 'unknown' ? undefined : head;
-  const lock = isVersioned ? await ask('object-lock', lockOf) : undefined;
+  const lock = isVersioned ? await ask('object-lock', parseBucketLock) : undefined;
   const classes = [sample?.['x-amz-storage-class'], ...rulesFor(rules, prefix).flatMap((rule) => rule.classes)];
   const tiering = classes.includes('INTELLIGENT_TIERING') ? await ask('intelligent-tiering', tieringOf) : undefined;
   const deletes = await deletesAfterRetention(http, requests);
-  return risksOf({ isVersioned, rules, lock, tiering, deletesAfterRetention: deletes, sample }, prefix);
+  return listBackupRisks({ isVersioned, rules, lock, tiering, deletesAfterRetention: deletes, sample }, prefix);
 }

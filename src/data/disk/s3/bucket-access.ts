@@ -41,8 +41,8 @@ function locator(parsed: StoreAddress, sdk: LazySdk): BucketAccess['url'] {
   const { endpoint, bucket, style = 'path', cluster, prefix } = parsed;
   if (endpoint === undefined || style !== 'path') {
     return async () => {
-      const { bucketUrlOf } = await import('./sdk-client.js');
-      return bucketUrlOf(await sdk.client(), parsed);
+      const { buildBucketUrl } = await import('./sdk-client.js');
+      return buildBucketUrl(await sdk.client(), parsed);
     };
   }
   const follow = cluster === undefined ? undefined : followEndpoint(cluster, hostOfPrefix(prefix), endpoint);
@@ -62,7 +62,7 @@ function agentsOfHost(id: string, ca: string | undefined): Agents {
   return agents;
 }
 
-export function accessOf({ address, parsed, ca, keys }: GivenAccess, sdk: LazySdk): BucketAccess {
+export function createBucketAccess({ address, parsed, ca, keys }: GivenAccess, sdk: LazySdk): BucketAccess {
   const { region = 'us-east-1', cluster, prefix } = parsed;
   // A host's id is both its access key and the prefix in its store.
   const isOwnStore = cluster !== undefined && hostOfPrefix(prefix) === keys?.accessKeyId;

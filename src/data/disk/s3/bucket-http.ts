@@ -5,16 +5,16 @@
 import { Buffer } from 'node:buffer';
 import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage, RequestOptions } from 'node:http';
 import { type Clock, systemClock } from '../../../base/async/clock.js';
-import { md5Of } from '../../../base/crypto/md5.js';
+import { computeMd5 } from '../../../base/crypto/md5.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { type Agents, createAgents } from '../../../base/net/agents.js';
 import { type RequestLimits, sendRequest } from '../../../base/net/http.js';
 import { withoutBrackets } from '../../../base/net/proxies.js';
 import { SHARED_READS } from '../../../base/net/shared-reads.js';
 import { sha256, signHeaders, signingKey } from '../../../base/net/signing.js';
-import { type AnswerElement, readDocument } from './answers.js';
+import { type AnswerElement, readXmlAnswer } from './answers.js';
 import type { StoreCredentials } from './credentials.js';
-import { refusalOf, type StoreError } from './failures.js';
+import { describeStoreRefusal, type StoreError } from './failures.js';
 import { CLOCK_SKEW_SECONDS, LOCAL_RETRY_MS } from './limits.js';
 import type { Attempt } from './requests.js';
 import { UploadBody } from './upload-body.js';
@@ -25,7 +25,7 @@ const EMPTY_SHA256 = sha256('');
 const USER_AGENT = 'Ostraka';
 const S3_NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 
-export type Fields = Readonly<Record<string, string | undefined>>;
+export type HttpFields = Readonly<Record<string, string | undefined>>;
 
 export interface RequestBody {
   readonly bytes: number;
@@ -34,20 +34,20 @@ export interface RequestBody {
 }
 
 /** One request to a bucket. */
-export interface Call {
+export interface BucketHttpCall {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
   /** The key of the object. Without it, the call concerns the bucket. */
   readonly key?: string;
-  readonly query?: Fields;
+  readonly query?: HttpFields;
   /** The request's headers. Their names are in lower case, and their values have one character for each byte. */
-  readonly headers?: Fields;
+  readonly headers?: HttpFields;
   readonly body?: RequestBody;
   /** The SHA-256 of the body. Without it, the body is not signed. */
   readonly sha256?: string | undefined;
 }
 
 /** A store's response to one request. */
-export interface Answer {
+export interface BucketHttpAnswer {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   /** Undefined if the body is no XML. */
@@ -72,9 +72,9 @@ export interface BucketAccess {
 }
 
 /** Gives a call an XML body. It carries an MD5, because some stores accept no other checksum for such a call. */
-export async function withDocument(call: Call, root: string, content: string): Promise<Call> {
+export async function withDocument(call: BucketHttpCall, root: string, content: string): Promise<BucketHttpCall> {
   const xml = Buffer.from(`<${root} xmlns="${S3_NAMESPACE}">${content}</${root}>`);
-  const md5 = await md5Of([xml], systemClock);
+  const md5 = await computeMd5([xml], systemClock);
   return {
     ...call,
     headers: { ...call.headers, 'content-type': 'application/xml', 'content-md5': md5 },
@@ -83,7 +83,7 @@ export async function withDocument(call: Call, root: string, content: string): P
   };
 }
 
-function defined(fields: Fields = {}): Map<string, string> {
+function defined(fields: HttpFields = {}): Map<string, string> {
   const map = new Map<string, string>();
   for (const [name, value] of Object.entries(fields)) {
     if (value !== undefined) map.set(name, value);
@@ -120,24 +120,24 @@ export class BucketHttp {
    * Resolves with the head of a successful answer, whose body the caller must read.
    * @throws StoreError for a refusal, or what the connection has failed with
    */
-  async send(call: Call, attempt: Attempt): Promise<IncomingMessage> {
+  async send(call: BucketHttpCall, attempt: Attempt): Promise<IncomingMessage> {
     const answer = await this.exchange(call, attempt);
     if ((answer.statusCode ?? 0) < 300) return answer;
-    throw this.#refusal(answer, await readDocument(answer, attempt, this.access.address).catch(ignoreFailure));
+    throw this.#refusal(answer, await readXmlAnswer(answer, attempt, this.access.address).catch(ignoreFailure));
   }
 
   /** Works like `send`, and reads the answer. S3 may report an error in an answer whose status says success. */
-  async ask(call: Call, attempt: Attempt): Promise<Answer> {
+  async ask(call: BucketHttpCall, attempt: Attempt): Promise<BucketHttpAnswer> {
     const answer = await this.send(call, attempt);
-    const document = await readDocument(answer, attempt, this.access.address);
+    const document = await readXmlAnswer(answer, attempt, this.access.address);
     if (document?.name === 'Error') throw this.#refusal(answer, document);
     return { status: answer.statusCode ?? 0, headers: answer.headers, document };
   }
 
   /** Works like `ask`, for a call whose answer must be XML. */
-  async document(call: Call, attempt: Attempt): Promise<AnswerElement> {
+  async document(call: BucketHttpCall, attempt: Attempt): Promise<AnswerElement> {
     const { document } = await this.ask(call, attempt);
-    if (document === undefined) throw refusalOf(200, '', '', this.access.address);
+    if (document === undefined) throw describeStoreRefusal(200, '', '', this.access.address);
     return document;
   }
 
@@ -150,14 +150,14 @@ export class BucketHttp {
   #refusal({ statusCode = 0, headers }: IncomingMessage, document: AnswerElement | undefined): StoreError {
     const skewSeconds = Math.round(Date.parse(headers.date ?? '') / 1000) - this.clock.now().seconds;
     if (Math.abs(skewSeconds - this.#skewSeconds) >= CLOCK_SKEW_SECONDS) this.#skewSeconds = skewSeconds;
-    return refusalOf(statusCode, document?.textOf('Code'), document?.textOf('Message'), this.access.address);
+    return describeStoreRefusal(statusCode, document?.textOf('Code'), document?.textOf('Message'), this.access.address);
   }
 
   /**
    * Resolves with the head of any answer, whose body the caller must read.
    * @throws what the connection has failed with
    */
-  async exchange(call: Call, attempt: Attempt): Promise<IncomingMessage> {
+  async exchange(call: BucketHttpCall, attempt: Attempt): Promise<IncomingMessage> {
     const { httpAgent, httpsAgent } = this.#agents;
     const { localSocket } = this.access;
     const keys = await this.access.keys();
@@ -187,7 +187,7 @@ export class BucketHttp {
     for (const socket of Object.values(this.#agents).flatMap(idleSockets)) socket.destroy();
   }
 
-  #sign(call: Call, { host, pathname }: URL, keys: StoreCredentials): RequestOptions {
+  #sign(call: BucketHttpCall, { host, pathname }: URL, keys: StoreCredentials): RequestOptions {
     const { method, key = '', body } = call;
     const path = `${decodeURIComponent(pathname).replace(/\/$/, '')}/${key}`;
     const given = defined(call.headers).set('host', host).set('user-agent', USER_AGENT);

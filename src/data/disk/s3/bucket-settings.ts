@@ -6,44 +6,48 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { DAY_SECONDS } from '../../../base/limits.js';
 import { UnclearSetting } from '../object/object-client.js';
 import type { AnswerElement } from './answers.js';
-import type { BucketHttp, Call } from './bucket-http.js';
-import { isTransient, isUnsupported, statusOf } from './failures.js';
-import { lifecycleRulesOf } from './lifecycle-rules.js';
+import type { BucketHttp, BucketHttpCall } from './bucket-http.js';
+import { isTransient, isUnsupportedByStore, errorHttpStatus } from './failures.js';
+import { parseLifecycleRules } from './lifecycle-rules.js';
 import type { Requests } from './requests.js';
-import type { Protection, RetentionMode } from './versioned-client.js';
+import type { BucketProtection, RetentionMode } from './versioned-client.js';
 
 /** A setting of a bucket, as read from the store. Undefined if it is not set, or if the store lacks the feature. */
-export type Setting<T> = T | undefined | 'unknown';
+export type StoreSetting<T> = T | undefined | 'unknown';
 
-export type BucketLock = Pick<Protection, 'hasLock' | 'retention'>;
+export type BucketLock = Pick<BucketProtection, 'hasLock' | 'retention'>;
 
-export const settingCall = (name: string): Call => ({ method: 'GET', query: { [name]: '' } });
+export const settingCall = (name: string): BucketHttpCall => ({ method: 'GET', query: { [name]: '' } });
 
 /** A rejection handler for the request of a setting. @throws OperatingError if the store fails */
-export function refusedSetting(thrown: unknown): Setting<never> {
+export function refusedSetting(thrown: unknown): StoreSetting<never> {
   const error = asOperatingError(thrown);
-  const status = statusOf(error);
+  const status = errorHttpStatus(error);
   if (status === undefined || isTransient(error)) throw error;
-  return status === 404 || isUnsupported(error) ? undefined : 'unknown';
+  return status === 404 || isUnsupportedByStore(error) ? undefined : 'unknown';
 }
 
 /** @throws OperatingError if the store fails */
-export async function askSetting(http: BucketHttp, requests: Requests, name: string): Promise<Setting<AnswerElement>> {
+export async function askSetting(
+  http: BucketHttp,
+  requests: Requests,
+  name: string,
+): Promise<StoreSetting<AnswerElement>> {
   const call = settingCall(name);
   const setting = await requests.run((attempt) => http.document(call, attempt)).catch(refusedSetting);
   // A store that does not know the call may list the bucket.
   return setting !== 'unknown' && setting?.name === 'ListBucketResult' ? undefined : setting;
 }
 
-export function retentionModeOf(retention: AnswerElement | undefined): RetentionMode | undefined {
+export function parseRetentionMode(retention: AnswerElement | undefined): RetentionMode | undefined {
   const mode = retention?.textOf('Mode')?.trim().toUpperCase();
   return mode === 'GOVERNANCE' || mode === 'COMPLIANCE' ? mode : undefined;
 }
 
-export function lockOf(configuration: AnswerElement): BucketLock {
+export function parseBucketLock(configuration: AnswerElement): BucketLock {
   const hasLock = configuration.textOf('ObjectLockEnabled') === 'Enabled';
   const given = configuration.first('Rule')?.first('DefaultRetention');
-  const mode = retentionModeOf(given);
+  const mode = parseRetentionMode(given);
   const days = Number(given?.textOf('Days') ?? 0) + 366 * Number(given?.textOf('Years') ?? 0);
   return { hasLock, retention: mode && { mode, seconds: days * DAY_SECONDS } };
 }
@@ -52,7 +56,7 @@ export function lockOf(configuration: AnswerElement): BucketLock {
  * Whether Wasabi's compliance mode, which is no lifecycle rule, deletes each object when its retention ends.
  * @param http must have had an answer, which shows whether the store is Wasabi
  */
-export async function deletesAfterRetention(http: BucketHttp, requests: Requests): Promise<Setting<boolean>> {
+export async function deletesAfterRetention(http: BucketHttp, requests: Requests): Promise<StoreSetting<boolean>> {
   if (!/^wasabi/i.test(http.server)) return undefined;
   const compliance = await askSetting(http, requests, 'compliance');
   if (compliance === undefined || compliance === 'unknown') return compliance;
@@ -60,7 +64,7 @@ export async function deletesAfterRetention(http: BucketHttp, requests: Requests
   return valueOf('Status') === 'enabled' && valueOf('DeleteAfterRetention') === 'true';
 }
 
-export interface BucketPlace {
+export interface StorePrefix {
   readonly address: string;
   readonly prefix: string;
 }
@@ -74,7 +78,7 @@ export interface BucketPlace {
 export async function harmfulSetting(
   http: BucketHttp,
   requests: Requests,
-  { address: disk, prefix }: BucketPlace,
+  { address: disk, prefix }: StorePrefix,
   gaveVersion: boolean,
 ): Promise<OperatingError | undefined> {
   const ask = async (name: string): Promise<AnswerElement | undefined> => {
@@ -86,7 +90,7 @@ export async function harmfulSetting(
   const [versioning, lifecycle] = await Promise.all([ask('versioning'), ask('lifecycle')]);
   const coversAll = (scope: string): boolean => prefix.startsWith(scope);
   const reaches = (scope: string): boolean => coversAll(scope) || scope.startsWith(prefix);
-  const all = lifecycle === undefined ? [] : lifecycleRulesOf(lifecycle);
+  const all = lifecycle === undefined ? [] : parseLifecycleRules(lifecycle);
   const rules = all.filter(({ prefixes }) => prefixes.some(reaches));
   const remedy = 'Remove the rule, or limit it to other prefixes.';
   const removing = rules.find(({ expires, archives }) => expires || archives);

@@ -23,7 +23,7 @@ function variable(name: string): string | undefined {
 }
 
 /** Returns the `credentials` of an S3 client. Undefined selects the SDK's default chain. */
-export function credentialsFor(
+export function chooseCredentials(
   address: string,
   chosen: string | undefined,
   region: string,

@@ -29,7 +29,7 @@ export class StoreError extends OperatingError {
   }
 }
 
-export function statusOf(error: OperatingError): number | undefined {
+export function errorHttpStatus(error: OperatingError): number | undefined {
   return error instanceof StoreError ? error.status : undefined;
 }
 
@@ -38,7 +38,7 @@ export function isTransient(error: OperatingError): boolean {
 }
 
 /** Returns true if the store has answered that it lacks a feature. */
-export function isUnsupported(error: OperatingError): boolean {
+export function isUnsupportedByStore(error: OperatingError): boolean {
   if (!(error instanceof StoreError)) return false;
   return error.status === 405 || error.status === 501 || UNSUPPORTED.test(error.s3Code ?? '');
 }
@@ -77,7 +77,7 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
   const code = text(error.code);
   const message = text(error.message);
   const status = error.$metadata?.httpStatusCode;
-  if (status !== undefined) return refusalOf(status, name, message, disk);
+  if (status !== undefined) return describeStoreRefusal(status, name, message, disk);
   if (code === 'EMFILE' || code === 'ENFILE') {
     return new StoreError(code, 'too many files are open to connect to the store', { disk });
   }
@@ -103,7 +103,12 @@ function hasFilledUp(name: string, message: string): boolean {
 }
 
 /** Describes an answer with an error's status, code and message. */
-export function refusalOf(status: number, givenCode: unknown, givenMessage: unknown, disk: string): StoreError {
+export function describeStoreRefusal(
+  status: number,
+  givenCode: unknown,
+  givenMessage: unknown,
+  disk: string,
+): StoreError {
   const name = text(givenCode);
   const message = text(givenMessage);
   const isS3 = !/^(?:Unknown|Error$|\w*(?:Syntax|Type)Error|\d*$)/.test(name);

@@ -4,7 +4,7 @@
  */
 import { OperatingError } from '../../../base/errors.js';
 import type { AnswerElement } from './answers.js';
-import type { ListedVersion, VersionPage } from './versioned-client.js';
+import type { StoreVersion, StoreVersionPage } from './versioned-client.js';
 
 /** Asks for S3's names of the elements. Google refuses a request that mixes x-goog and x-amz headers. */
 export const GOOGLE_LISTING_HEADERS = { 'x-amz-interop-list-objects-format': 'enabled' };
@@ -16,7 +16,7 @@ export function isGoogleListing(page: AnswerElement): boolean {
     .some((entry) => entry.first('Generation') !== undefined && entry.first('VersionId') === undefined);
 }
 
-function compare(a: ListedVersion, b: ListedVersion): number {
+function compare(a: StoreVersion, b: StoreVersion): number {
   if (a.key !== b.key) return a.key < b.key ? -1 : 1;
   return b.version.localeCompare(a.version, 'en', { numeric: true });
 }
@@ -25,7 +25,7 @@ function compare(a: ListedVersion, b: ListedVersion): number {
  * Puts the versions of each key into S3's order. A key that may continue on the next page is left for that page.
  * @throws OperatingError EIO if the versions of one key fill a page
  */
-export function newestFirst({ versions, next }: VersionPage, disk: string): VersionPage {
+export function sortVersionPage({ versions, next }: StoreVersionPage, disk: string): StoreVersionPage {
   const openKey = versions.at(-1)?.key;
   if (next === undefined || openKey === undefined) return { versions: [...versions].sort(compare), next };
   const whole = versions.filter(({ key }) => key !== openKey);

@@ -86,7 +86,7 @@ function unknownIn(element: AnswerElement | undefined, known: readonly string[])
 }
 
 /** Reads the filter of a rule in Amazon's form, or of an Intelligent-Tiering configuration. */
-export function scopeOf(rule: AnswerElement): Pick<LifecycleRule, 'prefixes' | 'leastBytes' | 'unclear'> {
+export function parseRuleScope(rule: AnswerElement): Pick<LifecycleRule, 'prefixes' | 'leastBytes' | 'unclear'> {
   const outer = rule.first('Filter');
   const inner = outer?.first('And');
   const unclear = unknownIn(outer, [...FILTERS, 'And']) ?? unknownIn(inner, FILTERS);
@@ -112,7 +112,7 @@ function expirationOf(expiration: AnswerElement | undefined): Pick<LifecycleRule
 function amazonRule(rule: AnswerElement): Findings {
   const status = rule.textOf('Status')?.trim();
   if (status === 'Disabled') return { prefixes: [] };
-  const scope = scopeOf(rule);
+  const scope = parseRuleScope(rule);
   const expiration = expirationOf(rule.first('Expiration'));
   const classesOf = (name: string): string[] => rule.all(name).map((each) => each.textOf('StorageClass') ?? '');
   const classes = classesOf('Transition');
@@ -172,7 +172,7 @@ function findingsOf(element: AnswerElement): Findings {
   return action === undefined ? amazonRule(element) : googleRule(element, action);
 }
 
-export function lifecycleRulesOf(configuration: AnswerElement): LifecycleRule[] {
+export function parseLifecycleRules(configuration: AnswerElement): LifecycleRule[] {
   const elements = configuration.children.filter(({ name }) => !REMARKS.includes(name));
   return elements.map((element, index) => {
     const id = element.textOf('ID');

@@ -1,32 +1,36 @@
 /** Lists, deletes and retains the versions of objects. */
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { isoTime } from '../../../base/values/moment.js';
-import { type AnswerElement, dateMsOf } from './answers.js';
-import { type BucketHttp, type Call, withDocument } from './bucket-http.js';
-import { type BucketPlace, lockOf, retentionModeOf, settingCall } from './bucket-settings.js';
-import { isTransient, statusOf } from './failures.js';
-import { GOOGLE_LISTING_HEADERS, isGoogleListing, newestFirst } from './google-versions.js';
+import { type AnswerElement, parseDateMs } from './answers.js';
+import { type BucketHttp, type BucketHttpCall, withDocument } from './bucket-http.js';
+import { type StorePrefix, parseBucketLock, parseRetentionMode, settingCall } from './bucket-settings.js';
+import { isTransient, errorHttpStatus } from './failures.js';
+import { GOOGLE_LISTING_HEADERS, isGoogleListing, sortVersionPage } from './google-versions.js';
 import { KEYS_PER_REQUEST_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import type { Requests } from './requests.js';
 import type {
-  ListedVersion,
-  Protection,
+  StoreVersion,
+  BucketProtection,
   RetentionMode,
   VersionCursor,
-  VersionPage,
-  Versions,
+  StoreVersionPage,
+  StoreVersions,
 } from './versioned-client.js';
 
 /** Returns the error if the store has refused a request for good, and throws any other. */
 function refusal(thrown: unknown): OperatingError {
   const error = asOperatingError(thrown);
-  if (statusOf(error) === undefined || isTransient(error) || error.code === 'ENXIO') throw error;
+  if (errorHttpStatus(error) === undefined || isTransient(error) || error.code === 'ENXIO') throw error;
   return error;
 }
 
 /** Returns the call that sets the retention of a version. */
-export function retentionCall(object: Omit<Call, 'method'>, mode: RetentionMode, untilSeconds: number): Promise<Call> {
+export function retentionCall(
+  object: Omit<BucketHttpCall, 'method'>,
+  mode: RetentionMode,
+  untilSeconds: number,
+): Promise<BucketHttpCall> {
   const call = { ...object, method: 'PUT', query: { ...object.query, retention: '' } } as const;
   return withDocument(
     call,
@@ -35,31 +39,31 @@ export function retentionCall(object: Omit<Call, 'method'>, mode: RetentionMode,
   );
 }
 
-function listedVersion(entry: AnswerElement): ListedVersion {
+function listedVersion(entry: AnswerElement): StoreVersion {
   const version = entry.textOf('VersionId') ?? 'null';
   return { ...listedObject(entry), version, isMarker: entry.name === 'DeleteMarker' };
 }
 
-export class ObjectVersions implements Versions {
+export class ObjectVersions implements StoreVersions {
   /** True once the store has listed versions in Google's form. */
   #isGoogle = false;
 
   constructor(
     private readonly http: BucketHttp,
     private readonly requests: Requests,
-    private readonly place: BucketPlace,
+    private readonly place: StorePrefix,
   ) {}
 
-  #document(call: Call): Promise<AnswerElement> {
+  #document(call: BucketHttpCall): Promise<AnswerElement> {
     return this.requests.run((attempt) => this.http.document(call, attempt));
   }
 
-  async protection(): Promise<Protection> {
+  async protection(): Promise<BucketProtection> {
     const isVersioned = await this.#isVersioned();
     if (!isVersioned) return { isVersioned, hasLock: false };
     const lock = await this.#document(settingCall('object-lock')).catch(refusal);
     if (lock instanceof OperatingError) return { isVersioned, hasLock: false };
-    return { isVersioned, ...lockOf(lock) };
+    return { isVersioned, ...parseBucketLock(lock) };
   }
 
   async #isVersioned(): Promise<boolean> {
@@ -71,7 +75,7 @@ export class ObjectVersions implements Versions {
     return !(listing instanceof OperatingError);
   }
 
-  async list(prefix: string, from?: VersionCursor): Promise<VersionPage> {
+  async list(prefix: string, from?: VersionCursor): Promise<StoreVersionPage> {
     const { address, prefix: own } = this.place;
     const query = {
       versions: '',
@@ -103,7 +107,7 @@ export class ObjectVersions implements Versions {
     const wanted = entries.filter((entry) => entry.key.startsWith(query.prefix));
     wanted.sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
     const listed = { versions: wanted, next: truncated === 'true' ? { key, version } : undefined };
-    const { versions, next } = isGoogle ? newestFirst(listed, address) : listed;
+    const { versions, next } = isGoogle ? sortVersionPage(listed, address) : listed;
     return { versions: versions.map((entry) => ({ ...entry, key: entry.key.slice(own.length) })), next };
   }
 
@@ -112,7 +116,7 @@ export class ObjectVersions implements Versions {
     const answer = await this.requests.run((attempt) => this.http.ask(call, attempt)).catch(refusal);
     if (!(answer instanceof OperatingError) || answer.code === 'ENOENT') return;
     // MinIO refuses a retained version with the status 400, and Amazon with 403.
-    if (statusOf(answer) !== 400 && answer.code !== 'EACCES') throw answer;
+    if (errorHttpStatus(answer) !== 400 && answer.code !== 'EACCES') throw answer;
     const hint =
       'Allow s3:DeleteObjectVersion. If the bucket has Object Lock, also allow s3:GetBucketObjectLockConfiguration.';
     throw new OperatingError('EACCES', `a version cannot be deleted: ${answer.message}`, {
@@ -134,9 +138,9 @@ export class ObjectVersions implements Versions {
     const query = { ...object.query, retention: '' };
     const answer = await this.#document({ ...object, method: 'GET', query }).catch(refusal);
     const present = answer instanceof OperatingError ? undefined : answer;
-    const presentMs = dateMsOf(present?.textOf('RetainUntilDate')) ?? -Infinity;
+    const presentMs = parseDateMs(present?.textOf('RetainUntilDate')) ?? -Infinity;
     if (presentMs >= untilSeconds * 1000) return;
-    const presentMode = retentionModeOf(present) ?? mode;
+    const presentMode = parseRetentionMode(present) ?? mode;
     if (presentMode !== mode) {
       await put(presentMode);
       return;

@@ -7,13 +7,13 @@ import type { IncomingHttpHeaders } from 'node:http';
 import zlib from 'node:zlib';
 import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { md5Of } from '../../../base/crypto/md5.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { computeMd5 } from '../../../base/crypto/md5.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import { crc32c, OPAQUE_ETAG_HEADER } from '../../../base/data/store-protocol.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { sha256 } from '../../../base/net/signing.js';
 import type { BucketHttp } from './bucket-http.js';
-import { isTransient, statusOf } from './failures.js';
+import { isTransient, errorHttpStatus } from './failures.js';
 import { CONTINUE_BYTES_MIN, REFUSED_HEADER_MS } from './limits.js';
 import type { Attempt, Requests } from './requests.js';
 import { UploadBody } from './upload-body.js';
@@ -40,7 +40,7 @@ const EXPECTATION_FAILED = 417;
 function mayRefuseHeader(error: OperatingError, sent: ReadonlySet<Header>): boolean {
   // A store that refuses a body unread resets the connection. That is no reason to give up the condition.
   if (error.code === 'ENOTCONN') return sent.has('crc32') && !sent.has('expect');
-  return error.code === 'EIO' && !isTransient(error) && [400, 501].includes(statusOf(error) ?? 0);
+  return error.code === 'EIO' && !isTransient(error) && [400, 501].includes(errorHttpStatus(error) ?? 0);
 }
 
 /** Returns a CRC in S3's notation. */
@@ -65,7 +65,7 @@ export class ObjectWriter {
     const nowMs = this.clock.monotonicMs();
     // Node has CRC-32 since 20.15.
     const large: Header[] = 'crc32' in (zlib as object) ? ['expect', 'crc32'] : ['expect'];
-    const wanted = [...(lengthOf(content) < CONTINUE_BYTES_MIN ? [] : large), 'condition' as const].filter(
+    const wanted = [...(totalLength(content) < CONTINUE_BYTES_MIN ? [] : large), 'condition' as const].filter(
       (header) => nowMs - (this.#refusedMs.get(header) ?? -Infinity) >= REFUSED_HEADER_MS,
     );
     let refusal: OperatingError | undefined;
@@ -73,7 +73,7 @@ export class ObjectWriter {
       const sent = new Set(wanted.filter((header) => !omitted.includes(header)));
       const answer = await this.#send(key, content, sent, options).catch(asOperatingError);
       if (answer instanceof OperatingError) {
-        if (statusOf(answer) === EXPECTATION_FAILED && sent.has('expect')) {
+        if (errorHttpStatus(answer) === EXPECTATION_FAILED && sent.has('expect')) {
           this.#refusedMs.set('expect', this.clock.monotonicMs());
           return this.put(key, content, options);
         }
@@ -95,14 +95,14 @@ export class ObjectWriter {
     headers: ReadonlySet<Header>,
     options: WriteOptions,
   ): Promise<IncomingHttpHeaders> {
-    const bytes = lengthOf(content);
+    const bytes = totalLength(content);
     // SHA-256 would block the event loop, so a large body is sent unsigned, and its checksum protects it.
     const isLarge = bytes >= CONTINUE_BYTES_MIN;
     const needsMd5 = (isLarge || options.needsChecksum === true) && !headers.has('crc32');
     const fields = {
       'content-type': 'application/octet-stream',
       'x-amz-checksum-crc32': headers.has('crc32') ? checksumOf(content, zlib.crc32) : undefined,
-      'content-md5': needsMd5 ? await md5Of(content, this.clock) : undefined,
+      'content-md5': needsMd5 ? await computeMd5(content, this.clock) : undefined,
       'if-none-match': headers.has('condition') ? '*' : undefined,
       expect: headers.has('expect') ? '100-continue' : undefined,
     };

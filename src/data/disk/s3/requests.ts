@@ -36,7 +36,7 @@ export function plainAttempt(signal: AbortSignal, moved: () => void = ignore): A
   return { signal, sent: moved, received: moved, watchQueue: ignore };
 }
 
-export interface Transfer {
+export interface RequestTransfer {
   readonly uploadBytes?: number;
   readonly downloadBytes?: number | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -116,7 +116,7 @@ export class Requests {
    * uploads
    * @throws OperatingError the failure of the last attempt; ECANCELED if the signal was aborted; EBADF after `close`
    */
-  async run<T>(request: Request<T>, transfer?: Transfer): Promise<T> {
+  async run<T>(request: Request<T>, transfer?: RequestTransfer): Promise<T> {
     const { clock, random } = this.#options;
     const counts = { throttled: 0, unavailable: 0, stalled: 0, silent: 0, lost: 0, failed: 0, unreachable: 0 };
     const call = { timedOut: this.#timedOut, attemptMs: 0, spentMs: 0 };
@@ -151,7 +151,7 @@ export class Requests {
     for (const { abandon } of this.#running) abandon(this.#wasClosed());
   }
 
-  #attempt<T>(request: Request<T>, transfer: Transfer, limitMs: number): Promise<Outcome<T>> {
+  #attempt<T>(request: Request<T>, transfer: RequestTransfer, limitMs: number): Promise<Outcome<T>> {
     const { address, clock } = this.#options;
     const { uploadBytes = 0, downloadBytes = 0, signal } = transfer;
     const cancelled = (): OperatingError =>

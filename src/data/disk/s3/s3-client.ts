@@ -1,26 +1,26 @@
 /** The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand. */
 import { Buffer } from 'node:buffer';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import { UNCACHED_HEADER } from '../../../base/data/store-protocol.js';
 import { parseStoreSpace, SPACE_HEADER, type StoreSpace } from '../../../base/data/store-space.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { escapeXml } from '../../../base/values/xml-text.js';
-import type { ListedPage, ListOptions, ReadRange } from '../object/object-client.js';
+import type { ListedPage, StoreListOptions, ObjectReadRange } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
 import { type AnswerElement, readContent } from './answers.js';
 import { backupRisks } from './backup-risks.js';
-import { accessOf, LazySdk } from './bucket-access.js';
-import { BucketHttp, type Call, withDocument } from './bucket-http.js';
-import { type BucketPlace, harmfulSetting } from './bucket-settings.js';
+import { createBucketAccess, LazySdk } from './bucket-access.js';
+import { BucketHttp, type BucketHttpCall, withDocument } from './bucket-http.js';
+import { type StorePrefix, harmfulSetting } from './bucket-settings.js';
 import type { StoreCredentials } from './credentials.js';
-import { statusOf } from './failures.js';
+import { errorHttpStatus } from './failures.js';
 import { BUCKET_SETTINGS_AGE_MS, FAILED_ATTEMPTS_MAX, KEYS_PER_REQUEST_MAX, SMALL_CONNECTIONS_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
 import { plainAttempt, Requests, type Attempt } from './requests.js';
-import type { Risk, VersionedClient, Versions, WriteOptions } from './versioned-client.js';
+import type { Risk, VersionedClient, StoreVersions, WriteOptions } from './versioned-client.js';
 
 /** No object of a disk begins with this, so listing it costs the store little. */
 const NO_KEY = 'ostraka.none';
@@ -28,13 +28,13 @@ const NO_KEY = 'ostraka.none';
 const ignore = (): void => undefined;
 
 export class S3ObjectClient implements VersionedClient {
-  readonly versions: Versions;
+  readonly versions: StoreVersions;
   readonly address: string;
   readonly capacityBytes: number | undefined;
   readonly #sdk: LazySdk;
   readonly #http: BucketHttp;
   readonly #requests: Requests;
-  readonly #place: BucketPlace;
+  readonly #place: StorePrefix;
   readonly #prefix: string;
   readonly #isHostStore: boolean;
   readonly #writer: ObjectWriter;
@@ -56,7 +56,7 @@ export class S3ObjectClient implements VersionedClient {
     this.capacityBytes = parsed.sizeBytes;
     const given = { address, parsed, ca, keys };
     this.#sdk = new LazySdk(given);
-    this.#http = new BucketHttp(accessOf(given, this.#sdk));
+    this.#http = new BucketHttp(createBucketAccess(given, this.#sdk));
     this.#isHostStore = parsed.cluster !== undefined;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
     this.#place = { address, prefix: this.#prefix };
@@ -68,7 +68,7 @@ export class S3ObjectClient implements VersionedClient {
     this.versions = new ObjectVersions(this.#http, this.#requests, this.#place);
   }
 
-  #document(call: Call): Promise<AnswerElement> {
+  #document(call: BucketHttpCall): Promise<AnswerElement> {
     return this.#requests.run((attempt) => this.#http.document(call, attempt));
   }
 
@@ -100,7 +100,7 @@ export class S3ObjectClient implements VersionedClient {
     for (let rounds = 1; ; rounds++) {
       const error = await this.#put(key, content, options).then(ignore, asOperatingError);
       if (error === undefined) return;
-      const exists = statusOf(error) === 412;
+      const exists = errorHttpStatus(error) === 412;
       // MinIO resets the connection while it refuses a large body, so its answer is lost.
       if ((exists || error.code === 'ENOTCONN') && (await this.#holds(key, content))) return;
       // The store may just have returned.
@@ -141,7 +141,7 @@ export class S3ObjectClient implements VersionedClient {
    * again.
    */
   async #holds(key: string, content: readonly Uint8Array[]): Promise<boolean> {
-    const found = await this.read(key, { offset: 0, bytes: lengthOf(content) + 1 }).catch((thrown: unknown) => {
+    const found = await this.read(key, { offset: 0, bytes: totalLength(content) + 1 }).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'ENOENT')) throw thrown;
     });
     if (found === undefined) return false;
@@ -152,7 +152,7 @@ export class S3ObjectClient implements VersionedClient {
     });
   }
 
-  async read(key: string, range?: ReadRange, signal?: AbortSignal, version?: string): Promise<Buffer> {
+  async read(key: string, range?: ObjectReadRange, signal?: AbortSignal, version?: string): Promise<Buffer> {
     // HTTP has no empty range.
     const header = range && `bytes=${range.offset}-${range.offset + Math.max(1, range.bytes) - 1}`;
     const call = {
@@ -165,7 +165,7 @@ export class S3ObjectClient implements VersionedClient {
       readContent(await this.#http.send(call, attempt), attempt, this.address, range);
     return this.#requests.run(get, { downloadBytes: range?.bytes, signal }).catch((thrown: unknown) => {
       const error = asOperatingError(thrown);
-      if (statusOf(error) === 416) return Buffer.alloc(0);
+      if (errorHttpStatus(error) === 416) return Buffer.alloc(0);
       throw error;
     });
   }
@@ -196,7 +196,7 @@ export class S3ObjectClient implements VersionedClient {
     } catch (thrown) {
       const error = asOperatingError(thrown);
       // Some stores lack the call.
-      if (![400, 405, 501].includes(statusOf(error) ?? 0)) throw error;
+      if (![400, 405, 501].includes(errorHttpStatus(error) ?? 0)) throw error;
       this.#hasBatchDelete = false;
       return keys;
     }
@@ -216,7 +216,7 @@ export class S3ObjectClient implements VersionedClient {
     after,
     token,
     limit = KEYS_PER_REQUEST_MAX,
-  }: ListOptions): Promise<ListedPage> {
+  }: StoreListOptions): Promise<ListedPage> {
     const query = {
       'list-type': '2',
       prefix: this.#prefix + prefix,

@@ -6,7 +6,7 @@ import { S3Client } from '@aws-sdk/client-s3';
 import { systemClock } from '../../../base/async/clock.js';
 import { createAgents } from '../../../base/net/agents.js';
 import type { StoreAddress } from './address.js';
-import { credentialsFor, type StoreCredentials } from './credentials.js';
+import { chooseCredentials, type StoreCredentials } from './credentials.js';
 
 const ignore = (): void => undefined;
 
@@ -24,7 +24,7 @@ export function createSdkClient(
 ): S3Client {
   // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
-  const credentials = keys ? copyOf(keys) : credentialsFor(address, profile, region, systemClock);
+  const credentials = keys ? copyOf(keys) : chooseCredentials(address, profile, region, systemClock);
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   return new S3Client({
     region,
@@ -43,7 +43,7 @@ export function createSdkClient(
 }
 
 /** Returns the URL of the bucket, by Amazon's rules for regions and for names that cannot be a host. */
-export function bucketUrlOf(
+export function buildBucketUrl(
   { config }: S3Client,
   { bucket, endpoint, region = 'us-east-1', style }: StoreAddress,
 ): URL {

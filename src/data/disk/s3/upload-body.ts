@@ -2,7 +2,7 @@
 import type { ClientRequest } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { unacknowledgedBytes } from '../../../base/async/send-queues.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { CONTINUE_WAIT_MS, PACED_PIECE_BYTES, SEND_PIECE_BYTES } from './limits.js';
 import type { Attempt } from './requests.js';
@@ -35,7 +35,7 @@ export class UploadBody {
     private readonly clock: Clock,
     private readonly pace?: WriteOptions['pace'],
   ) {
-    this.bytes = lengthOf(content);
+    this.bytes = totalLength(content);
   }
 
   /** Writes the body to the request. It never rejects, because the request reports every failure. */

@@ -1,5 +1,5 @@
 /** What a backup needs of an S3 store beyond `ObjectClient`: versions, Object Lock and a bandwidth limit. */
-import type { ListedObject, ObjectClient, ReadRange } from '../object/object-client.js';
+import type { ListedObject, ObjectClient, ObjectReadRange } from '../object/object-client.js';
 
 export interface WriteOptions {
   /** Is awaited before each piece of the body is sent. */
@@ -13,14 +13,14 @@ export interface WriteOptions {
 export type RetentionMode = 'GOVERNANCE' | 'COMPLIANCE';
 
 /** A setting that the store lacks or does not show counts as off here. `risks` reports one that it does not show. */
-export interface Protection {
+export interface BucketProtection {
   readonly isVersioned: boolean;
   readonly hasLock: boolean;
   /** What Object Lock gives each new object. */
   readonly retention?: { readonly mode: RetentionMode; readonly seconds: number } | undefined;
 }
 
-export interface ListedVersion extends ListedObject {
+export interface StoreVersion extends ListedObject {
   readonly version: string;
   readonly isMarker: boolean;
 }
@@ -30,16 +30,16 @@ export interface VersionCursor {
   readonly version: string | undefined;
 }
 
-export interface VersionPage {
+export interface StoreVersionPage {
   /** In the order of their keys. A key's versions are listed newest first, apart from its delete markers. */
-  readonly versions: readonly ListedVersion[];
+  readonly versions: readonly StoreVersion[];
   readonly next: VersionCursor | undefined;
 }
 
 /** The operations on the versions of a bucket's objects. */
-export interface Versions {
-  protection(): Promise<Protection>;
-  list(prefix: string, from?: VersionCursor): Promise<VersionPage>;
+export interface StoreVersions {
+  protection(): Promise<BucketProtection>;
+  list(prefix: string, from?: VersionCursor): Promise<StoreVersionPage>;
   /**
    * Deletes a version for good. A missing one is no error.
    * @throws OperatingError EACCES if the store refuses, as Object Lock does
@@ -60,9 +60,9 @@ export interface Risk {
 export interface VersionedClient extends ObjectClient {
   /** Examines the settings of the bucket. */
   risks?(): Promise<readonly Risk[]>;
-  readonly versions: Versions;
+  readonly versions: StoreVersions;
   /** Whether the objects are files, so that a large read is no long request that may have to be repeated. */
   readonly isLocal?: boolean;
   create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void>;
-  read(key: string, range?: ReadRange, signal?: AbortSignal, version?: string): Promise<Buffer>;
+  read(key: string, range?: ObjectReadRange, signal?: AbortSignal, version?: string): Promise<Buffer>;
 }

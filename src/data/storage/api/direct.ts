@@ -54,7 +54,7 @@ export interface DirectDraft {
 }
 
 /** The next bytes of an object. Without a source, only the pool's owner can read them. */
-export interface Span {
+export interface DirectSpan {
   readonly bytes: number;
   readonly from?: { readonly source: BlobSource; readonly offset: number } | undefined;
 }
@@ -62,7 +62,7 @@ export interface Span {
 /** A range of an object whose blobs are pinned (I5). Offsets are those in the object. */
 export interface PinnedRange {
   /** Returns the next span. The one before it stays pinned too. */
-  next(bytesMax: number): Promise<Span>;
+  next(bytesMax: number): Promise<DirectSpan>;
   /** Reads a part of these two spans in the pool's owner, which reports any damage. */
   read(offset: number, target: Uint8Array): Promise<void>;
   close(): Promise<void>;

@@ -7,7 +7,7 @@
 import type { DiskNumber } from '../../../base/data/ids.js';
 
 /** What a blob survives with the disks as they are now. */
-export interface Protection {
+export interface BlobSurvival {
   /** The parity of its code. */
   readonly m: number;
   /** How many more disks it can lose if all offline disks return. It may be negative. */
@@ -27,7 +27,7 @@ export interface Protection {
  * code.
  * @param old undefined if it is unknown, as for the blob of another partition
  */
-export function survivesAsMuch(next: Protection, old: Protection | undefined): boolean {
+export function survivesAsMuch(next: BlobSurvival, old: BlobSurvival | undefined): boolean {
   const { spare = next.m, onlineSpare = next.m, zoneExcess = 0 } = old ?? {};
   return (
     next.spare >= Math.min(spare, next.m) &&

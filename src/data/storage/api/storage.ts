@@ -6,7 +6,7 @@ import type { BlobId, DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import type { ErrnoName, OperatingError } from '../../../base/errors.js';
 import type { Location } from '../../../base/data/location.js';
 import type { BlobSource, RemoteContent } from './direct.js';
-import type { Protection } from './protection.js';
+import type { BlobSurvival } from './protection.js';
 
 /**
  * A stored blob. `missing` lists the shards that were not written (disk 0 in the location), which make the blob
@@ -269,9 +269,9 @@ export interface Storage {
   /** Forgets which blobs and ranges were found readable. */
   doubtReadability(): void;
   /** @param bad the shards that are recorded as missing or damaged */
-  protectionOf(location: Location, bad: readonly number[]): Protection;
+  protectionOf(location: Location, bad: readonly number[]): BlobSurvival;
   /** Returns the protection that a blob of this class would get now. */
-  protectionOfNewBlob(storageClass: number): Protection;
+  protectionOfNewBlob(storageClass: number): BlobSurvival;
   /** The data disks that cannot be read. */
   readonly unavailableDisks: readonly DiskNumber[];
   /**

@@ -8,7 +8,7 @@ import type { Location } from '../../../base/data/location.js';
 import { allSettled } from '../../../base/errors.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { BlobProfile } from '../api/storage.js';
-import { shardBytesOf } from '../format/record.js';
+import { bytesPerShard } from '../format/record.js';
 import {
   COMPRESS_SLICE_BYTES,
   COMPRESSED_CHUNK_BYTES,
@@ -21,13 +21,13 @@ import {
   encodeParameters,
   ENCRYPTED,
   ENTRY_BYTES,
-  Layout,
+  EncodedBlobLayout,
   NO_BYTES,
   SALT_BYTES,
   TAG_BYTES,
 } from './layout.js';
 import type { StoredBuffers } from './stored-buffers.js';
-import { encodeTrailer } from './trailer.js';
+import { encodeBlobTrailer } from './trailer.js';
 
 /**
  * A blob is stored compressed only if that saves this share of it. Less would not pay for the table and the larger
@@ -92,9 +92,9 @@ export class Encoder {
     const { codec, keys, random, mayCompress } = this.#options;
     // The salt makes the key unique even if a crash or a copy of the pool repeats the blob's id.
     const salt = keys ? (givenSalt ?? random.bytes(SALT_BYTES)) : NO_BYTES;
-    const layoutOf = (bits: number, chunkBytes: number, table: Uint8Array): Layout => {
+    const layoutOf = (bits: number, chunkBytes: number, table: Uint8Array): EncodedBlobLayout => {
       const encoding = { contentBytes: content.length, parameters: encodeParameters(salt, chunkBytes, table) };
-      return new Layout({ blob, codec: bits | (keys ? ENCRYPTED : 0), encoding });
+      return new EncodedBlobLayout({ blob, codec: bits | (keys ? ENCRYPTED : 0), encoding });
     };
     let layout = keys && layoutOf(0, ENCRYPTED_CHUNK_BYTES, NO_BYTES);
     const uncompressedBytes = layout?.storedBytes ?? content.length;
@@ -105,13 +105,14 @@ export class Encoder {
         COMPRESSED_CHUNK_BYTES,
         await this.#compress(blob, content, compressionLevel, work),
       );
-      const shrinks = shardBytesOf(compressed.storedBytes, k) <= shardBytesOf(uncompressedBytes, k) * (1 - SAVING_MIN);
+      const shrinks =
+        bytesPerShard(compressed.storedBytes, k) <= bytesPerShard(uncompressedBytes, k) * (1 - SAVING_MIN);
       if (shrinks && (await mayCompress?.()) !== false) layout = compressed;
     }
     if (layout === undefined) return plain(content);
     const key = keys?.derive('blob', salt) ?? NO_BYTES;
     await codec.pack(layout.chunks(0, layout.count), key, content, work);
-    work.set(encodeTrailer(layout, key, random), layout.trailerAt);
+    work.set(encodeBlobTrailer(layout, key, random), layout.trailerAt);
     return {
       fields: { codec: layout.codec, bytes: layout.storedBytes, encoding: layout.encoding },
       data: padded(work, layout.storedBytes),

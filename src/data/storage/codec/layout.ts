@@ -29,7 +29,7 @@ export function isCompressed({ codec }: Pick<Location, 'codec'>): boolean {
   return (codec & COMPRESSED) !== 0;
 }
 
-export function isEncrypted({ codec }: Pick<Location, 'codec'>): boolean {
+export function isEncryptedBlob({ codec }: Pick<Location, 'codec'>): boolean {
   return (codec & ENCRYPTED) !== 0;
 }
 
@@ -49,7 +49,7 @@ export class Undecodable extends OperatingError {
   }
 }
 
-export class Layout {
+export class EncodedBlobLayout {
   readonly blob: BlobId;
   readonly codec: number;
   readonly encoding: BlobEncoding;
@@ -70,7 +70,7 @@ export class Layout {
     if (codec < 1 || codec > (COMPRESSED | ENCRYPTED)) throw new Undecodable(blob, `its codec, ${codec}, is unknown`);
     if (encoding === undefined) throw new Undecodable(blob, 'its location has no encoding');
     const { contentBytes, parameters } = encoding;
-    const saltBytes = isEncrypted({ codec }) ? SALT_BYTES : 0;
+    const saltBytes = isEncryptedBlob({ codec }) ? SALT_BYTES : 0;
     const shift = parameters[saltBytes] ?? 0;
     this.blob = blob;
     this.codec = codec;

@@ -9,7 +9,7 @@ import { seal, unseal } from '../../../base/crypto/sealed.js';
 import { getU32, putU32, putU64 } from '../../../base/data/bytes.js';
 import type { BlobEncoding, Location } from '../../../base/data/location.js';
 import { KiB } from '../../../base/limits.js';
-import { isEncrypted, SALT_BYTES, type Layout } from './layout.js';
+import { isEncryptedBlob, SALT_BYTES, type EncodedBlobLayout } from './layout.js';
 
 /** No trailer is longer: the table of the most and smallest chunks takes 4 KiB. */
 export const TRAILER_BYTES_MAX = 5 * KiB;
@@ -24,11 +24,11 @@ function contextOf({ blob, codec }: Identity): Uint8Array {
 }
 
 /** The table is encrypted too, because the compressed sizes of its chunks would identify a known file. */
-export function encodeTrailer(layout: Layout, key: Uint8Array, random: Random): Buffer {
+export function encodeBlobTrailer(layout: EncodedBlobLayout, key: Uint8Array, random: Random): Buffer {
   const { salt, encoding } = layout;
   const description = Buffer.concat([new Uint8Array(4), encoding.parameters.subarray(salt.length)]);
   putU32(description, 0, encoding.contentBytes);
-  const body = isEncrypted(layout) ? seal(key, description, contextOf(layout), random) : description;
+  const body = isEncryptedBlob(layout) ? seal(key, description, contextOf(layout), random) : description;
   const trailer = Buffer.concat([salt, body, new Uint8Array(2)]);
   trailer.writeUInt16LE(trailer.length, trailer.length - 2);
   return trailer;
@@ -44,7 +44,7 @@ export function decodeTrailer(
   keys: PoolKeys | undefined,
 ): BlobEncoding | undefined {
   const bytes = (tail.at(-2) ?? 0) | ((tail.at(-1) ?? 0) << 8);
-  const saltBytes = isEncrypted(identity) ? SALT_BYTES : 0;
+  const saltBytes = isEncryptedBlob(identity) ? SALT_BYTES : 0;
   if (bytes > tail.length || bytes < saltBytes + 2) return undefined;
   const trailer = tail.subarray(tail.length - bytes, -2);
   const salt = trailer.subarray(0, saltBytes);

@@ -10,7 +10,7 @@ import type { SegmentId } from '../../../base/data/ids.js';
 import { allSettled, asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { NativeStripeIo } from '../../disk/device/native-stripe.js';
-import type { Hedging, ShardRecord, StoreWatch } from '../../disk/device/stripe.js';
+import type { Hedging, ShardRecord, StripeStoreObserver } from '../../disk/device/stripe.js';
 import { MixedStripeIo } from '../../disk/object/mixed-stripe.js';
 import type { ObjectClient } from '../../disk/object/object-client.js';
 import { ObjectDirectory } from '../../disk/object/object-directory.js';
@@ -19,10 +19,10 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import type { BlobPlaces, BlobRecipe, BlobSender, BlobSource, EncodedFields } from '../api/direct.js';
 import { threadedCodec } from '../codec/chunk-codec.js';
 import { Encoder } from '../codec/encoder.js';
-import { Layout, NO_BYTES } from '../codec/layout.js';
+import { EncodedBlobLayout, NO_BYTES } from '../codec/layout.js';
 import { StoredBuffers } from '../codec/stored-buffers.js';
-import { placeOf } from '../disks/pool.js';
-import { geometryOf, recordBytesOf, recordSeeds, shardRecord } from '../format/record.js';
+import { shardLocation } from '../disks/pool.js';
+import { stripeGeometry, bytesPerRecord, recordSeeds, shardRecord } from '../format/record.js';
 import { encodeSegmentHeader, SEGMENT_HEADER_BYTES, segmentPath } from '../format/segment-format.js';
 import {
   DIRECT_AVOID_MS,
@@ -98,7 +98,7 @@ export class DirectStores {
     const { location, key = NO_BYTES } = source;
     try {
       if (location.codec === 0) return await this.#fetch(source, offset, out);
-      const layout = new Layout(location);
+      const layout = new EncodedBlobLayout(location);
       const first = Math.floor(offset / layout.chunkBytes);
       const end = Math.ceil((offset + out.length) / layout.chunkBytes);
       const bytes = layout.offsetOf(end) - layout.offsetOf(first);
@@ -135,7 +135,7 @@ export class DirectStores {
     if (records.length < location.k) return false;
     const hedging: Hedging = (hedge) => this.options.clock.after(STORE_TIMEOUT_MS_MIN, hedge);
     const failures = await this.#stripeIo
-      .fetch(geometryOf(location), records, offset, out, hedging)
+      .fetch(stripeGeometry(location), records, offset, out, hedging)
       .catch(async (thrown: unknown) => {
         // The error does not say whether the records are gone or the stores are out of reach.
         await allSettled(records.map((record) => this.#probe(record)));
@@ -160,7 +160,7 @@ export class DirectStores {
     const { pool, location } = places;
     const records = await Promise.all(shardsOf(places).map((shard) => this.#record(places, shard)));
     const isConfirmed = ({ shard }: ShardRecord): boolean =>
-      this.#confirmed.get(addressOf(places, shard)) === placeOf(location, shard).segment;
+      this.#confirmed.get(addressOf(places, shard)) === shardLocation(location, shard).segment;
     await Promise.all(
       records.filter((record) => !isConfirmed(record)).map((record) => this.#checkSegment(places, record)),
     );
@@ -170,7 +170,7 @@ export class DirectStores {
       computed: (computed: readonly number[]) => (digests = computed),
     };
     const failures = await this.#stripeIo.store(
-      geometryOf(location),
+      stripeGeometry(location),
       data,
       records,
       this.#watch(places),
@@ -182,14 +182,14 @@ export class DirectStores {
     // The owner will never learn that these records exist, so nothing can refer to them. Its own deletions may have
     // come too early (I10).
     const written = records.filter(({ shard }) => failures.every((failure) => failure.shard !== shard));
-    await allSettled(written.map(({ file, offset }) => file.punch(offset, recordBytesOf(location.bytes, location.k))));
+    await allSettled(written.map(({ file, offset }) => file.punch(offset, bytesPerRecord(location.bytes, location.k))));
     return refuse('EIO', failures[0]?.error.message ?? 'the upload has ended');
   }
 
   /**
    * Leaves the blob to the owner if a store is much slower than the others, because only the owner can choose another.
    */
-  #watch(places: BlobPlaces): StoreWatch {
+  #watch(places: BlobPlaces): StripeStoreObserver {
     let ticks = 0;
     let othersTicks = 0;
     return (store) =>
@@ -212,7 +212,7 @@ export class DirectStores {
   /** An address may lead elsewhere on this machine than on the owner's, and what is written there would be lost. */
   async #checkSegment(places: BlobPlaces, { shard, file }: ShardRecord): Promise<void> {
     const address = addressOf(places, shard);
-    const { disk, segment } = placeOf(places.location, shard);
+    const { disk, segment } = shardLocation(places.location, shard);
     try {
       if (
         !(await file.read(0, SEGMENT_HEADER_BYTES)).equals(encodeSegmentHeader({ pool: places.pool, disk, segment }))
@@ -244,7 +244,7 @@ export class DirectStores {
     this.#disks.set(name, disk);
     try {
       const openDisk = await disk;
-      const file = await openDisk.open(segmentPath(placeOf(location, shard).segment), { write: true });
+      const file = await openDisk.open(segmentPath(shardLocation(location, shard).segment), { write: true });
       return shardRecord(pool, location, shard, file);
     } catch (error) {
       this.#disks.delete(name);

@@ -3,21 +3,21 @@
  * length of one call. A failure there says nothing about a store, so it only ends the write.
  */
 import { NO_DISK, type BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
 import { allSettled, refuse } from '../../../base/errors.js';
 import { ObjectDisk } from '../../disk/object/object-disk.js';
 import { SegmentFile } from '../../disk/object/segment-file.js';
 import { storeTimeoutMs } from '../../disk/s3/connect.js';
 import type { BlobSource, EncodedFields, RemoteContent } from '../api/direct.js';
 import type { BlobProfile } from '../api/storage.js';
-import { COMPRESSED, isEncrypted, Layout, SALT_BYTES } from '../codec/layout.js';
-import { placeOf, type Pool } from '../disks/pool.js';
+import { COMPRESSED, isEncryptedBlob, EncodedBlobLayout, SALT_BYTES } from '../codec/layout.js';
+import { shardLocation, type StorageState } from '../disks/pool.js';
 import { MISSING } from '../format/location-codec.js';
-import { recordBytesOf } from '../format/record.js';
+import { bytesPerRecord } from '../format/record.js';
 import type { Fill, Writer } from '../operations/writer.js';
 
 async function encode(
-  pool: Pool,
+  pool: StorageState,
   blob: BlobId,
   content: RemoteContent,
   { k, compressionLevel }: BlobProfile,
@@ -29,7 +29,7 @@ async function encode(
   const secret = keys && { salt, key: keys.derive('blob', salt) };
   const { codec, bytes, encoding } = await content.encode({ blob, k, compressionLevel, secret });
   if (keys === undefined && codec === 0) return plain;
-  if (encoding?.contentBytes !== content.length || isEncrypted({ codec }) !== (keys !== undefined)) {
+  if (encoding?.contentBytes !== content.length || isEncryptedBlob({ codec }) !== (keys !== undefined)) {
     return refuse('EPROTO', 'another node has encoded a blob in the wrong way');
   }
   if ((codec & COMPRESSED) !== 0 && (await mayCompress?.()) === false) {
@@ -40,8 +40,8 @@ async function encode(
 }
 
 /** See `Storage.storeFrom`. */
-export async function storeFrom(
-  pool: Pool,
+export async function storeRemoteContent(
+  pool: StorageState,
   writer: Writer,
   blob: BlobId,
   content: RemoteContent,
@@ -59,13 +59,13 @@ export async function storeFrom(
     );
     const stores = shards.map((shard) => leased.find((each) => each.shard === shard)?.file.disk.directory);
     const written = content.write({ pool: pool.options.poolId, location, stores, timeoutMs: storeTimeoutMs() });
-    await allSettled(leased.map(({ file, offset }) => file.lease(offset, recordBytesOf(fields.bytes, k), written)));
+    await allSettled(leased.map(({ file, offset }) => file.lease(offset, bytesPerRecord(fields.bytes, k), written)));
     try {
       digests = await written;
       return [];
     } catch (error) {
       // The writer deletes the records now, but one may still be on its way (I10).
-      for (const { shard } of records) pool.noteUnfreed(placeOf(location, shard).segment);
+      for (const { shard } of records) pool.noteUnfreed(shardLocation(location, shard).segment);
       throw error;
     }
   };
@@ -81,9 +81,9 @@ export async function storeFrom(
 }
 
 /** See `Storage.sourceOf`. */
-export function sourceOf(pool: Pool, location: Location, bytes: number): BlobSource | undefined {
+export function describeBlobSource(pool: StorageState, location: Location, bytes: number): BlobSource | undefined {
   const { keys, poolId, diskSet } = pool.options;
-  if (location.digests === undefined || isEncrypted(location) !== (keys !== undefined)) return undefined;
+  if (location.digests === undefined || isEncryptedBlob(location) !== (keys !== undefined)) return undefined;
   const disks = location.shards.map(({ disk }) =>
     disk === NO_DISK || pool.isSlow(disk) ? undefined : diskSet.disk(disk),
   );
@@ -91,8 +91,8 @@ export function sourceOf(pool: Pool, location: Location, bytes: number): BlobSou
   const used = stores.filter((store) => store !== undefined).slice(0, location.k);
   if (used.length < location.k) return undefined;
   for (const store of used) {
-    store.countRead(Math.ceil((bytes * location.bytes) / contentBytesOf(location) / location.k));
+    store.countRead(Math.ceil((bytes * location.bytes) / blobContentBytes(location) / location.k));
   }
-  const key = keys?.derive('blob', new Layout(location).salt);
+  const key = keys?.derive('blob', new EncodedBlobLayout(location).salt);
   return { pool: poolId, location, stores: stores.map((store) => store?.directory), timeoutMs: storeTimeoutMs(), key };
 }

@@ -1,13 +1,13 @@
 /** Computes what a stored blob survives, and what a new one would. */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
-import type { Protection } from '../api/protection.js';
+import type { BlobSurvival } from '../api/protection.js';
 import type { ClassLayout } from '../api/storage.js';
 import { shardsThatFit } from './placement.js';
-import type { Pool } from './pool.js';
+import type { StorageState } from './pool.js';
 
 /** See `Storage.protectionOf`. */
-export function blobProtection(pool: Pool, location: Location, bad: readonly number[]): Protection {
+export function blobProtection(pool: StorageState, location: Location, bad: readonly number[]): BlobSurvival {
   const { k, m, shards } = location;
   const { diskSet } = pool.options;
   const onlineShards: number[] = [];
@@ -32,7 +32,7 @@ export function blobProtection(pool: Pool, location: Location, bad: readonly num
   };
 }
 
-function countZoneExcess(pool: Pool, location: Location, holders: ReadonlySet<DiskNumber>): number {
+function countZoneExcess(pool: StorageState, location: Location, holders: ReadonlySet<DiskNumber>): number {
   const zoned = [...holders].map((disk) => pool.zoneOf(disk));
   if (zoned.every(({ zone }) => zone === undefined)) return 0;
   const limit = pool.zoneLimit(location.k, location.m, pool.classes.disksFor(location));
@@ -40,7 +40,7 @@ function countZoneExcess(pool: Pool, location: Location, holders: ReadonlySet<Di
 }
 
 /** See `Storage.protectionOfNewBlob`. */
-export function newBlobProtection(pool: Pool, layout: ClassLayout): Protection {
+export function newBlobProtection(pool: StorageState, layout: ClassLayout): BlobSurvival {
   const shards = pool.placeableShards(layout);
   const spare = shards - layout.k;
   const onlineShards = Array.from({ length: shards }, (_, shard) => shard);

@@ -8,7 +8,7 @@
  */
 import { BLOB_BYTES_MAX } from '../../../base/limits.js';
 import type { Code } from '../../../base/values/code.js';
-import { shardBytesOf } from '../format/record.js';
+import { bytesPerShard } from '../format/record.js';
 import { RECORD_HEADER_BYTES } from '../limits.js';
 import { shardsThatFit, zoneKey, type Zoned } from './placement.js';
 
@@ -59,5 +59,5 @@ export function usableBytes(disks: readonly SizedDisk[], { k, m }: Code, limit: 
   const shards = Math.min(k + m, shardsThatFit(disks, limit));
   return shards < k
     ? 0
-    : userBytes(shardBytesThatFit(disks, shards, limit), k, shardBytesOf(BLOB_BYTES_MAX, k), RECORD_HEADER_BYTES);
+    : userBytes(shardBytesThatFit(disks, shards, limit), k, bytesPerShard(BLOB_BYTES_MAX, k), RECORD_HEADER_BYTES);
 }

@@ -26,7 +26,7 @@ export interface ForecastDisk extends Pick<Capacity, 'totalBytes' | 'freeBytes' 
 }
 
 /** A code on a group of disks, or on all if the group is empty. */
-export type Layout = Code & { readonly group: string };
+export type CodeOnGroup = Code & { readonly group: string };
 
 type Room = SizedDisk & ForecastDisk;
 
@@ -57,7 +57,7 @@ export class Forecast {
   }
 
   /** Returns the size and the free space that `df` would show. */
-  space(layout: Layout): { readonly usableBytes: number; readonly freeBytes: number } {
+  space(layout: CodeOnGroup): { readonly usableBytes: number; readonly freeBytes: number } {
     const rooms = this.#in(layout.group);
     const limit = zoneLimit(rooms, layout.k, layout.m);
     const free = rooms.map((each) => ({ ...each, bytes: each.freeBytes }));
@@ -65,7 +65,7 @@ export class Forecast {
   }
 
   /** Returns the codes with parity that are worth comparing, and that the group's disks and zones allow. */
-  sensible(group: string): Layout[] {
+  sensible(group: string): CodeOnGroup[] {
     const rooms = this.#in(group);
     return [1, 2, 3, 4].flatMap((m) => {
       const widest = Math.min(shardsThatFit(rooms, m) - m, Math.max(...USUAL_DATA_SHARDS));
@@ -76,7 +76,7 @@ export class Forecast {
   }
 
   /** Returns the bytes that each disk holds when the layout is full. */
-  #filled({ k, m, group }: Layout): Map<Room, number> {
+  #filled({ k, m, group }: CodeOnGroup): Map<Room, number> {
     const rooms = this.#in(group);
     const limit = zoneLimit(rooms, k, m);
     const most = shardBytesThatFit(rooms, Math.min(k + m, rooms.length), limit);
@@ -90,19 +90,19 @@ export class Forecast {
   }
 
   /** Returns the disks of the group, each with the space that none of the layouts can fill. */
-  #leftOver(layouts: readonly Layout[], group = ''): Room[] {
+  #leftOver(layouts: readonly CodeOnGroup[], group = ''): Room[] {
     const filled = layouts.map((layout) => this.#filled(layout));
     const left = (room: Room): number =>
       Math.floor(room.bytes - Math.max(0, ...filled.map((each) => each.get(room) ?? 0)));
     return this.#in(group).flatMap((room) => (isUnlimited(room) ? [] : { ...room, bytes: left(room) }));
   }
 
-  unusableBytes(layouts: readonly Layout[], group = ''): number {
+  unusableBytes(layouts: readonly CodeOnGroup[], group = ''): number {
     return sum(this.#leftOver(layouts, group));
   }
 
   /** Names the space that can never be used, if it is much, and the remedy. */
-  warnings(layouts: readonly Layout[]): string[] {
+  warnings(layouts: readonly CodeOnGroup[]): string[] {
     const left = this.#leftOver(layouts).sort((a, b) => b.bytes - a.bytes);
     const [worst] = left;
     if (
@@ -125,7 +125,7 @@ export class Forecast {
   /**
    * Returns a sentence that suggests a code with more usable space, or an empty string. It never suggests less parity.
    */
-  #betterCode(layout: Layout): string {
+  #betterCode(layout: CodeOnGroup): string {
     const bytes = this.space(layout).usableBytes;
     const others = this.sensible(layout.group).flatMap((each) =>
       each.m === layout.m ? { ...each, ...this.space(each) } : [],

@@ -33,7 +33,7 @@ import {
 } from '../limits.js';
 
 /** A disk with a request in flight. */
-export interface Asked {
+export interface AskedDisk {
   readonly disk: DiskNumber;
   /** The disk's object at the time of the request. A disk that goes offline and returns gets a new object. */
   readonly object: Disk | undefined;
@@ -42,7 +42,7 @@ export interface Asked {
 /** An operation that waits for several disks. */
 export interface Awaited {
   /** Disks that have not answered yet. */
-  pending(): readonly Asked[];
+  pending(): readonly AskedDisk[];
   /** Stops waiting for these disks. */
   giveUp(disks: readonly DiskNumber[]): void;
   /** Returns whether other disks can take over from the late ones. */
@@ -61,7 +61,7 @@ export interface Awaited {
 export interface LateDisksOptions {
   readonly clock: Clock;
   readonly m: number;
-  readonly isOnline: (asked: Asked) => boolean;
+  readonly isOnline: (asked: AskedDisk) => boolean;
   /** Returns how long the pool may wait for a disk before taking it offline. */
   readonly budgetMs: (disk: DiskNumber) => number;
   /** Called to take a disk offline after the pool has waited `ms` for it alone. */
@@ -126,7 +126,7 @@ export class LateDisks {
    * @returns the disks that it stopped waiting for
    */
   async all(
-    asked: readonly (Asked & { readonly done: Promise<unknown> })[],
+    asked: readonly (AskedDisk & { readonly done: Promise<unknown> })[],
     rules: Pick<Awaited, 'spare' | 'lateAfterMs'>,
   ): Promise<Set<DiskNumber>> {
     const pending = new Map(asked.map((each) => [each.disk, each]));

@@ -14,7 +14,7 @@ import type { Random } from '../../../base/async/clock.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 
 /** A disk that could take a shard. */
-export interface Candidate {
+export interface ShardTarget {
   readonly disk: DiskNumber;
   /** Disks in the same zone can fail together. A disk without a zone forms a zone of its own. */
   readonly zone: string | undefined;
@@ -23,11 +23,11 @@ export interface Candidate {
 }
 
 /** A disk and its zone. */
-export type Zoned = Pick<Candidate, 'disk' | 'zone'>;
+export type Zoned = Pick<ShardTarget, 'disk' | 'zone'>;
 
 interface Zone {
   readonly limit: number;
-  readonly members: { readonly candidate: Candidate; share: number }[];
+  readonly members: { readonly candidate: ShardTarget; share: number }[];
 }
 
 /** The key of a disk's zone. */
@@ -72,7 +72,7 @@ function shuffle<T>(items: T[], random: Random): T[] {
   return items;
 }
 
-function makeZones(candidates: readonly Candidate[], limit: number, taken: readonly Zoned[]): Zone[] {
+function makeZones(candidates: readonly ShardTarget[], limit: number, taken: readonly Zoned[]): Zone[] {
   const used = countZones(taken);
   const zones = new Map<string, Zone>();
   for (const candidate of candidates) {
@@ -125,7 +125,7 @@ function balance(zones: readonly Zone[], count: number): void {
  * @param taken the disks that already hold shards of this blob; they must not be among the candidates
  */
 export function choosePlaces(
-  candidates: readonly Candidate[],
+  candidates: readonly ShardTarget[],
   count: number,
   limit: number,
   taken: readonly Zoned[],

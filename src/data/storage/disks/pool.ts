@@ -12,11 +12,11 @@ import type { Location } from '../../../base/data/location.js';
 import { UNFREED_SEGMENTS_MAX } from '../../../base/limits.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
-import type { Member } from '../../disk/identity/membership.js';
+import type { PoolMember } from '../../disk/identity/membership.js';
 import type { StripeIo } from '../../disk/device/stripe.js';
 import { tryWriting } from '../../disk/device/trial.js';
 import { shardsThatFit, zoneLimit, type Zoned } from './placement.js';
-import type { Tally } from '../segments/segment.js';
+import type { SegmentTotals } from '../segments/segment.js';
 import { descriptorBudget, type DescriptorBudget } from '../segments/descriptor-budget.js';
 import { ClassLayouts } from './class-layouts.js';
 import { LateDisks } from './late-disks.js';
@@ -24,7 +24,7 @@ import { DiskSegments } from '../segments/disk-segments.js';
 import { Pins } from '../../../base/data/pins.js';
 import type { Log } from '../../../base/log.js';
 import { SlowDisks } from './slow-disks.js';
-import { Space } from './space.js';
+import { DiskSpace } from './space.js';
 import type { ClassLayout, DamageReport, StoredBlob } from '../api/storage.js';
 import type { ChunkCodec } from '../codec/chunk-codec.js';
 import { BAD_SECTORS_MAX, BAD_SECTORS_MS, LATE_BUDGET_MS, LATE_SPARE_BUDGET_MS, SEGMENT_BYTES_MAX } from '../limits.js';
@@ -85,14 +85,14 @@ export function isFull(error: OperatingError): boolean {
   return error.code === 'ENOSPC' || error.code === 'EDQUOT';
 }
 
-export class Pool {
+export class StorageState {
   readonly options: StorageOptions;
-  readonly space: Space;
+  readonly space: DiskSpace;
   readonly classes: ClassLayouts;
   readonly pins = new Pins();
   readonly slowDisks: SlowDisks;
   readonly lateDisks: LateDisks;
-  readonly tally: Tally = { unsyncedBytes: 0 };
+  readonly tally: SegmentTotals = { unsyncedBytes: 0 };
   /** True if unreferenced records remain that this process does not track. The next epoch's scan finds them. */
   leavesRecords = false;
   /** See `Storage.unfreedSegments`. */
@@ -116,7 +116,7 @@ export class Pool {
     this.#stopReleasing = onDescriptorShortage(() => {
       for (const diskSegments of this.#diskSegments.values()) diskSegments.close();
     });
-    this.space = new Space(options.diskSet, options.clock, (disk) => this.#diskSegments.get(disk));
+    this.space = new DiskSpace(options.diskSet, options.clock, (disk) => this.#diskSegments.get(disk));
     this.slowDisks = new SlowDisks({
       clock: options.clock,
       m: options.m,
@@ -254,7 +254,7 @@ export class Pool {
     return this.#member(number) !== undefined;
   }
 
-  #member(number: DiskNumber): Member | undefined {
+  #member(number: DiskNumber): PoolMember | undefined {
     return this.options.diskSet.membership.members.find((member) => member.number === number);
   }
 
@@ -263,7 +263,7 @@ export class Pool {
     return this.space
       .dataMembers(group)
       .filter(({ member }) => member.state === 'active')
-      .map(zonedOf);
+      .map(toZoned);
   }
 
   /** True if there is a writable disk for each shard of a new blob of this class. Free space is not considered. */
@@ -274,7 +274,7 @@ export class Pool {
   /** Returns how many shards of a new blob of this class find a writable disk. */
   placeableShards({ k, m, disks }: ClassLayout): number {
     const online = this.space.dataMembers(disks).filter((each) => takesWrites(each) && each.member.state !== 'failed');
-    return Math.min(k + m, shardsThatFit(online.map(zonedOf), this.zoneLimit(k, m, disks)));
+    return Math.min(k + m, shardsThatFit(online.map(toZoned), this.zoneLimit(k, m, disks)));
   }
 
   /** Returns the most shards of one blob that a zone may hold. */
@@ -373,7 +373,7 @@ export class Pool {
 }
 
 /** Returns a member's disk number and zone. */
-export function zonedOf({ member }: SetMember): Zoned {
+export function toZoned({ member }: SetMember): Zoned {
   return { disk: member.number, zone: member.zone };
 }
 
@@ -383,6 +383,6 @@ export function presentShards(location: Location): number[] {
 }
 
 /** The place of a shard. */
-export function placeOf(location: Location, shard: number): Location['shards'][number] {
+export function shardLocation(location: Location, shard: number): Location['shards'][number] {
   return must(location.shards[shard], () => `blob ${location.blob} has no shard ${shard}`);
 }

@@ -31,13 +31,13 @@ const IN_TIME_WEIGHT = 0.1;
 const PROBES_GOOD = 3;
 
 /** Tests a disk with a small read or write. Rejects if that fails. */
-export type Probe = () => Promise<void>;
+export type DiskProbe = () => Promise<void>;
 
 interface Suspect {
   /** What to read, where reads would have gone to lately. */
-  probe: Probe | undefined;
+  probe: DiskProbe | undefined;
   /** Where writes were late: a disk that does not write may read well. */
-  readonly writeProbe: Probe | undefined;
+  readonly writeProbe: DiskProbe | undefined;
   good: number;
   cancel: Cancel;
 }
@@ -60,7 +60,7 @@ export interface TimedFetch {
    * @param asked the disks that the read waited for at first
    * @param late those that did not answer in time, each with a probe
    */
-  ended(asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void;
+  ended(asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, DiskProbe>): void;
 }
 
 export class SlowDisks {
@@ -120,7 +120,7 @@ export class SlowDisks {
           cancel();
         };
       },
-      ended: (asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void => {
+      ended: (asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, DiskProbe>): void => {
         this.#noteReadEnd(clock.monotonicMs() - startedMs, Math.max(overdueMs, this.hedgeDelayMs), asked, late);
       },
     };
@@ -131,7 +131,7 @@ export class SlowDisks {
     ms: number,
     hedgedAfterMs: number,
     asked: readonly DiskNumber[],
-    late: ReadonlyMap<DiskNumber, Probe>,
+    late: ReadonlyMap<DiskNumber, DiskProbe>,
   ): void {
     this.#hedges = Math.min(HEDGES_IN_ROW_MAX, this.#hedges + HEDGE_SHARE);
     // If the others took as long again, it was not worth it: all are busy, and this is how long reads take now.
@@ -155,7 +155,7 @@ export class SlowDisks {
    * Notes that a write bypassed the disk after `ms`.
    * @param probe makes a small write
    */
-  lateWrite(disk: DiskNumber, ms: number, probe: Probe): void {
+  lateWrite(disk: DiskNumber, ms: number, probe: DiskProbe): void {
     const count = (this.#lateWrites.get(disk) ?? 0) + 1;
     this.#lateWrites.set(disk, count);
     if (count >= LATE_WRITES_MAX) this.#suspect(disk, undefined, { ms, probe });
@@ -171,7 +171,11 @@ export class SlowDisks {
     }
   }
 
-  #suspect(disk: DiskNumber, probe: Probe | undefined, write?: { readonly ms: number; readonly probe: Probe }): void {
+  #suspect(
+    disk: DiskNumber,
+    probe: DiskProbe | undefined,
+    write?: { readonly ms: number; readonly probe: DiskProbe },
+  ): void {
     if (this.#suspects.has(disk)) return;
     // So many are not slow: it is the load, or the machine.
     if (this.#suspects.size >= Math.max(1, this.#options.m)) return;
@@ -207,7 +211,7 @@ export class SlowDisks {
   }
 
   /** Notes that a read skipped a suspect disk. The probe reads from the record that was skipped. */
-  leftOut(disk: DiskNumber, probe: Probe): void {
+  leftOut(disk: DiskNumber, probe: DiskProbe): void {
     const suspect = this.#suspects.get(disk);
     if (suspect) suspect.probe = probe;
   }

@@ -11,7 +11,7 @@ import { plural } from '../../../base/plural.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import type { DiskSet, SetMember } from '../../disk/disk-set.js';
 import { type SizedDisk, usableBytes } from './capacity.js';
-import { shardsThatFit, zoneLimit, type Candidate } from './placement.js';
+import { shardsThatFit, zoneLimit, type ShardTarget } from './placement.js';
 import type { ClassLayout, PoolCapacity } from '../api/storage.js';
 import { CAPACITY_TIMEOUT_MS, REPACK_RESERVE_LEFT, reserveBytes, SEGMENT_RESERVE_SHARE } from '../limits.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
@@ -42,7 +42,7 @@ interface Answer {
 
 type SegmentsOn = (disk: DiskNumber) => Pick<DiskSegments, 'unfilledBytes' | 'punchesHoles'> | undefined;
 
-export class Space {
+export class DiskSpace {
   /** See `Storage.reserveForIndexBackup`. */
   indexBackupBytes = (): number => 0;
   readonly #diskSet: DiskSet;
@@ -191,8 +191,8 @@ export class Space {
    * @param reserve the fraction of the reserve to leave unused: 1 for new blobs, less for heal
    * @param headroomShare the share of each disk's size to leave unused besides
    */
-  withRoom(members: readonly SetMember[], bytes: number, reserve: number, headroomShare?: number): Candidate[] {
-    const candidates: Candidate[] = [];
+  withRoom(members: readonly SetMember[], bytes: number, reserve: number, headroomShare?: number): ShardTarget[] {
+    const candidates: ShardTarget[] = [];
     for (const { member, disk } of members) {
       const known = this.#known.get(member.number);
       if (!disk || !known) continue;

@@ -7,7 +7,7 @@ import { ignoreFailure, orElse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
-import { acknowledgementsFor, REPLICA_DIRECTORY } from '../../disk/identity/voters.js';
+import { acknowledgementsNeeded, REPLICA_DIRECTORY } from '../../disk/identity/voters.js';
 import { CAPACITY_TIMEOUT_MS, reserveBytes } from '../limits.js';
 
 /** The margin for a small index: two log files, or half of the reserve of a small disk. */
@@ -83,7 +83,7 @@ export class VoterSpace {
     });
     // A few full voters do not stop the pool. With too few voters the log refuses changes itself, and gives the right
     // reason.
-    return rooms.sort((a, b) => b - a)[acknowledgementsFor(all.length, this.#diskSet.membership.m) - 1] ?? Infinity;
+    return rooms.sort((a, b) => b - a)[acknowledgementsNeeded(all.length, this.#diskSet.membership.m) - 1] ?? Infinity;
   }
 
   /** Never rejects, because reads and writes will detect a failing disk. */

@@ -34,7 +34,7 @@ export function encodeFreed({ pool, disk, segment }: SegmentHeader, offset: numb
 }
 
 /** Returns the freed length if the block is a valid marker for this place, and 0 otherwise. */
-export function freedBytesAt(block: Buffer, offset: number, here: SegmentHeader): number {
+export function decodeFreedMarker(block: Buffer, offset: number, here: SegmentHeader): number {
   if (block.length !== RECORD_HEADER_BYTES || block.compare(MAGIC, 0, MAGIC.length, 0, MAGIC.length) !== 0) return 0;
   const bytes = block.readUInt32LE(BYTES_OFFSET);
   return bytes > 0 && bytes % SHARD_ALIGN_BYTES === 0 && block.equals(encodeFreed(here, offset, bytes)) ? bytes : 0;

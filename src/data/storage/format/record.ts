@@ -61,22 +61,22 @@ function headerDigest(block: Uint8Array, shardBytes: number): number {
 }
 
 /** Returns the size of each shard of a blob. */
-export function shardBytesOf(blobBytes: number, k: number): number {
+export function bytesPerShard(blobBytes: number, k: number): number {
   return Math.ceil(blobBytes / k / SHARD_ALIGN_BYTES) * SHARD_ALIGN_BYTES;
 }
 
 /** Returns the size of each of a blob's records on disk. */
-export function recordBytesOf(blobBytes: number, k: number): number {
-  return RECORD_HEADER_BYTES + shardBytesOf(blobBytes, k);
+export function bytesPerRecord(blobBytes: number, k: number): number {
+  return RECORD_HEADER_BYTES + bytesPerShard(blobBytes, k);
 }
 
-export function geometryOf({ k, m, bytes }: Pick<Location, 'k' | 'm' | 'bytes'>): StripeGeometry {
-  return { k, m, shardBytes: shardBytesOf(bytes, k) };
+export function stripeGeometry({ k, m, bytes }: Pick<Location, 'k' | 'm' | 'bytes'>): StripeGeometry {
+  return { k, m, shardBytes: bytesPerShard(bytes, k) };
 }
 
 /** Returns a 1+0 geometry with which a single data or parity shard can be read or written as it is. */
 export function aloneGeometry({ k, bytes }: Pick<Location, 'k' | 'bytes'>): StripeGeometry {
-  return { k: 1, m: 0, shardBytes: shardBytesOf(bytes, k) };
+  return { k: 1, m: 0, shardBytes: bytesPerShard(bytes, k) };
 }
 
 function mix(hash: number, word: number): number {
@@ -143,7 +143,7 @@ export function encodePrefix(pool: Uuid, location: Location, shard: number): Buf
   putU64(prefix, place.offset, 48);
   putU64(prefix, location.blob, 56);
   putU64(prefix, location.bytes, 64);
-  prefix.writeUInt32LE(shardBytesOf(location.bytes, location.k), 72);
+  prefix.writeUInt32LE(bytesPerShard(location.bytes, location.k), 72);
   prefix.writeUInt32LE(recordSeed(pool, location.blob, shard), 76);
   return prefix;
 }
@@ -166,7 +166,7 @@ export function shardRecord(pool: Uuid, location: Location, shard: number, file:
  * Returns whether a record holds a shard of this blob. A diverged copy of the pool can have another blob with the same
  * number.
  */
-export function belongsTo(
+export function isRecordOfBlob(
   record: Pick<RecordHeader, 'blob' | 'codec' | 'k' | 'm' | 'blobBytes' | 'shard' | 'digest'>,
   location: Location,
 ): boolean {
@@ -177,7 +177,7 @@ export function belongsTo(
 }
 
 /** Returns the expected prefix of a record for which only the header is known. */
-export function prefixOf(pool: Uuid, header: RecordHeader): Buffer {
+export function expectedRecordPrefix(pool: Uuid, header: RecordHeader): Buffer {
   const { blob, codec, k, m, blobBytes, shard, disk, segment, offset } = header;
   const nowhere = { disk: 0, segment: 0, offset: 0 };
   const shards = Array.from({ length: k + m }, (_, each) => (each === shard ? { disk, segment, offset } : nowhere));
@@ -196,7 +196,7 @@ export function headerDamage(
   return good && (digest === undefined || digest === headerDigest(block, shardBytes)) ? undefined : 'EBADMSG';
 }
 
-/** Cheaply tests whether a record could begin with this block. Only `decodeHeader` can confirm it. */
+/** Cheaply tests whether a record could begin with this block. Only `decodeRecordHeader` can confirm it. */
 export function looksLikeRecord(block: Buffer): boolean {
   return (
     block.length >= RECORD_HEADER_BYTES &&
@@ -209,7 +209,7 @@ export function looksLikeRecord(block: Buffer): boolean {
  * names.
  * @throws DecodeError unless every field is valid and the checksum matches
  */
-export function decodeHeader(block: Buffer): RecordHeader {
+export function decodeRecordHeader(block: Buffer): RecordHeader {
   if (block.length !== RECORD_HEADER_BYTES || !looksLikeRecord(block)) throw new DecodeError('not a shard record');
   if (headerCrc(block) !== block.readUInt32LE(HEADER_CRC_OFFSET)) {
     throw new DecodeError('a record header does not match its checksum');
@@ -270,14 +270,14 @@ function checkHeader(header: RecordHeader): void {
   }
   if (offset === 0 || offset % SHARD_ALIGN_BYTES !== 0) throw new DecodeError(`record at ${offset}`);
   if (blob < 2 ** 32 || blob >= 2 ** 52) throw new DecodeError(`record of blob ${blob}`);
-  if (blobBytes === 0 || shardBytes !== shardBytesOf(blobBytes, k)) {
+  if (blobBytes === 0 || shardBytes !== bytesPerShard(blobBytes, k)) {
     throw new DecodeError(`shard of ${shardBytes} bytes`);
   }
   if (shardBytes > RECORD_FRAMES_MAX * FRAME_BYTES) throw new DecodeError(`shard of ${shardBytes} bytes`);
 }
 
 /** Lists the records that a location names. */
-export function recordsOf({ blob, bytes, k, shards }: Location): FoundRecord[] {
-  const records = shards.map((place, shard) => ({ blob, shard, ...place, bytes: recordBytesOf(bytes, k) }));
+export function listLocationRecords({ blob, bytes, k, shards }: Location): FoundRecord[] {
+  const records = shards.map((place, shard) => ({ blob, shard, ...place, bytes: bytesPerRecord(bytes, k) }));
   return records.filter(({ disk }) => disk !== NO_DISK);
 }

@@ -13,7 +13,7 @@ import { segmentEpoch } from '../../../base/data/ids.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { isFull, type Pool } from '../disks/pool.js';
+import { isFull, type StorageState } from '../disks/pool.js';
 import { SEGMENT_COUNTERS } from '../format/segment-format.js';
 import type { FoundRecord } from '../api/storage.js';
 import { DAMAGED_BYTES_MAX, DAMAGED_DISK_SHARE, DAMAGED_RECORDS_MAX, SCAN_READ_BYTES_MAX } from '../limits.js';
@@ -35,7 +35,7 @@ function parseName(name: string): KeptFile | undefined {
 }
 
 export class Damaged {
-  readonly #pool: Pool;
+  readonly #pool: StorageState;
   readonly #clock: Clock;
   /**
    * Serializes copies, so that one cannot use the room that another has made. The waiters are bounded by concurrent
@@ -43,7 +43,7 @@ export class Damaged {
    */
   readonly #mutex = new Mutex();
 
-  constructor(pool: Pool) {
+  constructor(pool: StorageState) {
     this.#pool = pool;
     this.#clock = pool.options.clock;
   }

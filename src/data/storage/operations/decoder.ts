@@ -1,8 +1,8 @@
 /**
  * Reads the content of compressed and encrypted blobs. It fetches the chunks that hold a range, and decodes them.
  *
- * Checksums and digests can be forged, so a chunk may fail to decode although `Reader` accepted it. The chunk is then
- * read again without one set of shards after another until it decodes, and the shards that had to be left out are
+ * Checksums and digests can be forged, so a chunk may fail to decode although `ShardReader` accepted it. The chunk is
+ * then read again without one set of shards after another until it decodes, and the shards that had to be left out are
  * reported as damaged. Heal reconstructs from stored bytes that were verified in this way, so an altered shard does not
  * spread.
  */
@@ -12,25 +12,25 @@ import { assert } from '../../../base/assert.js';
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf, type BlobEncoding, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type BlobEncoding, type Location } from '../../../base/data/location.js';
 import { OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
 import { sameBytes } from '../../../base/native/checksums.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { ChunkCodec } from '../codec/chunk-codec.js';
 import { padded } from '../codec/encoder.js';
-import { isEncrypted, Layout, NO_BYTES, Undecodable } from '../codec/layout.js';
+import { isEncryptedBlob, EncodedBlobLayout, NO_BYTES, Undecodable } from '../codec/layout.js';
 import { suspectSets } from '../codec/shard-search.js';
 import type { StoredBuffers } from '../codec/stored-buffers.js';
 import { decodeTrailer, TRAILER_BYTES_MAX } from '../codec/trailer.js';
-import { placeOf, presentShards, type Pool } from '../disks/pool.js';
-import { geometryOf } from '../format/record.js';
+import { shardLocation, presentShards, type StorageState } from '../disks/pool.js';
+import { stripeGeometry } from '../format/record.js';
 import { DECODED_BLOBS_MAX, DECODING_BYTES_MAX } from '../limits.js';
-import type { Reader } from './reader.js';
+import type { ShardReader } from './reader.js';
 
 /** What the reads of one blob share. */
 interface Opened {
-  readonly layout: Layout;
+  readonly layout: EncodedBlobLayout;
   /** Empty without encryption. */
   readonly key: Uint8Array;
 }
@@ -47,8 +47,8 @@ type Blame = (shards: readonly number[]) => void;
 const NOTHING: Wanted = { offset: 0, out: NO_BYTES };
 
 export class Decoder {
-  readonly #pool: Pool;
-  readonly #reader: Reader;
+  readonly #pool: StorageState;
+  readonly #reader: ShardReader;
   readonly #codec: ChunkCodec;
   readonly #buffers: StoredBuffers;
   readonly #memory = new Semaphore(DECODING_BYTES_MAX);
@@ -57,7 +57,7 @@ export class Decoder {
   /** Made when it is first needed, which is never in a pool without encoded blobs. */
   #opened: LRUCache<BlobId, Opened> | undefined;
 
-  constructor(pool: Pool, reader: Reader, codec: ChunkCodec, buffers: StoredBuffers) {
+  constructor(pool: StorageState, reader: ShardReader, codec: ChunkCodec, buffers: StoredBuffers) {
     this.#pool = pool;
     this.#reader = reader;
     this.#codec = codec;
@@ -77,7 +77,7 @@ export class Decoder {
     const opened = this.#open(location);
     const { layout } = opened;
     assert(
-      offset >= 0 && offset + out.length <= contentBytesOf(location),
+      offset >= 0 && offset + out.length <= blobContentBytes(location),
       () => `read ${offset}+${out.length} of blob ${location.blob}`,
     );
     if (out.length === 0) return;
@@ -138,7 +138,7 @@ export class Decoder {
 
   #compareShards(location: Location): Promise<number[]> {
     const shards = presentShards(location);
-    const { k, m, shardBytes } = geometryOf(location);
+    const { k, m, shardBytes } = stripeGeometry(location);
     return this.#withStored(
       location,
       () => undefined,
@@ -252,9 +252,9 @@ export class Decoder {
     accept: () => Awaitable<boolean>,
     blame: Blame,
   ): Promise<void> {
-    const { k, shardBytes } = geometryOf(location);
+    const { k, shardBytes } = stripeGeometry(location);
     const online = presentShards(location).filter((shard) =>
-      this.#pool.options.diskSet.disk(placeOf(location, shard).disk),
+      this.#pool.options.diskSet.disk(shardLocation(location, shard).disk),
     );
     const holders = online.filter(
       (shard) => shard * shardBytes < offset + out.length && (shard + 1) * shardBytes > offset,
@@ -268,7 +268,7 @@ export class Decoder {
     // The wrong shards are unknown. One is reported all the same, so that the pool does not count the blob as healthy
     // (I8).
     blame((holders.length > 0 ? holders : online).slice(0, 1));
-    const fault = isEncrypted(location) ? 'fail authentication' : 'are not valid';
+    const fault = isEncryptedBlob(location) ? 'fail authentication' : 'are not valid';
     throw new Undecodable(
       location.blob,
       `its stored bytes at offset ${offset} ${fault}, and the other shards cannot replace them`,
@@ -276,7 +276,7 @@ export class Decoder {
   }
 
   #checkCodec(location: Location): void {
-    const encrypted = isEncrypted(location);
+    const encrypted = isEncryptedBlob(location);
     if (encrypted !== (this.#pool.options.keys !== undefined)) {
       throw new Undecodable(
         location.blob,
@@ -292,7 +292,7 @@ export class Decoder {
     let opened = cache.get(blob);
     if (opened?.layout.codec !== codec || encoding === undefined || !sameEncoding(opened.layout.encoding, encoding)) {
       this.#checkCodec(location);
-      const layout = new Layout(location);
+      const layout = new EncodedBlobLayout(location);
       opened = { layout, key: this.#pool.options.keys?.derive('blob', layout.salt) ?? NO_BYTES };
       cache.set(blob, opened);
     }
@@ -308,7 +308,7 @@ function sameEncoding(a: BlobEncoding, b: BlobEncoding): boolean {
 /** Whether a location's encoding is valid and accounts for exactly its stored bytes. */
 function describes(location: Location): boolean {
   try {
-    return new Layout(location).storedBytes === location.bytes;
+    return new EncodedBlobLayout(location).storedBytes === location.bytes;
   } catch (thrown) {
     if (thrown instanceof Undecodable) return false;
     throw thrown;

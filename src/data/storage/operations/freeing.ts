@@ -14,9 +14,9 @@ import { COMPACT_DEAD_SHARE_MIN, COMPACT_LIVE_SHARE, SMALL_SEGMENT_BYTES } from 
 import type { Location } from '../../../base/data/location.js';
 import type { DiskFile, Disk } from '../../disk/device/disk.js';
 import { freeRecordSpace } from '../format/freed-record.js';
-import { isFull, type Pool } from '../disks/pool.js';
-import { recordsOf, type RecordHeader } from '../format/record.js';
-import { recordAt, SegmentWalk } from '../segments/scanner.js';
+import { isFull, type StorageState } from '../disks/pool.js';
+import { listLocationRecords, type RecordHeader } from '../format/record.js';
+import { decodeRecordBlock, SegmentWalk } from '../segments/scanner.js';
 import { SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
 import { PostponedFrees } from './postponed-frees.js';
 import { listSegments, readSegmentHeader } from './segment-list.js';
@@ -48,7 +48,7 @@ interface Scan {
 }
 
 export class Freeing {
-  readonly #pool: Pool;
+  readonly #pool: StorageState;
   readonly #sealed = new Map<string, Sealed>();
   readonly #checking = new Set<string>();
   /** The records that `discard` has not been able to free yet. */
@@ -66,7 +66,7 @@ export class Freeing {
   readonly #listed = new WeakMap<Disk, readonly SegmentId[]>();
   readonly #named = new Map<string, number>();
 
-  constructor(pool: Pool) {
+  constructor(pool: StorageState) {
     this.#pool = pool;
     this.#postponed = new PostponedFrees(pool.options.epoch);
   }
@@ -77,7 +77,7 @@ export class Freeing {
    */
   async free(location: Location): Promise<void> {
     await this.#pool.pins.idle(location.blob);
-    const outcomes = await allSettled(recordsOf(location).map((record) => this.#freeAt(record)));
+    const outcomes = await allSettled(listLocationRecords(location).map((record) => this.#freeAt(record)));
     for (const outcome of outcomes) {
       if (outcome.status === 'rejected') throw outcome.reason;
     }
@@ -98,7 +98,7 @@ export class Freeing {
         this.#pool.options.log('warn', `could not free the space of blob ${location.blob} yet: ${message}`, { code });
       }
     };
-    await Promise.all(recordsOf(location).map(discard));
+    await Promise.all(listLocationRecords(location).map(discard));
   }
 
   /** Tries again to free the discarded records. Called after each sync and on close. */
@@ -515,7 +515,11 @@ export class Freeing {
     if (segmentEpoch(segment) === this.#pool.options.epoch) return this.#freeAt(record);
     let header: RecordHeader | undefined;
     await this.#withFile(diskSegments, segment, 'read', async (file) => {
-      header = recordAt(await file.read(offset, RECORD_HEADER_BYTES), offset, this.#identity(diskSegments, segment));
+      header = decodeRecordBlock(
+        await file.read(offset, RECORD_HEADER_BYTES),
+        offset,
+        this.#identity(diskSegments, segment),
+      );
     });
     if (header?.blob !== blob || header.shard !== shard) return;
     await this.#freeAt({ ...record, bytes: RECORD_HEADER_BYTES + header.shardBytes });

@@ -21,13 +21,13 @@ import type { Location } from '../../../base/data/location.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import type { ScannedRange } from '../../disk/device/stripe.js';
 import type { HeldFile } from '../segments/file-cache.js';
-import { freedBytesAt } from '../format/freed-record.js';
-import { placeOf, presentShards, type Pool } from '../disks/pool.js';
+import { decodeFreedMarker } from '../format/freed-record.js';
+import { shardLocation, presentShards, type StorageState } from '../disks/pool.js';
 import {
   decodePrefix,
-  geometryOf,
+  stripeGeometry,
   headerDamage,
-  prefixOf,
+  expectedRecordPrefix,
   recordSeed,
   segmentIdentity,
   shardRecord,
@@ -68,9 +68,9 @@ interface Scan {
 }
 
 export class Inspector {
-  readonly #pool: Pool;
+  readonly #pool: StorageState;
 
-  constructor(pool: Pool) {
+  constructor(pool: StorageState) {
     this.#pool = pool;
   }
 
@@ -286,7 +286,13 @@ export class Inspector {
   async #frames(file: DiskFile, header: RecordHeader): Promise<ErrnoName | undefined> {
     const { poolId, stripeIo } = this.#pool.options;
     const { k, m, shard, shardBytes, offset, blob } = header;
-    const record = { shard, file, offset, prefix: prefixOf(poolId, header), seed: recordSeed(poolId, blob, shard) };
+    const record = {
+      shard,
+      file,
+      offset,
+      prefix: expectedRecordPrefix(poolId, header),
+      seed: recordSeed(poolId, blob, shard),
+    };
     const [failure] = await stripeIo.verify({ k, m, shardBytes }, [record]);
     return failure?.error.code;
   }
@@ -296,7 +302,7 @@ export class Inspector {
     try {
       const block = await file.read(header.offset, RECORD_HEADER_BYTES);
       // Freed: a hole now, or marked. Anything else in its place is damage.
-      return !block.every((byte) => byte === 0) && freedBytesAt(block, header.offset, header) === 0;
+      return !block.every((byte) => byte === 0) && decodeFreedMarker(block, header.offset, header) === 0;
     } catch (thrown) {
       crashOnBug(thrown);
       return true;
@@ -329,19 +335,19 @@ export class Inspector {
     shards: readonly number[] = presentShards(location),
   ): Promise<ShardDamage[]> {
     return this.#pool.pins.with(location.blob, async () => {
-      const present = shards.filter((shard) => placeOf(location, shard).disk !== NO_DISK);
+      const present = shards.filter((shard) => shardLocation(location, shard).disk !== NO_DISK);
       const damage = await Promise.all(present.map((shard) => this.#inspectShard(location, shard, depth)));
       return damage.filter((each) => each !== undefined);
     });
   }
 
   async #inspectShard(location: Location, shard: number, depth: InspectionDepth): Promise<ShardDamage | undefined> {
-    const { disk: number, segment, offset } = placeOf(location, shard);
+    const { disk: number, segment, offset } = shardLocation(location, shard);
     const { poolId, stripeIo, diskSet } = this.#pool.options;
     const diskSegments = this.#pool.segmentsOn(number);
     const { disk } = diskSegments;
     if (!disk) return undefined;
-    const geometry = geometryOf(location);
+    const geometry = stripeGeometry(location);
     let code: ErrnoName | undefined;
     try {
       const held = await diskSegments.acquire(segment);

@@ -13,7 +13,7 @@ interface Move {
   readonly to: ShardPlace;
 }
 
-export class Moves {
+export class ShardMoves {
   readonly #moves = new Map<BlobId, Move[]>();
 
   record(old: Location, now: Location): void {

@@ -15,11 +15,11 @@
  *   correct parity can be degenerate.
  */
 import type { Location } from '../../../base/data/location.js';
-import type { Comparison } from '../../disk/device/stripe.js';
+import type { ShardComparison } from '../../disk/device/stripe.js';
 import type { ParityVerdict } from '../api/storage.js';
 
 /** Compares the blob's shards with the stripe that the first k good ones in this order define. */
-type Compare = (order: readonly number[]) => Promise<Comparison | undefined>;
+type Compare = (order: readonly number[]) => Promise<ShardComparison | undefined>;
 
 /** @param expected the shards that must be read for the verdict to be complete */
 export async function judgeParity(
@@ -31,16 +31,16 @@ export async function judgeParity(
   const all = location.shards.map((_, shard) => shard);
   const first = await compare(all);
   if (first === undefined) return { kind: 'unreadable' };
-  const isComplete = ({ shards }: Comparison): boolean =>
+  const isComplete = ({ shards }: ShardComparison): boolean =>
     expected.every((wanted) => shards.some(({ shard }) => shard === wanted));
-  const decided = (comparison: Comparison): ParityVerdict => ({
+  const decided = (comparison: ShardComparison): ParityVerdict => ({
     kind: 'decided',
     complete: isComplete(comparison),
     digests: comparison.digests,
     wrong: comparison.shards.filter(({ differs }) => differs).map(({ shard }) => shard),
   });
   // A disagreement is not settled by losing the shards that showed it.
-  const isSettled = (comparison: Comparison): boolean =>
+  const isSettled = (comparison: ShardComparison): boolean =>
     isConfirmed(k, comparison) && (!location.inconsistent || comparison.shards.length === k + m);
   if (isSettled(first)) return decided(first);
   // One of the sources may be the wrong shard. Identifying it takes k + 2 shards that can be trusted.
@@ -56,7 +56,7 @@ export async function judgeParity(
   return { kind: 'inconsistent', complete: isComplete(first) };
 }
 
-function isConfirmed(k: number, { shards, patterned }: Comparison): boolean {
+function isConfirmed(k: number, { shards, patterned }: ShardComparison): boolean {
   // Zeros and repeating patterns can have correct parity that is degenerate, but then all shards agree.
   if (shards.some(({ degenerate, differs }) => degenerate && !differs)) {
     return patterned && shards.every(({ differs }) => !differs);

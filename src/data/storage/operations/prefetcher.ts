@@ -1,7 +1,7 @@
 /**
  * Random read-ahead, as in InnoDB: when small reads hit many parts of a record within a short time, the entire record
  * is loaded into the page cache. A cold disk image or database then costs a few seeks per record instead of one per
- * page. `Reader` reports each successful small read.
+ * page. `ShardReader` reports each successful small read.
  *
  * Prefetching is only advice to the kernel, and cached data is still verified when it is read (I6). A record is fetched
  * once its small reads have cost a fast disk about as much as reading all of it, so no workload loses more than half of
@@ -12,8 +12,8 @@ import { asOperatingError } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 import { KiB } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
-import { placeOf, type Pool } from '../disks/pool.js';
-import { recordBytesOf, shardBytesOf } from '../format/record.js';
+import { shardLocation, type StorageState } from '../disks/pool.js';
+import { bytesPerRecord, bytesPerShard } from '../format/record.js';
 
 /** A shard is divided into this many regions, each tracked by one bit. */
 const REGIONS = 32;
@@ -40,18 +40,18 @@ interface Heat {
 }
 
 export class Prefetcher {
-  readonly #pool: Pool;
+  readonly #pool: StorageState;
   readonly #records = new LRUCache<string, Heat>({ max: PREFETCH_RECORDS_MAX });
   /** Disks that fetch, one record at a time, and since when. */
   readonly #busy = new Map<DiskNumber, number>();
 
-  constructor(pool: Pool) {
+  constructor(pool: StorageState) {
     this.#pool = pool;
   }
 
   /** Notes a small read at `offset` in a shard. */
   read(location: Location, shard: number, offset: number): void {
-    const shardBytes = shardBytesOf(location.bytes, location.k);
+    const shardBytes = bytesPerShard(location.bytes, location.k);
     if (shardBytes < SHARD_BYTES_MIN) return;
     const heat = this.#heatOf(`${location.blob}/${shard}`);
     const region = 1 << Math.floor((offset * REGIONS) / shardBytes);
@@ -82,12 +82,12 @@ export class Prefetcher {
 
   /** False: not now. */
   #fetch(location: Location, shard: number): boolean {
-    const { disk, segment, offset } = placeOf(location, shard);
+    const { disk, segment, offset } = shardLocation(location, shard);
     const held = this.#busy.has(disk) ? undefined : this.#pool.segmentsOn(disk).opened(segment);
     if (held === undefined) return false;
     this.#busy.set(disk, this.#pool.options.clock.monotonicMs());
     void held.file
-      .prefetch(offset, recordBytesOf(location.bytes, location.k))
+      .prefetch(offset, bytesPerRecord(location.bytes, location.k))
       // The readers of the record will detect any fault of the disk.
       .catch(asOperatingError)
       .finally(() => {

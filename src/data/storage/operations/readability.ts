@@ -12,12 +12,12 @@ import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { ByteRange } from '../api/storage.js';
-import { Layout, Undecodable } from '../codec/layout.js';
-import { placeOf, type Pool } from '../disks/pool.js';
-import { geometryOf } from '../format/record.js';
+import { EncodedBlobLayout, Undecodable } from '../codec/layout.js';
+import { shardLocation, type StorageState } from '../disks/pool.js';
+import { stripeGeometry } from '../format/record.js';
 import { READABILITY_RANGES_MAX, READABILITY_VERDICTS_MAX, READABLE_MS } from '../limits.js';
 import type { Decoder } from './decoder.js';
-import type { Reader } from './reader.js';
+import type { ShardReader } from './reader.js';
 
 /** What is known of one blob. */
 interface Verdicts {
@@ -37,8 +37,8 @@ export class Readability {
   #doubtedMs = -Infinity;
 
   constructor(
-    private readonly pool: Pool,
-    private readonly reader: Reader,
+    private readonly pool: StorageState,
+    private readonly reader: ShardReader,
     private readonly decoder: Decoder,
   ) {
     reader.onUnreadable = (blob) => forgetReadable(this.#verdicts?.peek(blob));
@@ -64,7 +64,7 @@ export class Readability {
     const stored = storedRange(location, range);
     if (location.inconsistent === true || stored === undefined) return false;
     const holders = dataShardsIn(location, stored);
-    const areOnline = holders.every((shard) => this.pool.options.diskSet.disk(placeOf(location, shard).disk));
+    const areOnline = holders.every((shard) => this.pool.options.diskSet.disk(shardLocation(location, shard).disk));
     if (areOnline && !holders.some((shard) => bad.includes(shard))) return true;
     if (!areOnline && this.#onlinePlaces(location).length < location.k) return false;
     if (await this.isReadable(location, false)) return true;
@@ -124,7 +124,7 @@ function unreadable(thrown: unknown): false {
 function storedRange(location: Location, { start, end }: ByteRange): ByteRange | undefined {
   if (location.codec === 0) return end <= location.bytes ? { start, end } : undefined;
   try {
-    const layout = new Layout(location);
+    const layout = new EncodedBlobLayout(location);
     const firstChunk = Math.floor(start / layout.chunkBytes);
     const endChunk = Math.ceil(end / layout.chunkBytes);
     const isValid = endChunk <= layout.count && layout.storedBytes === location.bytes;
@@ -136,7 +136,7 @@ function storedRange(location: Location, { start, end }: ByteRange): ByteRange |
 }
 
 function dataShardsIn(location: Location, { start, end }: ByteRange): number[] {
-  const { shardBytes } = geometryOf(location);
+  const { shardBytes } = stripeGeometry(location);
   const shards: number[] = [];
   for (let shard = Math.floor(start / shardBytes); shard * shardBytes < end; shard++) shards.push(shard);
   return shards;

@@ -20,10 +20,10 @@ import { type ShardFailure, type ShardRecord, TooFewShards } from '../../disk/de
 import type { HeldFile } from '../segments/file-cache.js';
 import { FrameFetch } from './frame-fetch.js';
 import { judgeParity } from './parity-verdict.js';
-import { placeOf, presentShards, type Pool } from '../disks/pool.js';
+import { shardLocation, presentShards, type StorageState } from '../disks/pool.js';
 import { Prefetcher } from './prefetcher.js';
-import type { Probe, TimedFetch } from '../disks/slow-disks.js';
-import { aloneGeometry, geometryOf, recordSeeds, shardRecord } from '../format/record.js';
+import type { DiskProbe, TimedFetch } from '../disks/slow-disks.js';
+import { aloneGeometry, stripeGeometry, recordSeeds, shardRecord } from '../format/record.js';
 import type { ParityVerdict } from '../api/storage.js';
 import { DAMAGE_REPORTS_MAX } from '../limits.js';
 import { disagreement, mayBeWrong, UnverifiedParity } from './unverified-parity.js';
@@ -35,7 +35,7 @@ interface Opened {
 }
 
 const OWN_BUFFERS_KEPT = 8;
-const NO_PROBES: ReadonlyMap<DiskNumber, Probe> = new Map();
+const NO_PROBES: ReadonlyMap<DiskNumber, DiskProbe> = new Map();
 
 /**
  * Whether damage is counted and reported. A caller that already knows of suspect shards passes `quiet`, and then gets
@@ -67,10 +67,10 @@ function asLoss({ code, message, hint, cause }: OperatingError): OperatingError 
   return new OperatingError(code, message, { hint, cause, subcode: SUBCODES.dataLost });
 }
 
-export class Reader {
+export class ShardReader {
   /** Called when a read whose damage is reported has found a frame with too few good shards. */
   onUnreadable: (blob: BlobId) => void = () => undefined;
-  readonly #pool: Pool;
+  readonly #pool: StorageState;
   /** Made with the first: it takes all of its memory at once, and mostly nothing is damaged. */
   #reported: LRUCache<string, true> | undefined;
   /** Memory of small reads. */
@@ -78,7 +78,7 @@ export class Reader {
   readonly #prefetcher: Prefetcher;
   readonly #parity = new UnverifiedParity((location) => this.compareParity(location));
 
-  constructor(pool: Pool) {
+  constructor(pool: StorageState) {
     this.#pool = pool;
     this.#prefetcher = new Prefetcher(pool);
   }
@@ -116,7 +116,7 @@ export class Reader {
     const all = presentShards(location);
     const trusted = trustedShards(location);
     const { diskSet } = this.#pool.options;
-    const isOnline = (shard: number): boolean => diskSet.disk(placeOf(location, shard).disk) !== undefined;
+    const isOnline = (shard: number): boolean => diskSet.disk(shardLocation(location, shard).disk) !== undefined;
     // With fewer than k shards no parity is used.
     const needsNoComparison = trusted.length === all.length || all.filter(isOnline).length < location.k;
     if (needsNoComparison) return this.#fetch(location, all, offset, out, findings);
@@ -137,9 +137,9 @@ export class Reader {
    * it alone is cheaper than preparing the other shards for a reconstruction that is rarely needed.
    */
   #holder(location: Location, offset: number, bytes: number): Opened | undefined {
-    const { shardBytes } = geometryOf(location);
+    const { shardBytes } = stripeGeometry(location);
     const shard = Math.floor(offset / shardBytes);
-    const { disk, segment } = placeOf(location, shard);
+    const { disk, segment } = shardLocation(location, shard);
     if (bytes > READ_ALONE_BYTES_MAX || offset + bytes > (shard + 1) * shardBytes || disk === NO_DISK) return undefined;
     const diskSegments = this.#pool.segmentsOn(disk);
     if (!diskSegments.disk || this.#pool.isSlow(disk)) return undefined;
@@ -154,7 +154,7 @@ export class Reader {
     const memory = this.#own.take();
     const own = memory.subarray(0, out.length);
     const timed = this.#pool.slowDisks.begin((waitedMs) => this.#prefetcher.excuses([disk], waitedMs));
-    const skip = offset - shard * geometryOf(location).shardBytes;
+    const skip = offset - shard * stripeGeometry(location).shardBytes;
     return new Promise<void>((resolve) => {
       let late = false;
       const ended = timed.hedging(() => {
@@ -258,7 +258,7 @@ export class Reader {
       const { opened } = await this.#open(location, shards, 'report');
       try {
         const failures = await this.#pool.options.stripeIo.verify(
-          geometryOf(location),
+          stripeGeometry(location),
           this.#records(location, opened),
         );
         this.#account(location, opened, failures);
@@ -288,7 +288,7 @@ export class Reader {
       const { opened } = await this.#open(location, rest, 'report', location.k);
       try {
         if (opened.length < location.k) return undefined;
-        const remade = await stripeIo.remake(geometryOf(location), this.#records(location, opened), targets);
+        const remade = await stripeIo.remake(stripeGeometry(location), this.#records(location, opened), targets);
         this.#account(location, opened, remade.sources);
         return remade;
       } finally {
@@ -298,7 +298,7 @@ export class Reader {
     if (made?.enough === true) return made.targets;
     // Fewer than k records are intact, but each frame may still be good in k of them if the shards being replaced are
     // included.
-    return stripeIo.store(geometryOf(location), await this.content(location, shards, 'report'), targets);
+    return stripeIo.store(stripeGeometry(location), await this.content(location, shards, 'report'), targets);
   }
 
   /**
@@ -309,7 +309,7 @@ export class Reader {
     const { stripeIo, poolId } = this.#pool.options;
     const present = presentShards(location);
     const expected = present.filter(
-      (shard) => !replaced.includes(shard) && !this.#pool.failed(placeOf(location, shard).disk),
+      (shard) => !replaced.includes(shard) && !this.#pool.failed(shardLocation(location, shard).disk),
     );
     return this.#pool.pins.with(location.blob, async () => {
       const { opened } = await this.#open(location, present, 'quiet');
@@ -317,7 +317,7 @@ export class Reader {
         const records = this.#records(location, opened);
         return await judgeParity(location, expected, (order) => {
           const ordered = order.flatMap((shard) => records.filter((record) => record.shard === shard));
-          return stripeIo.compare(geometryOf(location), ordered, recordSeeds(poolId, location));
+          return stripeIo.compare(stripeGeometry(location), ordered, recordSeeds(poolId, location));
         });
       } finally {
         for (const { held } of opened) held.release();
@@ -374,7 +374,7 @@ export class Reader {
           await this.#fetchWithoutParity(location, records, offset, out);
           return;
         }
-        const failures = await stripeIo.fetch(geometryOf(location), records, offset, out, timed?.hedging);
+        const failures = await stripeIo.fetch(stripeGeometry(location), records, offset, out, timed?.hedging);
         const late = failures.filter(({ error }) => error.code === 'ETIME').map(({ shard }) => shard);
         timed?.ended(asked, this.#probes(location, [...late, ...leftOut]));
         if (findings === 'report') {
@@ -392,7 +392,7 @@ export class Reader {
         const hasty = timed !== undefined && (timed.hedged || leftOut.length > 0 || opened.length < shards.length);
         if (attempt === 0 && (changed || hasty)) continue;
         if (attempt === 1 && changed) continue;
-        const byFrames = new FrameFetch(stripeIo, geometryOf(location), records, offset, out);
+        const byFrames = new FrameFetch(stripeIo, stripeGeometry(location), records, offset, out);
         const outcome = opened.length < location.k ? thrown : await byFrames.run(thrown);
         if (outcome instanceof OperatingError) {
           if (findings === 'report') await this.#accountLost(location, opened);
@@ -416,7 +416,7 @@ export class Reader {
     offset: number,
     out: Uint8Array,
   ): Promise<void> {
-    const { shardBytes } = geometryOf(location);
+    const { shardBytes } = stripeGeometry(location);
     for (let at = 0; at < out.length;) {
       const shard = Math.floor((offset + at) / shardBytes);
       const within = offset + at - shard * shardBytes;
@@ -432,24 +432,24 @@ export class Reader {
 
   /** Disks of the data shards that hold a range: those that a read waits for when nothing is wrong. */
   #asked(location: Location, offset: number, bytes: number): DiskNumber[] {
-    const { shardBytes } = geometryOf(location);
+    const { shardBytes } = stripeGeometry(location);
     const disks: DiskNumber[] = [];
     for (let shard = Math.floor(offset / shardBytes); shard * shardBytes < offset + bytes; shard++) {
-      disks.push(placeOf(location, shard).disk);
+      disks.push(shardLocation(location, shard).disk);
     }
     return disks;
   }
 
-  #probes(location: Location, shards: readonly number[]): Map<DiskNumber, Probe> {
-    return new Map(shards.map((shard) => [placeOf(location, shard).disk, () => this.#probe(location, shard)]));
+  #probes(location: Location, shards: readonly number[]): Map<DiskNumber, DiskProbe> {
+    return new Map(shards.map((shard) => [shardLocation(location, shard).disk, () => this.#probe(location, shard)]));
   }
 
   /** Reads a frame's worth somewhere in a record, for its time alone. */
   async #probe(location: Location, shard: number): Promise<void> {
-    const { disk, segment, offset } = placeOf(location, shard);
+    const { disk, segment, offset } = shardLocation(location, shard);
     const held = await this.#pool.segmentsOn(disk).acquire(segment);
     try {
-      const { shardBytes } = geometryOf(location);
+      const { shardBytes } = stripeGeometry(location);
       await held.file.read(offset + this.#pool.options.random.below(shardBytes), FRAME_BYTES);
     } finally {
       held.release();
@@ -471,7 +471,7 @@ export class Reader {
     let over = false;
     let deleted = 0;
     for (const shard of this.#quick(location, shards, enough)) {
-      const { disk, segment } = placeOf(location, shard);
+      const { disk, segment } = shardLocation(location, shard);
       const diskSegments = this.#pool.segmentsOn(disk);
       const object = diskSegments.disk;
       if (!object) continue;
@@ -519,10 +519,10 @@ export class Reader {
   /** The shards without those on slow disks, if enough others are there. */
   #quick(location: Location, shards: readonly number[], enough: number): readonly number[] {
     const { slowDisks } = this.#pool;
-    const slow = shards.filter((shard) => this.#pool.isSlow(placeOf(location, shard).disk));
+    const slow = shards.filter((shard) => this.#pool.isSlow(shardLocation(location, shard).disk));
     if (slow.length === 0) return shards;
     const quick = shards.filter(
-      (shard) => !slow.includes(shard) && this.#pool.options.diskSet.disk(placeOf(location, shard).disk),
+      (shard) => !slow.includes(shard) && this.#pool.options.diskSet.disk(shardLocation(location, shard).disk),
     );
     if (quick.length < enough) return shards;
     for (const [disk, probe] of this.#probes(location, slow)) slowDisks.leftOut(disk, probe);
@@ -558,12 +558,12 @@ export class Reader {
     this.#account(
       location,
       opened,
-      await this.#pool.options.stripeIo.verify(geometryOf(location), this.#records(location, opened)),
+      await this.#pool.options.stripeIo.verify(stripeGeometry(location), this.#records(location, opened)),
     );
   }
 
   #report(location: Location, shard: number, code: string): void {
-    const { disk, segment, offset } = placeOf(location, shard);
+    const { disk, segment, offset } = shardLocation(location, shard);
     if (this.#isNew(`${location.blob} ${shard} ${disk} ${segment} ${offset}`)) {
       this.#pool.options.onDamage({ blob: location.blob, shard, disk, code });
     }

@@ -19,18 +19,18 @@ import type { ShardFailure, ShardRecord } from '../../disk/device/stripe.js';
 import type { Damaged } from './damaged.js';
 import type { Freeing } from './freeing.js';
 import { MISSING, missingShards, replacedShards, withDigests } from '../format/location-codec.js';
-import { placeOf, type Pool } from '../disks/pool.js';
-import type { Reader } from './reader.js';
-import { geometryOf, recordBytesOf } from '../format/record.js';
+import { shardLocation, type StorageState } from '../disks/pool.js';
+import type { ShardReader } from './reader.js';
+import { stripeGeometry, bytesPerRecord } from '../format/record.js';
 import type { RebuildOptions, StoredBlob } from '../api/storage.js';
-import { isEncrypted, Undecodable } from '../codec/layout.js';
+import { isEncryptedBlob, Undecodable } from '../codec/layout.js';
 import type { Decoder } from './decoder.js';
 import { disagreement } from './unverified-parity.js';
 import type { WriteResult, Writer } from './writer.js';
 
 export interface RebuilderDependencies {
-  readonly pool: Pool;
-  readonly reader: Reader;
+  readonly pool: StorageState;
+  readonly reader: ShardReader;
   readonly decoder: Decoder;
   readonly writer: Writer;
   readonly damaged: Damaged;
@@ -46,7 +46,7 @@ interface Progress {
   reason: OperatingError | undefined;
 }
 
-export class Rebuilder {
+export class ShardRebuilder {
   readonly #dependencies: RebuilderDependencies;
 
   constructor(dependencies: RebuilderDependencies) {
@@ -56,7 +56,7 @@ export class Rebuilder {
   /** See `Storage.rebuild`. */
   async rebuild(location: Location, shards: readonly number[], options: RebuildOptions = {}): Promise<StoredBlob> {
     const { diskSet } = this.#dependencies.pool.options;
-    const there = (shard: number): boolean => diskSet.disk(placeOf(location, shard).disk) !== undefined;
+    const there = (shard: number): boolean => diskSet.disk(shardLocation(location, shard).disk) !== undefined;
     const lost = shards.filter((shard) => !there(shard));
     const progress: Progress = { before: location, now: location, unplaced: [], placed: 0, reason: undefined };
     const altered =
@@ -106,12 +106,12 @@ export class Rebuilder {
   ): Promise<readonly ShardFailure[]> {
     const { pool, decoder } = this.#dependencies;
     const store = (stored: Uint8Array): Promise<ShardFailure[]> =>
-      pool.options.stripeIo.store(geometryOf(location), stored, records);
+      pool.options.stripeIo.store(stripeGeometry(location), stored, records);
     try {
       return await decoder.withStored(without(location, shards), store);
     } catch (error) {
       crashOnBug(error);
-      if (!shards.some((shard) => pool.options.diskSet.disk(placeOf(location, shard).disk))) throw error;
+      if (!shards.some((shard) => pool.options.diskSet.disk(shardLocation(location, shard).disk))) throw error;
       return decoder.withStored(location, store);
     }
   }
@@ -125,7 +125,7 @@ export class Rebuilder {
     const { reader, writer } = this.#dependencies;
     const from = progress.now.digests ? progress.now : await this.#compared(progress, shards);
     const fill = (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> =>
-      isEncrypted(from) ? this.#storeDecoded(from, shards, records) : reader.remake(from, shards, records);
+      isEncryptedBlob(from) ? this.#storeDecoded(from, shards, records) : reader.remake(from, shards, records);
     const result = await writer.write({
       purpose: 'heal',
       location: without(from, shards),
@@ -234,5 +234,5 @@ function recordOf(
   location: Location,
   shard: number,
 ): { disk: DiskNumber; segment: number; offset: number; bytes: number } {
-  return { ...placeOf(location, shard), bytes: recordBytesOf(location.bytes, location.k) };
+  return { ...shardLocation(location, shard), bytes: bytesPerRecord(location.bytes, location.k) };
 }

@@ -3,7 +3,7 @@ import { DecodeError } from '../../../base/data/bytes.js';
 import { asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
-import type { Pool } from '../disks/pool.js';
+import type { StorageState } from '../disks/pool.js';
 import {
   decodeSegmentHeader,
   parseSegmentName,
@@ -38,7 +38,7 @@ export async function listSegments(disk: Disk): Promise<SegmentId[]> {
  * still usable, because they identify themselves.
  */
 export async function readSegmentHeader(
-  pool: Pool,
+  pool: StorageState,
   disk: DiskNumber,
   segment: SegmentId,
   file: DiskFile,

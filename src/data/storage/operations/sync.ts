@@ -20,10 +20,10 @@ import { Semaphore } from '../../../base/async/semaphore.js';
 import { plural } from '../../../base/plural.js';
 import { MISSING, missingShards, replacedShards, samePlace } from '../format/location-codec.js';
 import type { Freeing } from './freeing.js';
-import type { Moves } from './moves.js';
-import { placeOf, type Pool } from '../disks/pool.js';
-import type { Reader } from './reader.js';
-import { geometryOf } from '../format/record.js';
+import type { ShardMoves } from './moves.js';
+import { shardLocation, type StorageState } from '../disks/pool.js';
+import type { ShardReader } from './reader.js';
+import { stripeGeometry } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
 import type { SuspectShard } from '../segments/disk-segments.js';
 import type { StoredBlob } from '../api/storage.js';
@@ -40,10 +40,10 @@ export class Syncer {
   writtenBytes = 0;
   /** See `Storage.onLostBlob`. */
   isDeleted: (blob: BlobId) => Promise<boolean> = async () => false;
-  readonly #pool: Pool;
-  readonly #reader: Reader;
+  readonly #pool: StorageState;
+  readonly #reader: ShardReader;
   readonly #writer: Writer;
-  readonly #moves: Moves;
+  readonly #moves: ShardMoves;
   readonly #freeing: Freeing;
   readonly #slots = new Semaphore(MOVES_IN_FLIGHT_MAX);
   #running: Promise<boolean> | undefined;
@@ -61,7 +61,7 @@ export class Syncer {
   /** Moves that the index did not take yet. */
   #unreported: UnreportedMove[] = [];
 
-  constructor(pool: Pool, reader: Reader, writer: Writer, moves: Moves, freeing: Freeing) {
+  constructor(pool: StorageState, reader: ShardReader, writer: Writer, moves: ShardMoves, freeing: Freeing) {
     this.#freeing = freeing;
     this.#pool = pool;
     this.#reader = reader;
@@ -122,7 +122,7 @@ export class Syncer {
       const { blob, shard } = suspect;
       if (
         blob.location.blob === location.blob &&
-        samePlace(placeOf(blob.location, shard), location.shards[shard] ?? MISSING)
+        samePlace(shardLocation(blob.location, shard), location.shards[shard] ?? MISSING)
       ) {
         this.#drop(suspect);
       }
@@ -262,7 +262,7 @@ export class Syncer {
       // I2: the writer records disks whose sync failed as offline before it leaves out a shard because of them.
       const location = { ...old, shards: old.shards.map((place, shard) => (shards.includes(shard) ? MISSING : place)) };
       const { stripeIo } = this.#pool.options;
-      const fill: Fill = (records, watch) => stripeIo.store(geometryOf(old), data, records, watch);
+      const fill: Fill = (records, watch) => stripeIo.store(stripeGeometry(old), data, records, watch);
       const { unplaced } = await this.#writer.write({ purpose: 'move', location, shards, fill, blob });
       if (unplaced.length > 0) {
         this.#pool.options.log(

@@ -14,15 +14,15 @@ import type { Location, ShardPlace } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { takesWrites, type SetMember } from '../../disk/disk-set.js';
-import type { ShardFailure, ShardRecord, StoreWatch } from '../../disk/device/stripe.js';
+import type { ShardFailure, ShardRecord, StripeStoreObserver } from '../../disk/device/stripe.js';
 import { freeRecordSpace } from '../format/freed-record.js';
 import type { Awaited } from '../disks/late-disks.js';
 import { MISSING } from '../format/location-codec.js';
-import { choosePlaces, rotate, shardsThatFit, type Candidate, type Zoned } from '../disks/placement.js';
-import { isFull, zonedOf, type Pool } from '../disks/pool.js';
-import { recordBytesOf, shardRecord } from '../format/record.js';
+import { choosePlaces, rotate, shardsThatFit, type ShardTarget, type Zoned } from '../disks/placement.js';
+import { isFull, toZoned, type StorageState } from '../disks/pool.js';
+import { bytesPerRecord, shardRecord } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
-import type { Place } from '../segments/disk-segments.js';
+import type { RecordSlot } from '../segments/disk-segments.js';
 import { tooFewDisks } from '../disks/space.js';
 import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT } from '../limits.js';
 
@@ -33,10 +33,10 @@ import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT } from '../limits.js';
  * - `move` may use all of the reserve, because the log's barrier waits for it. It fails if fewer than k shards would be
  *   left.
  */
-export type Purpose = 'store' | 'heal' | 'move';
+export type WritePurpose = 'store' | 'heal' | 'move';
 
 /** The fraction of the reserve that each purpose leaves unused. */
-const RESERVE_LEFT: Readonly<Record<Purpose, number>> = { store: 1, heal: 0.5, move: 0 };
+const RESERVE_LEFT: Readonly<Record<WritePurpose, number>> = { store: 1, heal: 0.5, move: 0 };
 
 /** A repack leaves less than heal does, so that it can make room for a heal that has used up its share. */
 function reserveLeft({ purpose, usesReserve, freesSpace, headroomShare }: WriteRequest): number {
@@ -51,12 +51,12 @@ function reserveLeft({ purpose, usesReserve, freesSpace, headroomShare }: WriteR
  */
 export type Fill = (
   records: readonly ShardRecord[],
-  watch: StoreWatch,
+  watch: StripeStoreObserver,
   location: Location,
 ) => Promise<readonly ShardFailure[]>;
 
 export interface WriteRequest {
-  readonly purpose: Purpose;
+  readonly purpose: WritePurpose;
   /** See `BlobProfile.usesReserve`. */
   readonly usesReserve?: boolean | undefined;
   /** See `RebuildOptions.freesSpace`. */
@@ -90,7 +90,7 @@ export interface WriteResult {
 interface Landed {
   readonly shard: number;
   readonly disk: DiskNumber;
-  readonly place: Place;
+  readonly place: RecordSlot;
 }
 
 /** One write in progress. */
@@ -130,11 +130,11 @@ class Write {
 }
 
 export class Writer {
-  readonly #pool: Pool;
+  readonly #pool: StorageState;
   readonly #wrote: (bytes: number) => void;
 
   /** @param wrote called for each record that has been written and now awaits a sync */
-  constructor(pool: Pool, wrote: (bytes: number) => void) {
+  constructor(pool: StorageState, wrote: (bytes: number) => void) {
     this.#pool = pool;
     this.#wrote = wrote;
   }
@@ -248,8 +248,8 @@ export class Writer {
   }
 
   /** Returns those of the members that have room for a shard, beyond what the request must leave unused. */
-  #withRoom({ request }: Write, members: readonly SetMember[]): Candidate[] {
-    const recordBytes = recordBytesOf(request.location.bytes, request.location.k);
+  #withRoom({ request }: Write, members: readonly SetMember[]): ShardTarget[] {
+    const recordBytes = bytesPerRecord(request.location.bytes, request.location.k);
     return this.#pool.space.withRoom(members, recordBytes, reserveLeft(request), request.headroomShare);
   }
 
@@ -281,7 +281,7 @@ export class Writer {
     // Slow disks only where the others have no room.
     const quick = candidates.filter(({ disk }) => !this.#pool.isSlow(disk));
     if (shardsThatFit(quick, limit, taken) >= pending.length) candidates = quick;
-    const zoned = online.map(zonedOf);
+    const zoned = online.map(toZoned);
     const possible = Math.min(pending.length, shardsThatFit(zoned, limit, taken));
     const fit = Math.min(pending.length, shardsThatFit(candidates, limit, taken));
     if (fit < possible) write.reason = this.#noSpace(write, fit + taken.length, possible + taken.length);
@@ -297,7 +297,7 @@ export class Writer {
    */
   #taking(members: readonly SetMember[], count: number, limit: number, taken: readonly Zoned[]): readonly SetMember[] {
     const active = members.filter(({ member }) => member.state === 'active');
-    const zoned = active.map(zonedOf);
+    const zoned = active.map(toZoned);
     if (shardsThatFit(zoned, limit, taken) >= count) return active;
     const { leaving } = this.#pool.options.diskSet;
     return members.filter(({ member }) => member.state !== 'failed' && member.number !== leaving);
@@ -317,7 +317,7 @@ export class Writer {
   async #takePlaces(write: Write, disks: readonly DiskNumber[]): Promise<Landed[]> {
     const { k, bytes } = write.request.location;
     const { space } = this.#pool;
-    const size = recordBytesOf(bytes, k);
+    const size = bytesPerRecord(bytes, k);
     const pending = write.pending;
     const places: Landed[] = [];
     let givenUp = new Set<DiskNumber>();
@@ -394,7 +394,7 @@ export class Writer {
   }
 
   /** A disk that is late with its record does not hold up the others for long: see late-disks.ts. */
-  #watch(write: Write, places: readonly Landed[]): StoreWatch {
+  #watch(write: Write, places: readonly Landed[]): StripeStoreObserver {
     const { lateDisks } = this.#pool;
     const { purpose, streamed = false } = write.request;
     return (store) => {
@@ -419,14 +419,14 @@ export class Writer {
     write.landed.delete(shard);
     write.shards[shard] = MISSING;
     const { k, bytes } = write.request.location;
-    this.#abandon(place, recordBytesOf(bytes, k));
+    this.#abandon(place, bytesPerRecord(bytes, k));
   }
 
   /**
    * Frees the space of an abandoned record. The record may be on disk, complete or torn; if it cannot be freed, a later
    * scan finds it.
    */
-  #abandon({ segment, offset }: Place, bytes: number): void {
+  #abandon({ segment, offset }: RecordSlot, bytes: number): void {
     segment.gaveUp(offset, bytes);
     const leave = (thrown?: unknown): void => {
       crashOnBug(thrown);
@@ -453,7 +453,7 @@ export class Writer {
   #finish(write: Write): WriteResult {
     const blob: LiveBlob = write.request.blob ?? { location: write.location };
     blob.location = write.location;
-    const bytes = recordBytesOf(blob.location.bytes, blob.location.k);
+    const bytes = bytesPerRecord(blob.location.bytes, blob.location.k);
     for (const { shard, place } of write.landed.values()) {
       place.segment.landed(place.offset, { blob, shard, bytes });
       this.#wrote(bytes);

@@ -14,7 +14,7 @@ import { SEGMENT_DIRECTORY } from '../format/segment-format.js';
 import { reserveBytes, SEGMENT_RESERVE_SHARE } from '../limits.js';
 
 /** The space for one record. The writer must later call either `landed` or `gaveUp` on the segment. */
-export interface Place {
+export interface RecordSlot {
   readonly segment: Segment;
   readonly offset: number;
 }
@@ -121,7 +121,7 @@ export class DiskSegments {
    * @param aheadBytesMax limits preallocation, so that it leaves the disk's reserve to the log and to index backups
    * @throws OperatingError ENOSPC; ENODEV if the disk is offline; any error of creating or extending the file
    */
-  async take(bytes: number, diskBytes: number, aheadBytesMax = Infinity): Promise<Place> {
+  async take(bytes: number, diskBytes: number, aheadBytesMax = Infinity): Promise<RecordSlot> {
     for (let growths = 0; ; growths++) {
       const segment = this.#current;
       const offset = segment?.trusted ? segment.take(bytes) : undefined;

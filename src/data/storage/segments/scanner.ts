@@ -9,8 +9,8 @@ import { DecodeError } from '../../../base/data/bytes.js';
 import { asOperatingError, type ErrnoName, type OperatingError } from '../../../base/errors.js';
 import { KiB, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { DiskFile } from '../../disk/device/disk.js';
-import { freedBytesAt } from '../format/freed-record.js';
-import { decodeHeader, looksLikeRecord, type RecordHeader } from '../format/record.js';
+import { decodeFreedMarker } from '../format/freed-record.js';
+import { decodeRecordHeader, looksLikeRecord, type RecordHeader } from '../format/record.js';
 import { SEGMENT_HEADER_BYTES, type SegmentHeader } from '../format/segment-format.js';
 import { RECORD_HEADER_BYTES, SCAN_READ_BYTES_MAX } from '../limits.js';
 
@@ -26,14 +26,14 @@ const UNREADABLE_BLOCKS = 16;
 const zeros = Buffer.alloc(SHARD_ALIGN_BYTES);
 
 /** Returns the header in this block, if it is intact and names this place. */
-export function recordAt(
+export function decodeRecordBlock(
   block: Buffer,
   offset: number,
   { pool, disk, segment }: SegmentHeader,
 ): RecordHeader | undefined {
   if (!looksLikeRecord(block)) return undefined;
   try {
-    const header = decodeHeader(block);
+    const header = decodeRecordHeader(block);
     const here = header.pool === pool && header.disk === disk && header.segment === segment && header.offset === offset;
     return here ? header : undefined;
   } catch (error) {
@@ -118,7 +118,7 @@ export class SegmentWalk {
         }
         continue;
       }
-      const header = typeof block === 'object' ? recordAt(block, at, this.#expected) : undefined;
+      const header = typeof block === 'object' ? decodeRecordBlock(block, at, this.#expected) : undefined;
       if (header) {
         if (stray) yield stray;
         stray = undefined;
@@ -132,7 +132,7 @@ export class SegmentWalk {
         yield header;
         continue;
       }
-      const freedBytes = typeof block === 'object' ? freedBytesAt(block, at, this.#expected) : 0;
+      const freedBytes = typeof block === 'object' ? decodeFreedMarker(block, at, this.#expected) : 0;
       if (freedBytes > 0) {
         at += freedBytes;
         this.contentEnd = at;

@@ -37,13 +37,13 @@ export interface UnsyncedShard {
 }
 
 /** Totals over all segments. */
-export interface Tally {
+export interface SegmentTotals {
   /** The size of the records that await a sync. */
   unsyncedBytes: number;
 }
 
 export interface SegmentOptions {
-  readonly tally: Tally;
+  readonly tally: SegmentTotals;
   /** A segment that exceeds this size takes no more records. The limit grows for the later segments of an epoch. */
   readonly bytesMax: number;
 }
@@ -72,7 +72,7 @@ export class Segment {
   readonly #unsynced = new Map<number, UnsyncedShard>();
   /** Offsets that stores have taken and not finished with. */
   readonly #writing = new Set<number>();
-  readonly #tally: Tally;
+  readonly #tally: SegmentTotals;
   #bytesMax: number;
   #distrusted = false;
   #closed = false;

@@ -5,8 +5,8 @@
 import * as rows from '../../../metadata/index/schema/account-rows.js';
 import { TABLES } from '../../../metadata/index/schema/tables.js';
 import { BUILT_IN_POLICY_NAMES } from '../../namespace/api/accounts.js';
-import { keysOf, rowsOf, type Reading } from '../survey/rows.js';
-import type { Findings, Repair } from './finding.js';
+import { scanTableKeys, scanTableRows, type Reading } from '../survey/rows.js';
+import type { FindingCollector, IndexRepair } from './finding.js';
 import { dropRow } from './repairs.js';
 
 const COMMANDS = { group: 'ostraka group remove', policy: 'ostraka policy detach' } as const;
@@ -17,11 +17,11 @@ const COMMANDS = { group: 'ostraka group remove', policy: 'ostraka policy detach
  */
 async function namesIn(reading: Reading, table: 'user' | 'group' | 'policy'): Promise<Set<string>> {
   const names = new Set(table === 'policy' ? BUILT_IN_POLICY_NAMES : []);
-  for await (const name of keysOf(reading, TABLES[table], rows.parseAccountKey)) names.add(name);
+  for await (const name of scanTableKeys(reading, TABLES[table], rows.parseAccountKey)) names.add(name);
   return names;
 }
 
-export async function checkAccounts(reading: Reading, findings: Findings): Promise<void> {
+export async function checkAccounts(reading: Reading, findings: FindingCollector): Promise<void> {
   const known = {
     user: await namesIn(reading, 'user'),
     group: await namesIn(reading, 'group'),
@@ -37,14 +37,14 @@ export async function checkAccounts(reading: Reading, findings: Findings): Promi
       );
     }
   };
-  for await (const { name, groups, policies } of rowsOf(reading, 'user')) {
+  for await (const { name, groups, policies } of scanTableRows(reading, 'user')) {
     needs(`user "${name}"`, 'group', groups);
     needs(`user "${name}"`, 'policy', policies);
   }
-  for await (const { name, policies } of rowsOf(reading, 'group')) {
+  for await (const { name, policies } of scanTableRows(reading, 'group')) {
     needs(`members of group "${name}"`, 'policy', policies);
   }
-  for await (const role of rowsOf(reading, 'role')) {
+  for await (const role of scanTableRows(reading, 'role')) {
     needs(`role "${role.name}"`, 'policy', role.policies);
     for (const kind of ['user', 'group'] as const) {
       for (const name of role[TRUSTED[kind]].filter((each) => !known[kind].has(each))) {
@@ -53,7 +53,7 @@ export async function checkAccounts(reading: Reading, findings: Findings): Promi
       }
     }
   }
-  for await (const { id, user } of rowsOf(reading, 'accessKey')) {
+  for await (const { id, user } of scanTableRows(reading, 'accessKey')) {
     if (!known.user.has(user)) {
       findings.add(
         'key-stray',
@@ -68,7 +68,7 @@ export async function checkAccounts(reading: Reading, findings: Findings): Promi
 
 const TRUSTED = { user: 'trustedUsers', group: 'trustedGroups' } as const;
 
-function untrust(roleName: string, kind: 'user' | 'group', name: string): Repair {
+function untrust(roleName: string, kind: 'user' | 'group', name: string): IndexRepair {
   const key = rows.roleKey(roleName);
   const field = TRUSTED[kind];
   return async (change) => {

@@ -4,9 +4,9 @@
  * blobs at a time, with one pass over all extents for each batch.
  */
 import { partitionPoint } from '../../../base/data/sorted.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { NO_DISK, type BlobId, isBorrowed } from '../../../base/data/ids.js';
-import { type Location, contentBytesOf } from '../../../base/data/location.js';
+import { type Location, blobContentBytes } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import {
   decodeEndangered,
@@ -34,9 +34,17 @@ import {
 } from '../../../metadata/index/schema/tables.js';
 import { samePlace, blobEpoch } from '../../../data/storage/format/location-codec.js';
 import { CHECK_BLOBS_MAX } from '../limits.js';
-import type { Findings } from './finding.js';
+import type { FindingCollector } from './finding.js';
 import { dropRow } from './repairs.js';
-import { blobs, extents, keysOf, locationIn, type Reading, borrowedBlobs, type BlobRow } from '../survey/rows.js';
+import {
+  blobs,
+  extents,
+  scanTableKeys,
+  tryDecodeLocation,
+  type Reading,
+  borrowedBlobs,
+  type BlobRow,
+} from '../survey/rows.js';
 import {
   encodeSetting,
   featureKey,
@@ -85,7 +93,7 @@ class BlobBatch {
   }
 }
 
-export async function checkBlobs(reading: Reading, findings: Findings, options: BlobsOptions): Promise<void> {
+export async function checkBlobs(reading: Reading, findings: FindingCollector, options: BlobsOptions): Promise<void> {
   const batch = new BlobBatch();
   const rows = usedBlobs(reading);
   let isFirstBatch = true;
@@ -101,7 +109,7 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
       batch.ids[batch.size] = value.blob;
       // The size is unknown here if the location is damaged or has none. No extent then counts as past the end.
       batch.bytes[batch.size] =
-        value.location === undefined || value.location.bytes === 0 ? Infinity : contentBytesOf(value.location);
+        value.location === undefined || value.location.bytes === 0 ? Infinity : blobContentBytes(value.location);
       batch.size++;
       if (batch.size < CHECK_BLOBS_MAX) continue;
       batch.end = value.blob;
@@ -127,8 +135,8 @@ async function* usedBlobs(reading: Reading): AsyncGenerator<BlobRow> {
   yield* borrowedBlobs(reading, 'used');
 }
 
-async function countLoans(reading: Reading, findings: Findings, batch: BlobBatch): Promise<void> {
-  for await (const [blob, borrower] of keysOf(reading, TABLES.lent, parseLoanKey)) {
+async function countLoans(reading: Reading, findings: FindingCollector, batch: BlobBatch): Promise<void> {
+  for await (const [blob, borrower] of scanTableKeys(reading, TABLES.lent, parseLoanKey)) {
     // A row for blob 0 is not a loan (see `loanFenceKey`).
     if (blob === 0 || !batch.covers(blob)) continue;
     const at = batch.indexOf(blob);
@@ -138,7 +146,7 @@ async function countLoans(reading: Reading, findings: Findings, batch: BlobBatch
   }
 }
 
-async function countExtents(reading: Reading, findings: Findings, batch: BlobBatch): Promise<void> {
+async function countExtents(reading: Reading, findings: FindingCollector, batch: BlobBatch): Promise<void> {
   for await (const { ino, generation, extent } of extents(reading)) {
     if (extent.kind !== 'blob' || extent.blob === GIVEN_UP || !batch.covers(extent.blob)) continue;
     const { blob, blobOffset, offset, bytes } = extent;
@@ -167,11 +175,11 @@ async function countExtents(reading: Reading, findings: Findings, batch: BlobBat
 
 async function countStagedBlobs(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   batch: BlobBatch,
   report: boolean,
 ): Promise<void> {
-  for await (const { writeBackId, blob } of keysOf(reading, TABLES.stagedBlob, parseStagedBlobKey)) {
+  for await (const { writeBackId, blob } of scanTableKeys(reading, TABLES.stagedBlob, parseStagedBlobKey)) {
     const stray = (await reading.view.get(writeBackKey(writeBackId))) === undefined;
     if (stray && report) {
       const message = `blob ${blob} is staged for write-back ${writeBackId}, which does not exist`;
@@ -201,14 +209,14 @@ async function countStagedBlobs(
 
 async function checkReferences(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   { doubtful }: BlobsOptions,
   blob: BlobId,
   counted: number,
 ): Promise<void> {
   const value = await reading.view.get(referencesKey(blob));
   // A blob with one reference has no row for its count.
-  const stored = value === undefined ? 1 : attempt(() => decodeReferences(value));
+  const stored = value === undefined ? 1 : tryDecode(() => decodeReferences(value));
   if (counted === 0) {
     if (doubtful) return;
     const message = `nothing refers to blob ${blob}, but its space has not been freed`;
@@ -245,7 +253,7 @@ async function doubtLoans(tx: Transaction, blob: BlobId): Promise<void> {
 
 async function checkLocation(
   { view }: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   { disks }: BlobsOptions,
   blob: BlobId,
   location: Location | undefined,
@@ -257,7 +265,7 @@ async function checkLocation(
   }
   if (location.inconsistent) findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob));
   const value = await view.get(endangeredKey(blob));
-  const known = new Set(value === undefined ? [] : (attempt(() => decodeEndangered(value)) ?? []));
+  const known = new Set(value === undefined ? [] : (tryDecode(() => decodeEndangered(value)) ?? []));
   const nowhere: number[] = [];
   const gone: number[] = [];
   for (const [shard, { disk }] of location.shards.entries()) {
@@ -306,15 +314,15 @@ export function recordMissing(blob: BlobId, shards: readonly number[]): ReturnTy
   return async (tx) => {
     if ((await tx.get(blobKey(blob))) === undefined) return false;
     const value = await tx.get(endangeredKey(blob));
-    const before = value === undefined ? [] : (attempt(() => decodeEndangered(value)) ?? []);
+    const before = value === undefined ? [] : (tryDecode(() => decodeEndangered(value)) ?? []);
     tx.put(endangeredKey(blob), encodeEndangered([...new Set([...before, ...shards])].sort((a, b) => a - b)));
     return true;
   };
 }
 
 /** Finds rows that describe a blob that does not exist. */
-async function checkStrays(reading: Reading, findings: Findings): Promise<void> {
-  for await (const blob of keysOf(reading, TABLES.references, parseBlobKey)) {
+async function checkStrays(reading: Reading, findings: FindingCollector): Promise<void> {
+  for await (const blob of scanTableKeys(reading, TABLES.references, parseBlobKey)) {
     if ((await reading.view.get(usedKey(blob))) !== undefined) continue;
     findings.add(
       'references',
@@ -324,7 +332,7 @@ async function checkStrays(reading: Reading, findings: Findings): Promise<void> 
       dropRow(referencesKey(blob)),
     );
   }
-  for await (const blob of keysOf(reading, TABLES.endangered, parseBlobKey)) {
+  for await (const blob of scanTableKeys(reading, TABLES.endangered, parseBlobKey)) {
     if ((await reading.view.get(blobKey(blob))) !== undefined) continue;
     findings.add(
       'endangered-stray',
@@ -337,13 +345,13 @@ async function checkStrays(reading: Reading, findings: Findings): Promise<void> 
 }
 
 /** Checks that no space that waits to be freed is in use. */
-async function checkFree(reading: Reading, findings: Findings): Promise<void> {
-  for await (const { blob, serial } of keysOf(reading, TABLES.free, parseFreeKey)) {
+async function checkFree(reading: Reading, findings: FindingCollector): Promise<void> {
+  for await (const { blob, serial } of scanTableKeys(reading, TABLES.free, parseFreeKey)) {
     const inUse = await reading.view.get(blobKey(blob));
     const value = inUse === undefined ? undefined : await reading.view.get(freeKey(blob, serial));
     if (inUse === undefined || value === undefined) continue;
-    const used = locationIn(inUse);
-    const free = locationIn(value);
+    const used = tryDecodeLocation(inUse);
+    const free = tryDecodeLocation(value);
     // See `freeKey` for the serial numbers.
     const freesWholeBlob = serial === 0;
     if (!freesWholeBlob && !shareAPlace(used, free)) continue;

@@ -18,12 +18,12 @@ import { CHECK_FINDINGS_MAX, CHECK_ROUNDS_MAX } from '../limits.js';
 import { checkBlobs } from './blobs.js';
 import { checkContents } from './contents.js';
 import { checkCounters, checkEncoding, type Census } from './encoding.js';
-import { Findings, RULES, type Finding, type FindingCode, type Repairable } from './finding.js';
+import { FindingCollector, RULES, type CheckFinding, type FindingCode, type Repairable } from './finding.js';
 import { checkNames } from './names.js';
 import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
 import { checkMirrors } from './mirrors.js';
-import { checkRecords, type RecordDepth, type RecordsReport, type RecordsOptions } from './records.js';
+import { checkRecords, type RecordDepth, type RecordsReport, type RecordCheckOptions } from './records.js';
 import type { Reading } from '../survey/rows.js';
 import { checkAccounts } from './accounts.js';
 import { checkClasses } from './classes.js';
@@ -35,7 +35,7 @@ import { checkBorrowedData, checkLoans } from './loans.js';
 import type { PoolLoans } from '../../partitioning/loans/pool-loans.js';
 import { usedKey } from '../../../metadata/index/schema/blob-rows.js';
 
-export interface CheckOptions {
+export interface PoolCheckOptions {
   readonly index: IndexStore;
   readonly clock: Pick<Clock, 'yield'>;
   /** The pool's disks, if they are known. */
@@ -43,7 +43,7 @@ export interface CheckOptions {
   /** The disks that are marked as failed. */
   readonly failedDisks?: ReadonlySet<number>;
   /** How to read the records. Without it, only the index is checked. */
-  readonly records?: { readonly storage: RecordsOptions['storage']; readonly depth: RecordDepth };
+  readonly records?: { readonly storage: RecordCheckOptions['storage']; readonly depth: RecordDepth };
   /** Lets the check of the records include the borrowed blobs. */
   readonly loans?: Pick<PoolLoans, 'examine'>;
   /** Called with the current phase and its progress in rows, or in blobs while records are read. */
@@ -57,7 +57,7 @@ export type CheckPhase = 'rows' | 'names' | 'contents' | 'blobs' | 'quotas' | 'r
 export interface CheckReport {
   readonly position: number;
   readonly rows: number;
-  readonly findings: readonly Finding[];
+  readonly findings: readonly CheckFinding[];
   readonly counts: Readonly<Partial<Record<FindingCode, number>>>;
   /** The number of findings, including those that are not listed. */
   readonly total: number;
@@ -70,13 +70,13 @@ interface Checked {
 }
 
 /** Checks the pool and changes nothing. */
-export async function check(options: CheckOptions): Promise<CheckReport> {
+export async function check(options: PoolCheckOptions): Promise<CheckReport> {
   return (await checkOnce(options)).report;
 }
 
-async function checkOnce(options: CheckOptions): Promise<Checked> {
+async function checkOnce(options: PoolCheckOptions): Promise<Checked> {
   const { index, clock, disks, records, failedDisks = new Set() } = options;
-  const findings = new Findings(CHECK_FINDINGS_MAX);
+  const findings = new FindingCollector(CHECK_FINDINGS_MAX);
   const view = index.view(true);
   try {
     let phase: CheckPhase = 'rows';
@@ -146,7 +146,7 @@ function refersDoubtfully({ damaged }: Census): boolean {
 }
 
 /** Returns a finding without its repair function. */
-function shown({ code, severity, message, repair: what, ino, blob, parent, name }: Repairable): Finding {
+function shown({ code, severity, message, repair: what, ino, blob, parent, name }: Repairable): CheckFinding {
   const place = {
     ...(ino !== undefined && { ino }),
     ...(blob !== undefined && { blob }),
@@ -155,7 +155,7 @@ function shown({ code, severity, message, repair: what, ino, blob, parent, name 
   return { code, severity, message, repair: what, ...place };
 }
 
-function withoutRecords({ index, clock, disks, progress, checkpoint }: CheckOptions): CheckOptions {
+function withoutRecords({ index, clock, disks, progress, checkpoint }: PoolCheckOptions): PoolCheckOptions {
   return { index, clock, ...(disks && { disks }), ...(progress && { progress }), ...(checkpoint && { checkpoint }) };
 }
 
@@ -163,7 +163,7 @@ export interface RepairReport {
   /** The check before any repair. */
   readonly before: CheckReport;
   /** The repairs that were made, in order. */
-  readonly repaired: readonly Finding[];
+  readonly repaired: readonly CheckFinding[];
   /** The check after the last repair. */
   readonly after: CheckReport;
 }
@@ -173,15 +173,15 @@ export interface RepairReport {
  * the repairs of each stage before the first of them is made.
  */
 export async function repair(
-  options: CheckOptions & {
+  options: PoolCheckOptions & {
     readonly metadataStore: MetadataStore;
-    readonly announce?: (steps: readonly Finding[]) => Promise<void> | void;
+    readonly announce?: (steps: readonly CheckFinding[]) => Promise<void> | void;
   },
 ): Promise<RepairReport> {
   const { index, metadataStore, announce } = options;
   let checked = await checkOnce(options);
   const before = checked.report;
-  const repaired: Finding[] = [];
+  const repaired: CheckFinding[] = [];
   // The records need to be read only once, because bad ones are recorded for heal. They are read again if an earlier
   // stage delayed that.
   const again = withoutRecords(options);
@@ -219,7 +219,7 @@ export async function repair(
 }
 
 /** Whether a finding is about records, has no repair, and was not repeated by the later check of the index alone. */
-function isLasting({ code, repair: what, blob }: Finding, after: CheckReport): boolean {
+function isLasting({ code, repair: what, blob }: CheckFinding, after: CheckReport): boolean {
   const ofRecords = ['blob-lost', 'blob-inconsistent', 'parity', 'parity-unchecked'].includes(code);
   return ofRecords && what === undefined && !after.findings.some((again) => again.code === code && again.blob === blob);
 }
@@ -227,7 +227,7 @@ function isLasting({ code, repair: what, blob }: Finding, after: CheckReport): b
 /** Adds the unrepairable findings about records to a final check that did not read the records again. */
 async function withLost(after: CheckReport, before: CheckReport, index: IndexStore): Promise<CheckReport> {
   if (after.records !== undefined) return after;
-  const lost: Finding[] = [];
+  const lost: CheckFinding[] = [];
   const counts = { ...after.counts };
   for (const finding of before.findings) {
     if (

@@ -2,14 +2,14 @@
  * Checks the rules for file contents: extents do not overlap, lie within their file, belong to an inode, and add up to
  * the inode's allocated size. It makes one merged pass over inodes and extents.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { plural } from '../../../base/plural.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
 import { garbageKey, inodeKey } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { S_IFREG } from '../../namespace/api/modes.js';
-import type { Findings } from './finding.js';
+import type { FindingCollector } from './finding.js';
 import { adopt, changeInode, madeInode } from './repairs.js';
 import { extents, inodes, Peeked, type ContentExtent, type FoundInode, type Reading } from '../survey/rows.js';
 
@@ -21,7 +21,7 @@ interface Content {
   end: number;
 }
 
-export async function checkContents(reading: Reading, findings: Findings): Promise<void> {
+export async function checkContents(reading: Reading, findings: FindingCollector): Promise<void> {
   const rows = await Peeked.of(extents(reading));
   const found = await Peeked.of(inodes(reading));
   while (rows.current !== undefined || found.current !== undefined) {
@@ -35,7 +35,7 @@ export async function checkContents(reading: Reading, findings: Findings): Promi
 /** Checks all contents of one inode. */
 async function checkInode(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   ino: number,
   inode: FoundInode | undefined,
   rows: Peeked<ContentExtent>,
@@ -49,7 +49,7 @@ async function checkInode(
     // If the inode's row is damaged, it is unknown which content is the current one.
     if (inode !== undefined && row === undefined) continue;
     const value = await reading.view.get(garbageKey(ino, content.generation));
-    const garbage = value === undefined ? undefined : attempt(() => decodeNumber(value));
+    const garbage = value === undefined ? undefined : tryDecode(() => decodeNumber(value));
     if (row?.generation === content.generation) {
       allocatedBytes = content.bytes;
       // An unfinished truncation leaves extents past the end of the file.
@@ -69,7 +69,7 @@ async function checkInode(
 }
 
 async function nextContent(
-  findings: Findings,
+  findings: FindingCollector,
   rows: Peeked<ContentExtent>,
   ino: number,
   generation: number,
@@ -91,7 +91,7 @@ async function nextContent(
   return content;
 }
 
-function beyond(findings: Findings, row: InodeRow, { end }: Content): void {
+function beyond(findings: FindingCollector, row: InodeRow, { end }: Content): void {
   const message = `file ${row.ino} has a size of ${plural(row.size, 'byte')}, but has data up to offset ${end}`;
   findings.add(
     'extent-beyond',
@@ -103,7 +103,11 @@ function beyond(findings: Findings, row: InodeRow, { end }: Content): void {
 }
 
 /** Reports data that no file shows, because its content was replaced or its inode is lost. */
-function unowned(findings: Findings, row: InodeRow | undefined, { ino, generation, bytes, end }: Content): void {
+function unowned(
+  findings: FindingCollector,
+  row: InodeRow | undefined,
+  { ino, generation, bytes, end }: Content,
+): void {
   if (row !== undefined) {
     const message = `file ${ino} still has ${bytes} bytes of replaced data (generation ${generation}) that are not queued to be freed`;
     findings.add('content-stray', { ino }, message, 'the replaced data is freed', async (change) => {

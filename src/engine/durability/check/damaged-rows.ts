@@ -3,7 +3,7 @@
  * other rows imply its content, or if losing it costs no more than a search or a setting. Other rows have no repair
  * here.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { OPTIONAL_FEATURES } from '../../../data/disk/identity/features.js';
 import { encodeDeletedUser, encodeUser, parseAccountKey } from '../../../metadata/index/schema/account-rows.js';
 import { encodeTrustPolicy } from '../../../metadata/index/schema/sso-rows.js';
@@ -28,12 +28,12 @@ import {
   parseStagedBlobKey,
   parseNumberKey,
 } from '../../../metadata/index/schema/tables.js';
-import { type TableName, type TablesWith, traitsOf } from '../../../metadata/index/schema/traits.js';
+import { type TableName, type TablesWith, findTableTraits } from '../../../metadata/index/schema/traits.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { lostTrustPolicy, lostUser } from '../../objects/accounts/account-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
-import type { Repair } from './finding.js';
+import type { IndexRepair } from './finding.js';
 import { verifyRow } from '../survey/rows.js';
 import { recreateSnapshot } from './snapshots.js';
 import { parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
@@ -42,7 +42,7 @@ import { parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
 export interface Remedy {
   /** The description of the repair for the operator. */
   readonly repair: string;
-  readonly apply: Repair;
+  readonly apply: IndexRepair;
 }
 
 /** A text describes the removal of the row. */
@@ -63,9 +63,9 @@ const fromKey = (key: Buffer): Remedy => rewritten(key, 'the row is rebuilt from
 
 const RULES: Partial<Record<TableName, Rule>> = {
   writeBack: 'the unfinished write-back is removed, and its staged blobs are checked next',
-  stagedBlob: (key) => (attempt(() => parseStagedBlobKey(key)) === undefined ? undefined : fromKey(key)),
+  stagedBlob: (key) => (tryDecode(() => parseStagedBlobKey(key)) === undefined ? undefined : fromKey(key)),
   lent: (key) =>
-    attempt(() => parseLoanKey(key)) === undefined
+    tryDecode(() => parseLoanKey(key)) === undefined
       ? dropped(key, 'the row is removed, and the other partitions are asked what they borrow')
       : fromKey(key),
   free: (key) =>
@@ -118,15 +118,15 @@ const RULES: Partial<Record<TableName, Rule>> = {
   replication: 'the version loses its replication status; "ostraka target resync" copies it again',
   origin: 'a migrated version cannot be found by its id at the source until "ostraka migrate" runs again',
   unannounced: (key) =>
-    attempt(() => parseNumberKey(key)) === undefined
+    tryDecode(() => parseNumberKey(key)) === undefined
       ? dropped(key, 'the row is removed, and the event of a file is lost')
       : fromKey(key),
   savedRange: 'the range is rebuilt from its saved data; where the file had a hole, the snapshot may show later data',
 } satisfies Record<Exclude<TableName, TablesWith<'derived', true> | Unrepaired>, Rule>;
 
 /** Returns the repair for a damaged row, or undefined if any repair would lose data. */
-export function remedyOf(key: Buffer): Remedy | undefined {
-  const table = traitsOf(key);
+export function chooseRowRemedy(key: Buffer): Remedy | undefined {
+  const table = findTableTraits(key);
   const rule = table?.derived
     ? 'the row is removed, and rebuilt from other rows if it is needed'
     : table && RULES[table.name];
@@ -136,7 +136,7 @@ export function remedyOf(key: Buffer): Remedy | undefined {
 /** Whether the row still exists and is still damaged. */
 async function isDamaged(tx: MetadataTransaction, key: Buffer): Promise<boolean> {
   const value = await tx.get(key);
-  return value !== undefined && attempt(() => verifyRow({ key, value })) === undefined;
+  return value !== undefined && tryDecode(() => verifyRow({ key, value })) === undefined;
 }
 
 function dropped(key: Buffer, repair: string, also: readonly Buffer[] = []): Remedy {
@@ -173,12 +173,12 @@ function rewritten(
  * freed. A replaced content is freed entirely. The data of a lost file is kept.
  */
 function garbage(key: Buffer): Remedy {
-  const content = attempt(() => parseGarbageKey(key));
+  const content = tryDecode(() => parseGarbageKey(key));
   if (content === undefined) return dropped(key, 'the row is removed, and the data that it described is checked next');
   const repair = 'the row is rebuilt from the inode, so that truncated or replaced data is freed';
   return rewritten(key, repair, async (tx) => {
     const value = await tx.get(inodeKey(content.ino));
-    const row = value === undefined ? undefined : attempt(() => decodeInode(content.ino, value));
+    const row = value === undefined ? undefined : tryDecode(() => decodeInode(content.ino, value));
     if (row === undefined) return undefined;
     if (row.generation !== content.generation) return encodeNumber(0);
     // Truncation to zero replaces the content, so the current content has no such row.
@@ -187,7 +187,7 @@ function garbage(key: Buffer): Remedy {
 }
 
 function snapshot(key: Buffer): Remedy {
-  const id = attempt(() => parseNumberKey(key));
+  const id = tryDecode(() => parseNumberKey(key));
   if (id === undefined) {
     return dropped(key, 'the row is removed, and the data that was saved for the snapshot is checked next');
   }
@@ -198,7 +198,7 @@ function snapshot(key: Buffer): Remedy {
 }
 
 function purge(key: Buffer): Remedy {
-  const id = attempt(() => parseNumberKey(key));
+  const id = tryDecode(() => parseNumberKey(key));
   if (id === undefined) return dropped(key, 'the row is removed');
   const repair =
     'the record of a purge loses its path, and no transfer continues from a snapshot that is older than it';
@@ -207,7 +207,7 @@ function purge(key: Buffer): Remedy {
 
 /** The directory stays read-only, because it may be a mixture of two states. */
 function mirror(key: Buffer): Remedy {
-  const directory = attempt(() => parseNumberKey(key));
+  const directory = tryDecode(() => parseNumberKey(key));
   if (directory === undefined) {
     return dropped(key, 'the row is removed, and what its transfer has left is checked next');
   }
@@ -238,5 +238,5 @@ function setting(key: Buffer): Remedy | undefined {
       async () => encodeSetting(String(Number.MAX_SAFE_INTEGER)),
     );
   }
-  return dropped(key, `the setting ${attempt(() => parseSettingKey(key)) ?? ''} is reset to its default`);
+  return dropped(key, `the setting ${tryDecode(() => parseSettingKey(key)) ?? ''} is reset to its default`);
 }

@@ -4,20 +4,20 @@
  * the rules that then miss them rebuild them.
  */
 import { Buffer } from 'node:buffer';
-import { DecodeError, attempt } from '../../../base/data/bytes.js';
+import { DecodeError, tryDecode } from '../../../base/data/bytes.js';
 import { plural } from '../../../base/plural.js';
 import { parseDirent } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeInode } from '../../../metadata/index/schema/inode-row.js';
-import { decodePart, decodeUpload, partsIdOf } from '../../../metadata/index/schema/object-rows.js';
+import { decodePart, decodeUpload, uploadPartsId } from '../../../metadata/index/schema/object-rows.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
 import { KeyReader } from '../../../metadata/index/kv/keys.js';
 import { countersKey, parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js';
-import { traitsOf } from '../../../metadata/index/schema/traits.js';
+import { findTableTraits } from '../../../metadata/index/schema/traits.js';
 import { decodeVersion } from '../../../metadata/index/schema/version-rows.js';
 import { decodeCounters, type Counters } from '../../../metadata/index/schema/work-rows.js';
-import { remedyOf } from './damaged-rows.js';
-import type { Findings } from './finding.js';
-import { pagesOf, type Reading, verifyRow } from '../survey/rows.js';
+import { chooseRowRemedy } from './damaged-rows.js';
+import type { FindingCollector } from './finding.js';
+import { scanPages, type Reading, verifyRow } from '../survey/rows.js';
 
 /** No pool has allocated this many inodes, so a larger number is a damaged key. */
 const INO_MAX = 2 ** 48;
@@ -39,7 +39,7 @@ export interface Census {
   readonly damaged: ReadonlySet<number>;
 }
 
-export async function checkEncoding(reading: Reading, findings: Findings): Promise<Census> {
+export async function checkEncoding(reading: Reading, findings: FindingCollector): Promise<Census> {
   const tables = new Set<number>();
   const damaged = new Set<number>();
   const unknown = new Map<number, number>();
@@ -49,7 +49,7 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
   let usedBytes = 0;
   let highestIno = 0;
   let highestNumber = 0;
-  for await (const page of pagesOf(reading, {
+  for await (const page of scanPages(reading, {
     start: Buffer.from([0]),
     end: Buffer.from([0xff]),
     limit: Number.MAX_SAFE_INTEGER,
@@ -59,13 +59,13 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
       const tag = row.key[0] ?? 0;
       tables.add(tag);
       if (tag === TABLES.blob) blobs++;
-      if (traitsOf(row.key) === undefined) unknown.set(tag, (unknown.get(tag) ?? 0) + 1);
+      if (findTableTraits(row.key) === undefined) unknown.set(tag, (unknown.get(tag) ?? 0) + 1);
       highestNumber = Math.max(highestNumber, numberIn(row));
       // The counters have a rule of their own.
       if (tag === TABLES.counters) continue;
       if (tag === TABLES.inode) {
-        const ino = attempt(() => parseNumberKey(row.key));
-        const inode = ino === undefined ? undefined : attempt(() => decodeInode(ino, row.value));
+        const ino = tryDecode(() => parseNumberKey(row.key));
+        const inode = ino === undefined ? undefined : tryDecode(() => decodeInode(ino, row.value));
         inodes++;
         if (inode !== undefined && inode.version <= INO_MAX) highestNumber = Math.max(highestNumber, inode.version);
         usedBytes += inode?.allocatedBytes ?? 0;
@@ -93,30 +93,30 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
 /** Returns the largest inode number in a row, or 0 if there is none or it cannot be read. */
 function numberIn(row: Row): number {
   const tag = row.key[0] ?? 0;
-  if (traitsOf(row.key)?.byInode !== true) return 0;
-  const numbers = [attempt(() => new KeyReader(row.key).number())];
-  if (tag === TABLES.dirent) numbers.push(attempt(() => parseDirent(row).ino));
-  if (tag === TABLES.upload) numbers.push(attempt(() => partsIdOf(decodeUpload(row))));
+  if (findTableTraits(row.key)?.byInode !== true) return 0;
+  const numbers = [tryDecode(() => new KeyReader(row.key).number())];
+  if (tag === TABLES.dirent) numbers.push(tryDecode(() => parseDirent(row).ino));
+  if (tag === TABLES.upload) numbers.push(tryDecode(() => uploadPartsId(decodeUpload(row))));
   // The ids of versions come from the same counter.
-  if (tag === TABLES.version) numbers.push(attempt(() => decodeVersion(row).order));
-  if (tag === TABLES.part) numbers.push(attempt(() => decodePart(row).ino));
+  if (tag === TABLES.version) numbers.push(tryDecode(() => decodeVersion(row).order));
+  if (tag === TABLES.part) numbers.push(tryDecode(() => decodePart(row).ino));
   return Math.max(0, ...numbers.map((number = 0) => (number <= INO_MAX ? number : 0)));
 }
 
-function damagedRow(findings: Findings, table: number, key: Buffer, reason: string): void {
-  const what = `a row of the index table "${traitsOf(key)?.title ?? '?'}" (key ${key.toString('hex')}) is damaged: ${reason}`;
-  const ino = table === TABLES.inode ? attempt(() => parseNumberKey(key)) : undefined;
+function damagedRow(findings: FindingCollector, table: number, key: Buffer, reason: string): void {
+  const what = `a row of the index table "${findTableTraits(key)?.title ?? '?'}" (key ${key.toString('hex')}) is damaged: ${reason}`;
+  const ino = table === TABLES.inode ? tryDecode(() => parseNumberKey(key)) : undefined;
   const place = ino === undefined ? {} : { ino };
-  const remedy = remedyOf(key);
+  const remedy = chooseRowRemedy(key);
   findings.add('row-damaged', place, what, remedy?.repair, remedy?.apply);
 }
 
 /** Checks the pool's counters against the census. */
-export async function checkCounters({ view }: Reading, findings: Findings, census: Census): Promise<void> {
+export async function checkCounters({ view }: Reading, findings: FindingCollector, census: Census): Promise<void> {
   // A pool that was never mounted.
   if (census.inodes === 0) return;
   const row = await view.get(countersKey());
-  const counters = row === undefined ? undefined : attempt(() => decodeCounters(row));
+  const counters = row === undefined ? undefined : tryDecode(() => decodeCounters(row));
   const { inodes, usedBytes, highestNumber } = census;
   const nextIno = highestNumber + 1;
   if (counters === undefined) {

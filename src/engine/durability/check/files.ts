@@ -7,15 +7,15 @@ import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.j
 import { extents, type Reading } from '../survey/rows.js';
 
 /** A file, live or in a snapshot, that has data in a blob. */
-export interface BlobUser {
+export interface BlobOwner {
   readonly ino: number;
   /** The snapshot that has saved the data, or undefined for the live file. */
   readonly snapshot: number | undefined;
 }
 
 /** Returns the files that refer to each blob, without duplicates. */
-export async function filesOfBlobs(reading: Reading, blobs: ReadonlySet<BlobId>): Promise<Map<BlobId, BlobUser[]>> {
-  const files = new Map<BlobId, BlobUser[]>();
+export async function findBlobOwners(reading: Reading, blobs: ReadonlySet<BlobId>): Promise<Map<BlobId, BlobOwner[]>> {
+  const files = new Map<BlobId, BlobOwner[]>();
   if (blobs.size === 0) return files;
   for await (const { ino, generation, extent } of extents(reading)) {
     if (extent.kind !== 'blob' || !blobs.has(extent.blob)) continue;

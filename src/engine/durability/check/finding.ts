@@ -6,7 +6,7 @@ import type { BlobId } from '../../../base/data/ids.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
 /** With an `error`, something is unreachable, unreadable or at risk. With a `warning`, only bookkeeping is wrong. */
-export type Severity = 'error' | 'warning';
+export type FindingSeverity = 'error' | 'warning';
 
 /**
  * Repairs are made in stages, and the pool is checked again after each: (0) numbers and space that must not be reused,
@@ -15,11 +15,11 @@ export type Severity = 'error' | 'warning';
 type Stage = 0 | 1 | 2 | 3;
 
 interface Rule {
-  readonly severity: Severity;
+  readonly severity: FindingSeverity;
   readonly stage: Stage;
 }
 
-const rule = (severity: Severity, stage: Stage): Rule => ({ severity, stage });
+const rule = (severity: FindingSeverity, stage: Stage): Rule => ({ severity, stage });
 
 export const RULES = {
   'row-damaged': rule('error', 1),
@@ -108,9 +108,9 @@ export interface FindingPlace {
   readonly name?: string;
 }
 
-export interface Finding extends FindingPlace {
+export interface CheckFinding extends FindingPlace {
   readonly code: FindingCode;
-  readonly severity: Severity;
+  readonly severity: FindingSeverity;
   /** What is wrong, as one sentence without a path. */
   readonly message: string;
   /** What the repair does; undefined if there is no automatic repair. */
@@ -118,15 +118,15 @@ export interface Finding extends FindingPlace {
 }
 
 /** Makes a repair in a transaction, after checking that it is still needed. Resolves with false if it was not. */
-export type Repair = (change: MetadataTransaction) => Promise<boolean>;
+export type IndexRepair = (change: MetadataTransaction) => Promise<boolean>;
 
 /** A finding with the function that repairs it, if there is one. */
-export interface Repairable extends Finding {
-  readonly apply: Repair | undefined;
+export interface Repairable extends CheckFinding {
+  readonly apply: IndexRepair | undefined;
 }
 
 /** Collects findings. It keeps the first ones and counts all of them. */
-export class Findings {
+export class FindingCollector {
   readonly all: Repairable[] = [];
   readonly counts = new Map<FindingCode, number>();
   readonly #max: number;
@@ -142,7 +142,7 @@ export class Findings {
     return total;
   }
 
-  add(code: FindingCode, place: FindingPlace, message: string, repair?: string, apply?: Repair): void {
+  add(code: FindingCode, place: FindingPlace, message: string, repair?: string, apply?: IndexRepair): void {
     this.counts.set(code, (this.counts.get(code) ?? 0) + 1);
     if (this.all.length >= this.#max) return;
     const { severity } = RULES[code];

@@ -7,8 +7,8 @@ import { borrowedIdKey, borrowedKey, encodeLoan, usedKey } from '../../../metada
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { borrowedRow } from '../../namespace/transactions/locations.js';
-import { borrowedBlobs, rowsOf, type Reading } from '../survey/rows.js';
-import type { Findings } from './finding.js';
+import { borrowedBlobs, scanTableRows, type Reading } from '../survey/rows.js';
+import type { FindingCollector } from './finding.js';
 import { restoreRow } from './repairs.js';
 
 /** The blobs that a lender examines in one call. It may have to read them entirely. */
@@ -20,7 +20,7 @@ const EXAMINED_BLOBS = 16;
  */
 export type AskLender = (lender: number, blobs: readonly BlobId[]) => Promise<readonly BlobId[] | undefined>;
 
-export async function checkLoans(reading: Reading, findings: Findings): Promise<void> {
+export async function checkLoans(reading: Reading, findings: FindingCollector): Promise<void> {
   const { view } = reading;
   const report = (blob: BlobId, key: Buffer, value: Buffer): void =>
     findings.add(
@@ -36,7 +36,7 @@ export async function checkLoans(reading: Reading, findings: Findings): Promise<
       if (key !== undefined && (await view.get(key)) === undefined) report(blob, key, encodeNumber(blob));
     }
   }
-  for await (const [[lender, blob], local] of rowsOf(reading, 'borrowedId')) {
+  for await (const [[lender, blob], local] of scanTableRows(reading, 'borrowedId')) {
     if ((await borrowedRow(view, local)) === undefined) {
       report(local, usedKey(local), encodeLoan({ lender, blob, storageClass: 0, layout: '', hint: new Uint8Array() }));
     }
@@ -46,7 +46,7 @@ export async function checkLoans(reading: Reading, findings: Findings): Promise<
 /** Without an answer from a lender, it reports the blobs that are marked as lost. @param index the current index */
 export async function checkBorrowedData(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   index: Pick<IndexStore, 'get'>,
   ask: AskLender,
 ): Promise<void> {

@@ -14,13 +14,13 @@ import { encodeLocation, MISSING, missingShards, samePlace } from '../../../data
 import type { ScannedShard, Storage } from '../../../data/storage/api/storage.js';
 import { COLLECT_BLOBS_MAX } from '../limits.js';
 import { recordMissing } from './blobs.js';
-import type { Findings, Repair } from './finding.js';
-import { locationIn, type Reading } from '../survey/rows.js';
+import type { FindingCollector, IndexRepair } from './finding.js';
+import { tryDecodeLocation, type Reading } from '../survey/rows.js';
 
 export interface LostPlacesOptions extends Reading {
   readonly storage: Pick<Storage, 'scanRecords' | 'withEncoding'>;
   readonly disks: ReadonlySet<DiskNumber>;
-  readonly findings: Findings;
+  readonly findings: FindingCollector;
 }
 
 /** The scan yields to other work after this many records. */
@@ -81,7 +81,9 @@ async function recordsOf(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>)
         if (records % RECORDS_BETWEEN_PAUSES === 0) await pause(0);
         if (record.kind !== 'record' || !blobs.has(record.blob)) continue;
         const free = await view.scan(freeRangeOfBlob(record.blob, COLLECT_BLOBS_MAX));
-        const isFree = free.some(({ value }) => samePlace(locationIn(value)?.shards[record.shard] ?? MISSING, record));
+        const isFree = free.some(({ value }) =>
+          samePlace(tryDecodeLocation(value)?.shards[record.shard] ?? MISSING, record),
+        );
         if (!isFree) found.set(record.blob, [...(found.get(record.blob) ?? []), record]);
       }
     } catch (error) {
@@ -104,12 +106,12 @@ function locationFrom(records: readonly ScannedShard[]): Location | undefined {
   return { blob, codec, k, m, bytes, shards };
 }
 
-function rewritten(location: Location): Repair {
+function rewritten(location: Location): IndexRepair {
   const { blob } = location;
   const missing = missingShards(location);
   return async (tx) => {
     const row = await tx.get(blobKey(blob));
-    if (row === undefined || locationIn(row)?.blob === blob) return false;
+    if (row === undefined || tryDecodeLocation(row)?.blob === blob) return false;
     tx.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
     // Shards that were already recorded as bad stay recorded, even though their headers are intact.
     if (missing.length > 0) await recordMissing(blob, missing)(tx);

@@ -1,6 +1,6 @@
 /** Checks the rows of mirrors, and finds what a transfer has left behind. No repair changes a file that has a name. */
 import type { Buffer } from 'node:buffer';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { plural } from '../../../base/plural.js';
 import {
   decodeMirror,
@@ -15,18 +15,18 @@ import { orphanKey, tableRange, TABLES } from '../../../metadata/index/schema/ta
 import { isDirectory } from '../../namespace/api/modes.js';
 import { dropContent } from '../../namespace/content/content.js';
 import { isChanging, SPOOL_SESSION, isStagedRestore } from '../../namespace/transactions/mirror-set.js';
-import { inodeAt, pagesOf, rowsOf, type Reading } from '../survey/rows.js';
+import { surveyInode, scanPages, scanTableRows, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
-import type { Findings, Repair } from './finding.js';
+import type { FindingCollector, IndexRepair } from './finding.js';
 import { dropRow } from './repairs.js';
 
 export async function checkMirrors(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   { damaged }: Pick<Census, 'damaged'>,
 ): Promise<void> {
   const receipts: Receipt[] = [];
-  for await (const mirror of rowsOf(reading, 'replica')) {
+  for await (const mirror of scanTableRows(reading, 'replica')) {
     await checkMirror(reading, findings, mirror);
     if (mirror.receipt !== undefined) receipts.push(mirror.receipt);
   }
@@ -37,9 +37,9 @@ export async function checkMirrors(
   if (receipts.every(({ phase }) => phase === 'staging')) await checkBindings(reading, findings);
 }
 
-async function checkMirror(reading: Reading, findings: Findings, mirror: MirrorRow): Promise<void> {
+async function checkMirror(reading: Reading, findings: FindingCollector, mirror: MirrorRow): Promise<void> {
   const { directory: ino, receipt } = mirror;
-  const row = await inodeAt(reading, ino);
+  const row = await surveyInode(reading, ino);
   // The pool discards such a restore by itself.
   if (row === undefined && isStagedRestore(mirror)) return;
   if (row === undefined || (row !== 'damaged' && !isDirectory(row.mode))) {
@@ -56,7 +56,7 @@ async function checkMirror(reading: Reading, findings: Findings, mirror: MirrorR
   }
   if (receipt.phase === 'undoing') return;
   for (const spool of [receipt.records, receipt.data]) {
-    if (spool === 0 || (await inodeAt(reading, spool)) !== undefined) continue;
+    if (spool === 0 || (await surveyInode(reading, spool)) !== undefined) continue;
     const message = `the transfer into mirror ${ino} has lost what it received (inode ${spool})`;
     if (isChanging(mirror)) return findings.add('replica-transfer', { ino }, message);
     return findings.add(
@@ -73,17 +73,17 @@ async function checkMirror(reading: Reading, findings: Findings, mirror: MirrorR
 async function isLive({ view }: Reading, id: number): Promise<boolean> {
   const key = snapshotKey(id);
   const value = await view.get(key);
-  return value !== undefined && attempt(() => decodeSnapshot({ key, value }))?.deleted !== true;
+  return value !== undefined && tryDecode(() => decodeSnapshot({ key, value }))?.deleted !== true;
 }
 
-function forget(directory: number): Repair {
+function forget(directory: number): IndexRepair {
   return async (change) => {
     change.onCommit(() => change.mirrors.set(directory, undefined));
     return dropRow(mirrorKey(directory))(change);
   };
 }
 
-function discard(directory: number, lost: number): Repair {
+function discard(directory: number, lost: number): IndexRepair {
   return async (change) => {
     const key = mirrorKey(directory);
     const value = await change.get(key);
@@ -97,20 +97,21 @@ function discard(directory: number, lost: number): Repair {
   };
 }
 
-async function checkReceived(reading: Reading, findings: Findings): Promise<void> {
-  for await (const { directory, snapshot } of rowsOf(reading, 'received')) {
+async function checkReceived(reading: Reading, findings: FindingCollector): Promise<void> {
+  for await (const { directory, snapshot } of scanTableRows(reading, 'received')) {
     if ((await reading.view.get(snapshotKey(snapshot))) !== undefined) continue;
     const message = `a received state of directory ${directory} is recorded for snapshot ${snapshot}, which does not exist`;
     const drop = dropRow(receivedKey(directory, snapshot));
     // An earlier stage may have brought the snapshot back.
-    const repair: Repair = async (change) => (await change.get(snapshotKey(snapshot))) === undefined && drop(change);
+    const repair: IndexRepair = async (change) =>
+      (await change.get(snapshotKey(snapshot))) === undefined && drop(change);
     findings.add('received-stray', {}, message, 'the record is removed', repair);
   }
 }
 
-async function checkSpools(reading: Reading, findings: Findings, inUse: ReadonlySet<number>): Promise<void> {
-  for await (const [ino, session] of rowsOf(reading, 'orphan')) {
-    const row = session === SPOOL_SESSION && !inUse.has(ino) ? await inodeAt(reading, ino) : undefined;
+async function checkSpools(reading: Reading, findings: FindingCollector, inUse: ReadonlySet<number>): Promise<void> {
+  for await (const [ino, session] of scanTableRows(reading, 'orphan')) {
+    const row = session === SPOOL_SESSION && !inUse.has(ino) ? await surveyInode(reading, ino) : undefined;
     // The rules for names report the mark of an inode that is missing or has a name.
     if (typeof row !== 'object' || row.links > 0) continue;
     const message = `inode ${ino} holds ${plural(row.allocatedBytes, 'byte')} of a transfer that no mirror is receiving`;
@@ -127,15 +128,15 @@ async function checkSpools(reading: Reading, findings: Findings, inUse: Readonly
 }
 
 /** A transfer may leave a binding for each of its files, so one finding covers a page of them. */
-async function checkBindings(reading: Reading, findings: Findings): Promise<void> {
-  for await (const rows of pagesOf(reading, tableRange(TABLES.binding, Number.MAX_SAFE_INTEGER))) {
+async function checkBindings(reading: Reading, findings: FindingCollector): Promise<void> {
+  for await (const rows of scanPages(reading, tableRange(TABLES.binding, Number.MAX_SAFE_INTEGER))) {
     if (rows.length === 0) continue;
     const message = `${plural(rows.length, 'binding belongs', 'bindings belong')} to a transfer that has ended`;
     findings.add('binding-stray', {}, message, 'they are removed', dropBindings(rows.map(({ key }) => key)));
   }
 }
 
-function dropBindings(keys: readonly Buffer[]): Repair {
+function dropBindings(keys: readonly Buffer[]): IndexRepair {
   return async (change) => {
     if (change.mirrors.changing !== undefined) return false;
     for (const key of keys) change.delete(key);

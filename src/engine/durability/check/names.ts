@@ -4,7 +4,7 @@
  * all entries for each range.
  */
 import { Buffer } from 'node:buffer';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { decodeDirent, decodeOrder, type Dirent } from '../../../metadata/index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { XATTRS_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
@@ -27,9 +27,19 @@ import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
 import { dropXattrs } from '../../namespace/content/content.js';
 import { CHECK_INODES_MAX } from '../limits.js';
-import type { Findings } from './finding.js';
-import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './repairs.js';
-import { dirents, inodeAt, inodes, keysOf, orders, Peeked, rowsOf, type Order, type Reading } from '../survey/rows.js';
+import type { FindingCollector } from './finding.js';
+import { adopt, changeInode, dropRow, findInodeNames, removeName, rewriteName } from './repairs.js';
+import {
+  dirents,
+  surveyInode,
+  inodes,
+  scanTableKeys,
+  orders,
+  Peeked,
+  scanTableRows,
+  type Order,
+  type Reading,
+} from '../survey/rows.js';
 
 const REMOVED = 'the entry is removed';
 
@@ -38,8 +48,8 @@ function shown(name: string): string {
   return JSON.stringify(Buffer.from(name, 'latin1').toString('utf8'));
 }
 
-export async function checkNames(reading: Reading, findings: Findings, highestIno: number): Promise<void> {
-  if ((await inodeAt(reading, ROOT_INO)) === undefined) {
+export async function checkNames(reading: Reading, findings: FindingCollector, highestIno: number): Promise<void> {
+  if ((await surveyInode(reading, ROOT_INO)) === undefined) {
     if (highestIno > 0) findings.add('root-missing', { ino: ROOT_INO }, 'the root directory is missing');
     return;
   }
@@ -51,10 +61,10 @@ export async function checkNames(reading: Reading, findings: Findings, highestIn
   await checkAttachedRows(reading, findings);
 }
 
-async function checkDirents(reading: Reading, findings: Findings): Promise<void> {
+async function checkDirents(reading: Reading, findings: FindingCollector): Promise<void> {
   let parent: { ino: number; row: InodeRow | 'damaged' | undefined } | undefined;
   for await (const dirent of dirents(reading)) {
-    if (parent?.ino !== dirent.parent) parent = { ino: dirent.parent, row: await inodeAt(reading, dirent.parent) };
+    if (parent?.ino !== dirent.parent) parent = { ino: dirent.parent, row: await surveyInode(reading, dirent.parent) };
     const { row } = parent;
     const place = { parent: dirent.parent, name: dirent.name, ino: dirent.ino };
     const name = `entry ${shown(dirent.name)}`;
@@ -73,7 +83,7 @@ async function checkDirents(reading: Reading, findings: Findings): Promise<void>
     }
     await checkTarget(reading, findings, dirent);
     const value = await reading.view.get(orderKey(dirent.parent, dirent.cookie));
-    const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
+    const order = value === undefined ? undefined : tryDecode(() => decodeOrder(value));
     if (order?.ino === dirent.ino && order.name === dirent.name && order.type === dirent.type) continue;
     const message = `${name} of directory ${dirent.parent} is missing from the directory's listing`;
     findings.add(
@@ -86,11 +96,11 @@ async function checkDirents(reading: Reading, findings: Findings): Promise<void>
   }
 }
 
-async function checkTarget(reading: Reading, findings: Findings, dirent: Dirent): Promise<void> {
+async function checkTarget(reading: Reading, findings: FindingCollector, dirent: Dirent): Promise<void> {
   const { parent, name, ino, type } = dirent;
   const place = { parent, name, ino };
   const what = `entry ${shown(name)} of directory ${parent}`;
-  const row = await inodeAt(reading, ino);
+  const row = await surveyInode(reading, ino);
   if (row === 'damaged') return;
   if (row === undefined) {
     findings.add(
@@ -140,21 +150,21 @@ async function isNamedIn(reading: Reading, parent: number, ino: number): Promise
   return false;
 }
 
-async function checkOrders(reading: Reading, findings: Findings): Promise<void> {
+async function checkOrders(reading: Reading, findings: FindingCollector): Promise<void> {
   let parent: { ino: number; row: InodeRow | 'damaged' | undefined } | undefined;
   for await (const order of orders(reading)) {
     if (parent?.ino !== order.parent) {
-      parent = { ino: order.parent, row: await inodeAt(reading, order.parent) };
+      parent = { ino: order.parent, row: await surveyInode(reading, order.parent) };
       if (typeof parent.row === 'object') await checkNextCookie(reading, findings, parent.row);
     }
     const value = await reading.view.get(direntKey(order.parent, order.name));
-    const dirent = value === undefined ? undefined : attempt(() => decodeDirent(value));
+    const dirent = value === undefined ? undefined : tryDecode(() => decodeDirent(value));
     if (dirent?.cookie === order.cookie) continue;
     const place = { parent: order.parent, name: order.name, ino: order.ino };
     const what = `directory ${order.parent} lists ${shown(order.name)}`;
     // If the entry itself is lost or damaged, the listing has enough to restore it.
     const restorable =
-      dirent === undefined && typeof parent.row === 'object' && (await inodeAt(reading, order.ino)) !== undefined;
+      dirent === undefined && typeof parent.row === 'object' && (await surveyInode(reading, order.ino)) !== undefined;
     if (restorable) {
       findings.add(
         'order-stray',
@@ -178,17 +188,17 @@ async function checkOrders(reading: Reading, findings: Findings): Promise<void> 
 function restoreName({ parent, name, ino, type, cookie }: Order): ReturnType<typeof dropRow> {
   return async (change) => {
     const value = await change.get(direntKey(parent, name));
-    if (value !== undefined && attempt(() => decodeDirent(value)) !== undefined) return false;
+    if (value !== undefined && tryDecode(() => decodeDirent(value)) !== undefined) return false;
     change.putDirent(parent, name, { ino, type, cookie });
     return true;
   };
 }
 
-async function checkNextCookie({ view }: Reading, findings: Findings, directory: InodeRow): Promise<void> {
+async function checkNextCookie({ view }: Reading, findings: FindingCollector, directory: InodeRow): Promise<void> {
   const { ino, nextCookie } = directory;
   const range = orderRange(ino, 0, 1);
   const last = (await view.scan({ ...range, reverse: true }))[0];
-  const key = last === undefined ? undefined : attempt(() => parseOrderKey(last.key).cookie);
+  const key = last === undefined ? undefined : tryDecode(() => parseOrderKey(last.key).cookie);
   if (key === undefined || key < nextCookie) return;
   findings.add(
     'next-cookie',
@@ -200,7 +210,7 @@ async function checkNextCookie({ view }: Reading, findings: Findings, directory:
 }
 
 /** Counts names and entries for the inodes first … first + count - 1. */
-async function checkLinks(reading: Reading, findings: Findings, first: number, count: number): Promise<void> {
+async function checkLinks(reading: Reading, findings: FindingCollector, first: number, count: number): Promise<void> {
   const links = new Uint32Array(count);
   const entries = new Uint32Array(count);
   /** The number of names of each inode, capped at 255. */
@@ -217,7 +227,7 @@ async function checkLinks(reading: Reading, findings: Findings, first: number, c
     if (type === S_IFDIR) links[folder] = (links[folder] ?? 0) + 1;
   }
   // The row of a part of a multipart upload, or of an older version, is the only link of its inode.
-  for (const hidden of [rowsOf(reading, 'part'), rowsOf(reading, 'version')]) {
+  for (const hidden of [scanTableRows(reading, 'part'), scanTableRows(reading, 'version')]) {
     for await (const { ino } of hidden) {
       const target = ino - first;
       if (target < 0 || target >= count) continue;
@@ -239,7 +249,7 @@ async function checkLinks(reading: Reading, findings: Findings, first: number, c
 
 async function checkInode(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   row: InodeRow,
   counted: { links: number; entries: number; names: number },
 ): Promise<void> {
@@ -290,7 +300,7 @@ function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
   return async (change) => {
     let kept = false;
     let removed = false;
-    for (const dirent of await namesIn(change, parent, ino)) {
+    for (const dirent of await findInodeNames(change, parent, ino)) {
       if (kept) removed = (await removeName(dirent)(change)) || removed;
       kept = true;
     }
@@ -302,13 +312,13 @@ function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
  * Detects a loop of directories that is detached from the root. Only the member with the lowest inode number reports
  * it.
  */
-async function checkReach(reading: Reading, findings: Findings, row: InodeRow): Promise<void> {
+async function checkReach(reading: Reading, findings: FindingCollector, row: InodeRow): Promise<void> {
   // The loop is Floyd's cycle detection. Most directories are near the root, so the walk is short.
   let slow = row.ino;
   let fast = row.ino;
   let lowest = row.ino;
   const up = async (ino: number): Promise<number | undefined> => {
-    const at = ino === ROOT_INO ? undefined : await inodeAt(reading, ino);
+    const at = ino === ROOT_INO ? undefined : await surveyInode(reading, ino);
     return typeof at === 'object' && at.ino !== ROOT_INO ? at.parent : undefined;
   };
   for (;;) {
@@ -328,10 +338,10 @@ async function checkReach(reading: Reading, findings: Findings, row: InodeRow): 
   }
 }
 
-function loopFound(findings: Findings, { ino, parent }: InodeRow): void {
+function loopFound(findings: FindingCollector, { ino, parent }: InodeRow): void {
   const message = `directory ${ino} is its own ancestor, so no path leads to it`;
   findings.add('directory-loop', { ino }, message, 'the directory is moved to /lost+found', async (change) => {
-    const [dirent] = await namesIn(change, parent, ino);
+    const [dirent] = await findInodeNames(change, parent, ino);
     return dirent !== undefined && removeName(dirent)(change);
   });
 }
@@ -340,10 +350,10 @@ function loopFound(findings: Findings, { ino, parent }: InodeRow): void {
  * Checks the rows that are attached to inodes: extended attributes, symbolic link targets and markers of unlinked open
  * files.
  */
-async function checkAttachedRows(reading: Reading, findings: Findings): Promise<void> {
-  const xattrs = await Peeked.of(keysOf(reading, TABLES.xattr, (key) => parseXattrKey(key).ino));
-  const symlinks = await Peeked.of(keysOf(reading, TABLES.symlink, parseNumberKey));
-  const orphans = await Peeked.of(keysOf(reading, TABLES.orphan, parseNumberKey));
+async function checkAttachedRows(reading: Reading, findings: FindingCollector): Promise<void> {
+  const xattrs = await Peeked.of(scanTableKeys(reading, TABLES.xattr, (key) => parseXattrKey(key).ino));
+  const symlinks = await Peeked.of(scanTableKeys(reading, TABLES.symlink, parseNumberKey));
+  const orphans = await Peeked.of(scanTableKeys(reading, TABLES.orphan, parseNumberKey));
   const before = async (ino: number): Promise<void> => {
     while (xattrs.current !== undefined && xattrs.current < ino) {
       await strayXattr(reading, findings, xattrs.current);
@@ -387,7 +397,7 @@ async function checkAttachedRows(reading: Reading, findings: Findings): Promise<
   await before(Infinity);
 }
 
-async function strayXattr({ view }: Reading, findings: Findings, ino: number): Promise<void> {
+async function strayXattr({ view }: Reading, findings: FindingCollector, ino: number): Promise<void> {
   if ((await view.get(garbageKey(ino, XATTRS_GENERATION))) !== undefined) return;
   const message = `there is an extended attribute for inode ${ino}, which does not exist`;
   findings.add('xattr-stray', { ino }, message, 'the attribute is removed', async (tx) => {
@@ -397,7 +407,7 @@ async function strayXattr({ view }: Reading, findings: Findings, ino: number): P
   });
 }
 
-function strayOrphan(findings: Findings, ino: number, why: string): void {
+function strayOrphan(findings: FindingCollector, ino: number, why: string): void {
   findings.add(
     'orphan-stray',
     { ino },

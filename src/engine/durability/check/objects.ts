@@ -13,21 +13,21 @@ import { parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { CHECK_INODES_MAX } from '../limits.js';
-import { inodeAt, keysOf, rowsOf, type Reading } from '../survey/rows.js';
+import { surveyInode, scanTableKeys, scanTableRows, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
-import type { Findings, Repair } from './finding.js';
+import type { FindingCollector, IndexRepair } from './finding.js';
 import { dropRow } from './repairs.js';
 
 const ABORTED = 'the upload is aborted, and the next start frees its parts';
 
 export async function checkObjects(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   { damaged }: Pick<Census, 'damaged'>,
 ): Promise<void> {
   const buckets = await checkBuckets(reading, findings);
   if (!damaged.has(TABLES.bucket)) {
-    for await (const directory of keysOf(reading, TABLES.layout, parseNumberKey)) {
+    for await (const directory of scanTableKeys(reading, TABLES.layout, parseNumberKey)) {
       if (!buckets.has(directory)) {
         findings.add(
           'bucket-stray',
@@ -43,7 +43,7 @@ export async function checkObjects(
   await checkObjectRows(reading, findings, 'objectParts', objectPartsKey);
   // A damaged row may be the one that another row needs.
   if (!damaged.has(TABLES.bucket)) {
-    for await (const { bucket, key, id, partsId = id } of rowsOf(reading, 'upload')) {
+    for await (const { bucket, key, id, partsId = id } of scanTableRows(reading, 'upload')) {
       if (!buckets.has(bucket)) {
         findings.add(
           'upload-stray',
@@ -59,10 +59,10 @@ export async function checkObjects(
 }
 
 /** Returns the directories of the buckets. */
-async function checkBuckets(reading: Reading, findings: Findings): Promise<Set<number>> {
+async function checkBuckets(reading: Reading, findings: FindingCollector): Promise<Set<number>> {
   const directories = new Set<number>();
-  for await (const { name, directory } of rowsOf(reading, 'bucket')) {
-    const row = await inodeAt(reading, directory);
+  for await (const { name, directory } of scanTableRows(reading, 'bucket')) {
+    const row = await surveyInode(reading, directory);
     const exists = row === 'damaged' || (row !== undefined && isDirectory(row.mode));
     if (exists && !directories.has(directory)) {
       directories.add(directory);
@@ -76,12 +76,12 @@ async function checkBuckets(reading: Reading, findings: Findings): Promise<Set<n
 
 async function checkObjectRows(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   table: 'object' | 'objectParts',
   keyOf: (ino: number) => Buffer,
 ): Promise<void> {
-  for await (const ino of keysOf(reading, TABLES[table], parseNumberKey)) {
-    const row = await inodeAt(reading, ino);
+  for await (const ino of scanTableKeys(reading, TABLES[table], parseNumberKey)) {
+    const row = await surveyInode(reading, ino);
     if (row === 'damaged' || (row !== undefined && row.etag !== '')) continue;
     const message = `there is an S3 checksum or list of parts for inode ${ino}, which ${row ? 'was changed since' : 'does not exist'}`;
     findings.add('object-stray', { ino }, message, 'the row is removed', dropRow(keyOf(ino)));
@@ -89,14 +89,14 @@ async function checkObjectRows(
 }
 
 /** Parts are in the order of their uploads' ids, so the ids are loaded for one bounded range at a time. */
-async function checkParts(reading: Reading, findings: Findings): Promise<void> {
+async function checkParts(reading: Reading, findings: FindingCollector): Promise<void> {
   const known = new Set<number>();
   let end = 0;
-  for await (const { upload, number, ino } of rowsOf(reading, 'part')) {
+  for await (const { upload, number, ino } of scanTableRows(reading, 'part')) {
     if (upload >= end) {
       end = upload + CHECK_INODES_MAX;
       known.clear();
-      for await (const { id, partsId = id } of rowsOf(reading, 'upload')) {
+      for await (const { id, partsId = id } of scanTableRows(reading, 'upload')) {
         if (partsId >= upload && partsId < end) known.add(partsId);
       }
     }
@@ -110,7 +110,7 @@ async function checkParts(reading: Reading, findings: Findings): Promise<void> {
       );
     }
     known.add(upload);
-    if ((await inodeAt(reading, ino)) !== undefined) continue;
+    if ((await surveyInode(reading, ino)) !== undefined) continue;
     const message = `part ${number} of multipart upload ${upload} points to inode ${ino}, which does not exist`;
     findings.add(
       'upload-part',
@@ -122,7 +122,7 @@ async function checkParts(reading: Reading, findings: Findings): Promise<void> {
   }
 }
 
-function abort(id: number, row?: Buffer): Repair {
+function abort(id: number, row?: Buffer): IndexRepair {
   return async (change) => {
     if (row !== undefined) change.delete(row);
     change.put(endedUploadKey(id), encodeNumber(0));

@@ -10,12 +10,12 @@ import { INODE_HAD_NAMES, type InodeRow, ROOT_INO } from '../../../metadata/inde
 import type { QuotaRow, OwnerId, OwnerQuotaRow } from '../../../metadata/index/schema/quota-row.js';
 import { TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory } from '../../namespace/api/modes.js';
-import { charged, isCounted, ownersOf, ownerTitle } from '../../namespace/transactions/owner-quotas.js';
+import { charged, isCounted, listQuotaOwners, ownerTitle } from '../../namespace/transactions/owner-quotas.js';
 import { Quotas } from '../../namespace/transactions/quotas.js';
 import type { Census } from './encoding.js';
-import type { Findings } from './finding.js';
+import type { FindingCollector } from './finding.js';
 import { changeInode } from './repairs.js';
-import { dirents, inodeAt, inodes, rowsOf, type Reading } from '../survey/rows.js';
+import { dirents, surveyInode, inodes, scanTableRows, type Reading } from '../survey/rows.js';
 
 interface Usage {
   inodes: number;
@@ -24,13 +24,13 @@ interface Usage {
 
 export async function checkQuotas(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   { damaged }: Pick<Census, 'damaged'>,
 ): Promise<void> {
   const quotas = new Quotas();
-  for await (const [quota, row] of rowsOf(reading, 'quota')) quotas.set(quota, row);
+  for await (const [quota, row] of scanTableRows(reading, 'quota')) quotas.set(quota, row);
   for (const [quota, { state }] of quotas.all()) {
-    const inode = await inodeAt(reading, quota);
+    const inode = await surveyInode(reading, quota);
     if (state !== 'clearing' && (inode === undefined || (inode !== 'damaged' && !isDirectory(inode.mode)))) {
       stray(findings, quota);
     }
@@ -45,7 +45,7 @@ export async function checkQuotas(
   await checkMarks(reading, findings, quotas);
 }
 
-function stray(findings: Findings, quota: number): void {
+function stray(findings: FindingCollector, quota: number): void {
   const message = `there is a quota for directory ${quota}, which does not exist`;
   findings.add('quota-stray', { ino: quota }, message, 'the quota is removed', async (change) => {
     if (change.quotas.get(quota) === undefined) return false;
@@ -58,7 +58,7 @@ function stray(findings: Findings, quota: number): void {
  * Checks that each quota's usage is the sum of its inodes, and that no inode is marked with a quota that does not
  * exist.
  */
-async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas): Promise<void> {
+async function checkCounts(reading: Reading, findings: FindingCollector, quotas: Quotas): Promise<void> {
   const counted = new Map<number, Usage>(quotas.all().map(([quota]) => [quota, { inodes: 0, bytes: 0 }]));
   for await (const { row } of inodes(reading)) {
     if (row === undefined || row.quota === 0) continue;
@@ -89,15 +89,15 @@ async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas)
   }
 }
 
-async function checkOwnerQuotas(reading: Reading, findings: Findings): Promise<void> {
+async function checkOwnerQuotas(reading: Reading, findings: FindingCollector): Promise<void> {
   const stored = new Map<OwnerId, OwnerQuotaRow>();
-  const rows = rowsOf(reading, 'ownerQuota');
+  const rows = scanTableRows(reading, 'ownerQuota');
   for await (const [owner, row] of rows) stored.set(owner, row);
   if (stored.size === 0) return;
   const counted = new Map([...stored].map(([owner, row]) => [owner, { ...row, usedBytes: 0, usedInodes: 0 }]));
   for await (const { row } of inodes(reading)) {
     if (row === undefined) continue;
-    for (const owner of ownersOf(row)) {
+    for (const owner of listQuotaOwners(row)) {
       const quota = counted.get(owner);
       if (quota !== undefined && isCounted(quota, row.ino)) counted.set(owner, charged(quota, row, 1));
     }
@@ -116,7 +116,7 @@ async function checkOwnerQuotas(reading: Reading, findings: Findings): Promise<v
   }
 }
 
-function wrongMark(findings: Findings, row: InodeRow, wanted: number): void {
+function wrongMark(findings: FindingCollector, row: InodeRow, wanted: number): void {
   const message = `inode ${row.ino} is charged to quota ${row.quota} instead of ${wanted}`;
   findings.add(
     'quota-mark',
@@ -128,9 +128,9 @@ function wrongMark(findings: Findings, row: InodeRow, wanted: number): void {
 }
 
 /** Checks that every inode is charged to the nearest quota above it. */
-async function checkMarks(reading: Reading, findings: Findings, quotas: Quotas): Promise<void> {
+async function checkMarks(reading: Reading, findings: FindingCollector, quotas: Quotas): Promise<void> {
   const isSet = (ino: number): boolean => (quotas.get(ino)?.state ?? 'clearing') !== 'clearing';
-  const root = await inodeAt(reading, ROOT_INO);
+  const root = await surveyInode(reading, ROOT_INO);
   if (typeof root === 'object') checkMark(findings, quotas, root, isSet(ROOT_INO) ? ROOT_INO : 0);
   let parent: { readonly ino: number; readonly quota: number | undefined } | undefined;
   for await (const dirent of dirents(reading)) {
@@ -154,7 +154,7 @@ async function quotaIn(
   for (let at = directory; ;) {
     if (isSet(at)) return at;
     if (at === ROOT_INO) return 0;
-    const row = seen.has(at) ? undefined : await inodeAt(reading, at);
+    const row = seen.has(at) ? undefined : await surveyInode(reading, at);
     if (typeof row !== 'object') return undefined;
     seen.add(at);
     at = row.parent;
@@ -163,13 +163,13 @@ async function quotaIn(
 
 async function checkEntry(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   quotas: Quotas,
   { ino, parent }: Dirent,
   outer: number,
   isSet: (ino: number) => boolean,
 ): Promise<void> {
-  const row = await inodeAt(reading, ino);
+  const row = await surveyInode(reading, ino);
   if (typeof row !== 'object') return;
   const isDir = isDirectory(row.mode);
   // The rules for names must first settle which parent is right.
@@ -182,12 +182,12 @@ async function checkEntry(
   if (quota !== undefined && quotas.effective(quota.parent) !== outer) wrongParent(findings, ino, quota, outer);
 }
 
-function checkMark(findings: Findings, quotas: Quotas, row: InodeRow, wanted: number): void {
+function checkMark(findings: FindingCollector, quotas: Quotas, row: InodeRow, wanted: number): void {
   if (row.quota !== 0 && quotas.get(row.quota) === undefined) return;
   if (quotas.effective(row.quota) !== wanted) wrongMark(findings, row, wanted);
 }
 
-function wrongParent(findings: Findings, quota: number, { parent }: QuotaRow, wanted: number): void {
+function wrongParent(findings: FindingCollector, quota: number, { parent }: QuotaRow, wanted: number): void {
   const message = `the quota of directory ${quota} is charged to quota ${parent} instead of ${wanted}`;
   findings.add('quota-parent', { ino: quota }, message, 'it is charged to the right quota', async (change) => {
     if (change.quotas.get(quota)?.parent !== parent) return false;

@@ -2,7 +2,7 @@
  * The last part of a check verifies that every shard of every blob is in its place. At the depth `headers` it reads
  * only record headers. At `frames` it verifies all data, and compares parity with data in blobs that have no digests.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { NO_DISK, type BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
@@ -14,9 +14,9 @@ import type { ShardDamage, Storage } from '../../../data/storage/api/storage.js'
 import { CHECK_FINDINGS_MAX } from '../limits.js';
 import { judgeBlob, recordVerdict } from '../survey/parity.js';
 import { inconsistentMessage, recordMissing } from './blobs.js';
-import type { Findings, Repair } from './finding.js';
+import type { FindingCollector, IndexRepair } from './finding.js';
 import { findPlaces } from './lost-places.js';
-import { blobs, locationIn, type Reading } from '../survey/rows.js';
+import { blobs, tryDecodeLocation, type Reading } from '../survey/rows.js';
 
 /** How much of each shard record a check reads: only its header, or all its data. */
 export type RecordDepth = 'headers' | 'frames';
@@ -28,7 +28,7 @@ export interface RecordsReport {
   readonly damagedBlobs: number;
 }
 
-export interface RecordsOptions extends Reading {
+export interface RecordCheckOptions extends Reading {
   readonly storage: Pick<
     Storage,
     'inspect' | 'isReadable' | 'scanRecords' | 'compareParity' | 'alteredShards' | 'withEncoding'
@@ -38,12 +38,12 @@ export interface RecordsOptions extends Reading {
   readonly depth: RecordDepth;
   /** The current index, in which blobs may be deleted or moved during the check. */
   readonly index: Pick<IndexStore, 'get'>;
-  readonly findings: Findings;
+  readonly findings: FindingCollector;
   /** The disks that are marked as failed. Their shards count as lost. */
   readonly failedDisks: ReadonlySet<number>;
 }
 
-export async function checkRecords(options: RecordsOptions): Promise<RecordsReport> {
+export async function checkRecords(options: RecordCheckOptions): Promise<RecordsReport> {
   const { depth, storage, disks } = options;
   const lost = new Set<BlobId>();
   let count = 0;
@@ -71,7 +71,7 @@ export async function checkRecords(options: RecordsOptions): Promise<RecordsRepo
 }
 
 /** Decodes a compressed or encrypted blob, and returns whether that reveals damage which its checksums do not. */
-async function checkDecoding({ index, storage, findings }: RecordsOptions, location: Location): Promise<boolean> {
+async function checkDecoding({ index, storage, findings }: RecordCheckOptions, location: Location): Promise<boolean> {
   const { blob } = location;
   const altered = await storage.alteredShards(location);
   // A blob that was deleted or moved in the meantime proves nothing.
@@ -95,18 +95,18 @@ async function checkDecoding({ index, storage, findings }: RecordsOptions, locat
   return true;
 }
 
-async function isCurrent(index: RecordsOptions['index'], location: Location): Promise<boolean> {
+async function isCurrent(index: RecordCheckOptions['index'], location: Location): Promise<boolean> {
   const row = await index.get(blobKey(location.blob));
-  const current = row === undefined ? undefined : locationIn(row);
+  const current = row === undefined ? undefined : tryDecodeLocation(row);
   return current !== undefined && samePlaces(current, location);
 }
 
 /** Returns whether the shards of a blob without digests disagree. */
-async function checkParity({ index, storage, findings }: RecordsOptions, blob: BlobId): Promise<boolean> {
+async function checkParity({ index, storage, findings }: RecordCheckOptions, blob: BlobId): Promise<boolean> {
   const judged = await judgeBlob(index, storage, blob);
   if (judged === undefined) return false;
   const { verdict } = judged;
-  const apply: Repair = (tx) => recordVerdict(tx, judged);
+  const apply: IndexRepair = (tx) => recordVerdict(tx, judged);
   const repair = (text: string): string | undefined =>
     verdict.kind !== 'unreadable' && verdict.complete ? text : undefined;
   if (verdict.kind === 'inconsistent') {
@@ -142,7 +142,7 @@ async function checkParity({ index, storage, findings }: RecordsOptions, blob: B
 
 /** Counts the shards that may be good, including those on offline disks. */
 function left(
-  { failedDisks }: Pick<RecordsOptions, 'failedDisks'>,
+  { failedDisks }: Pick<RecordCheckOptions, 'failedDisks'>,
   { shards }: Location,
   damage: readonly ShardDamage[],
 ): number {
@@ -155,16 +155,16 @@ function left(
  * Confirms damage against the current index. A deleted blob, a moved shard or a shard that is already recorded is not
  * new damage.
  */
-async function confirm(options: RecordsOptions, seen: Location, first: readonly ShardDamage[]): Promise<boolean> {
+async function confirm(options: RecordCheckOptions, seen: Location, first: readonly ShardDamage[]): Promise<boolean> {
   const { index, storage, depth, findings } = options;
   const { blob, k } = seen;
   const value = await index.get(blobKey(blob));
-  const current = value === undefined ? undefined : locationIn(value);
+  const current = value === undefined ? undefined : tryDecodeLocation(value);
   if (current === undefined) return false;
   const moved = current.shards.some((place, shard) => !samePlace(place, seen.shards[shard] ?? place));
   const damage = moved ? await storage.inspect(current, depth) : first;
   const row = await index.get(endangeredKey(blob));
-  const known = new Set(row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? []));
+  const known = new Set(row === undefined ? [] : (tryDecode(() => decodeEndangered(row)) ?? []));
   const news = damage.filter(({ shard }) => !known.has(shard));
   const good = left(options, current, damage);
   // The shards may be damaged in different frames.

@@ -3,7 +3,7 @@
  * the counts that depend on them.
  */
 import { must } from '../../../base/assert.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { decodeDirent, type Dirent } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, type InodeRow, ROOT_INO, INODE_HIDDEN } from '../../../metadata/index/schema/inode-row.js';
 import { decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
@@ -12,19 +12,19 @@ import { emptyInode } from '../../namespace/inodes/inode-writer.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { fileType, isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
 import { dirents } from '../survey/rows.js';
-import type { Repair } from './finding.js';
+import type { IndexRepair } from './finding.js';
 
 const LOST_AND_FOUND = 'lost+found';
 
 /** Whether a directory entry is unchanged since the check. */
 async function sameDirent(change: MetadataTransaction, { parent, name, ino, cookie }: Dirent): Promise<boolean> {
   const value = await change.get(direntKey(parent, name));
-  const current = value === undefined ? undefined : attempt(() => decodeDirent(value));
+  const current = value === undefined ? undefined : tryDecode(() => decodeDirent(value));
   return current?.ino === ino && current.cookie === cookie;
 }
 
 /** Returns the entries for an inode in one directory. */
-export async function namesIn(tx: MetadataTransaction, parent: number, ino: number): Promise<Dirent[]> {
+export async function findInodeNames(tx: MetadataTransaction, parent: number, ino: number): Promise<Dirent[]> {
   const found: Dirent[] = [];
   for await (const dirent of dirents({ view: tx, pause: async () => undefined }, direntRange(parent, 1000))) {
     if (dirent.ino === ino) found.push(dirent);
@@ -33,12 +33,12 @@ export async function namesIn(tx: MetadataTransaction, parent: number, ino: numb
 }
 
 /** Removes a directory entry, and its position in the listing unless that belongs to another entry. */
-export function removeName(dirent: Dirent): Repair {
+export function removeName(dirent: Dirent): IndexRepair {
   return async (change) => {
     if (!(await sameDirent(change, dirent))) return false;
     const { parent, name, cookie } = dirent;
     const value = await change.get(orderKey(parent, cookie));
-    const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
+    const order = value === undefined ? undefined : tryDecode(() => decodeOrder(value));
     change.deleteDirent(parent, name, dirent);
     // The position belongs to another entry, so put it back.
     if (value !== undefined && order !== undefined && order.name !== name) change.put(orderKey(parent, cookie), value);
@@ -47,12 +47,12 @@ export function removeName(dirent: Dirent): Repair {
 }
 
 /** Rewrites a directory entry with the given type, and with a position of its own in the listing. */
-export function rewriteName(dirent: Dirent, type: number): Repair {
+export function rewriteName(dirent: Dirent, type: number): IndexRepair {
   return async (change) => {
     if (!(await sameDirent(change, dirent))) return false;
     const { parent, name, ino } = dirent;
     const value = await change.get(orderKey(parent, dirent.cookie));
-    const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
+    const order = value === undefined ? undefined : tryDecode(() => decodeOrder(value));
     const taken = order !== undefined && order.name !== name;
     const cookie = taken ? await newCookie(change, parent) : dirent.cookie;
     if (cookie === undefined) return false;
@@ -70,7 +70,7 @@ async function newCookie(change: MetadataTransaction, parent: number): Promise<n
 }
 
 /** Changes fields of an inode, provided that they still have the values that the check saw. */
-export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
+export function changeInode(seen: InodeRow, next: Partial<InodeRow>): IndexRepair {
   return async (change) => {
     const current = await change.inode(seen.ino);
     if (current === undefined) return false;
@@ -83,7 +83,7 @@ export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
 }
 
 /** Writes a row that is missing. */
-export function restoreRow(key: Buffer, value: Buffer): Repair {
+export function restoreRow(key: Buffer, value: Buffer): IndexRepair {
   return async (change) => {
     if ((await change.get(key)) !== undefined) return false;
     change.put(key, value);
@@ -92,7 +92,7 @@ export function restoreRow(key: Buffer, value: Buffer): Repair {
 }
 
 /** Removes a row that should not exist. */
-export function dropRow(key: Buffer): Repair {
+export function dropRow(key: Buffer): IndexRepair {
   return async (tx) => {
     if ((await tx.get(key)) === undefined) return false;
     tx.delete(key);
@@ -101,7 +101,7 @@ export function dropRow(key: Buffer): Repair {
 }
 
 /** Links an inode without a name into /lost+found, and creates that directory if necessary. */
-export function adopt(ino: number, resurrected?: InodeRow): Repair {
+export function adopt(ino: number, resurrected?: InodeRow): IndexRepair {
   return async (change) => {
     const row = resurrected ?? (await change.inode(ino));
     if (row === undefined) return false;

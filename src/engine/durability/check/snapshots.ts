@@ -23,17 +23,17 @@ import { parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js
 import { holdsRow } from '../../../metadata/index/schema/traits.js';
 import { decodeVersion } from '../../../metadata/index/schema/version-rows.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
-import { savedIn, without } from '../../namespace/content/saved-ranges.js';
+import { findSavedSpans, subtractSpans } from '../../namespace/content/saved-ranges.js';
 import { SavedState } from '../../history/snapshots/saved-state.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
-import { attempt } from '../../../base/data/bytes.js';
-import { extents, keysOf, rowsOf, type ContentExtent, type Reading } from '../survey/rows.js';
-import type { Findings, Repair } from './finding.js';
+import { tryDecode } from '../../../base/data/bytes.js';
+import { extents, scanTableKeys, scanTableRows, type ContentExtent, type Reading } from '../survey/rows.js';
+import type { FindingCollector, IndexRepair } from './finding.js';
 import { dropRow } from './repairs.js';
 
 export async function checkSnapshots(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   { damaged, tables }: Readonly<Record<'damaged' | 'tables', ReadonlySet<number>>>,
 ): Promise<void> {
   const own = [TABLES.snapshot, TABLES.snapshotTotals, TABLES.savedRow, TABLES.savedRange, TABLES.change];
@@ -48,11 +48,11 @@ export async function checkSnapshots(
 }
 
 /** Writes the row of a snapshot that has none, or a damaged one. */
-export function recreateSnapshot(id: number): Repair {
+export function recreateSnapshot(id: number): IndexRepair {
   return async (change) => {
     const key = snapshotKey(id);
     const value = await change.get(key);
-    if (value !== undefined && attempt(() => decodeSnapshot({ key, value })) !== undefined) return false;
+    if (value !== undefined && tryDecode(() => decodeSnapshot({ key, value })) !== undefined) return false;
     const snapshot = { ...unknownSnapshot(id), slot: change.newSnapshotSlot() };
     change.put(key, encodeSnapshot(snapshot));
     change.onCommit(() => change.snapshots.set(id, snapshot));
@@ -60,7 +60,7 @@ export function recreateSnapshot(id: number): Repair {
   };
 }
 
-function putRow(key: Buffer, value: Buffer): Repair {
+function putRow(key: Buffer, value: Buffer): IndexRepair {
   return async (change) => {
     change.put(key, value);
     return true;
@@ -77,12 +77,12 @@ class SnapshotCheck {
 
   constructor(
     private readonly reading: Reading,
-    private readonly findings: Findings,
+    private readonly findings: FindingCollector,
   ) {}
 
   async load(): Promise<void> {
-    for await (const id of keysOf(this.reading, TABLES.snapshot, parseNumberKey)) this.#ids.add(id);
-    for await (const { id, deleted, full } of rowsOf(this.reading, 'snapshot')) {
+    for await (const id of scanTableKeys(this.reading, TABLES.snapshot, parseNumberKey)) this.#ids.add(id);
+    for await (const { id, deleted, full } of scanTableRows(this.reading, 'snapshot')) {
       if (!deleted) this.#live.push(id);
       if (full) this.#full.add(id);
     }
@@ -119,12 +119,12 @@ class SnapshotCheck {
   }
 
   async savedRows(): Promise<void> {
-    for await (const { key, id, value } of rowsOf(this.reading, 'savedRow')) {
+    for await (const { key, id, value } of scanTableRows(this.reading, 'savedRow')) {
       // A row outlives the snapshot that it was saved for, if an older one needs it.
       if (id < this.#oldest) this.#needs(id);
       await this.#checkListed(id, key);
       if ((key[0] === TABLES.dirent || key[0] === TABLES.version) && value !== undefined) {
-        await attempt(() => this.#checkEntry(key, id, value));
+        await tryDecode(() => this.#checkEntry(key, id, value));
       }
     }
   }
@@ -145,7 +145,7 @@ class SnapshotCheck {
 
   async savedRanges(): Promise<void> {
     let last: SavedRange | undefined;
-    for await (const range of rowsOf(this.reading, 'savedRange')) {
+    for await (const range of scanTableRows(this.reading, 'savedRange')) {
       const { ino, generation, id, start } = range;
       if (last?.ino !== ino || last.generation !== generation || last.id !== id) {
         this.#needs(id);
@@ -162,7 +162,7 @@ class SnapshotCheck {
   }
 
   async changes(): Promise<void> {
-    for await (const { id, key } of keysOf(this.reading, TABLES.change, parseChangeKey)) {
+    for await (const { id, key } of scanTableKeys(this.reading, TABLES.change, parseChangeKey)) {
       // A content stays listed for a moment after its last range has been released.
       const isUsed =
         key[0] === TABLES.savedRange
@@ -181,7 +181,7 @@ class SnapshotCheck {
       if (found.generation < SAVED_GENERATION) continue;
       savedBytes += found.extent.bytes;
       this.#needs(found.generation - SAVED_GENERATION);
-      await attempt(() => this.#checkCovered(found));
+      await tryDecode(() => this.#checkCovered(found));
     }
     return savedBytes;
   }
@@ -193,8 +193,8 @@ class SnapshotCheck {
     if (row === undefined) return;
     const end = extent.offset + extent.bytes;
     for (let start = extent.offset; start < end;) {
-      const { spans, reached } = await savedIn(this.reading.view, row, id, { start, end });
-      for (const gap of without([{ start, end: reached }], spans)) {
+      const { spans, reached } = await findSavedSpans(this.reading.view, row, id, { start, end });
+      for (const gap of subtractSpans([{ start, end: reached }], spans)) {
         const message = `in snapshot ${id}, the saved bytes ${gap.start} to ${gap.end} of file ${ino} are not marked as saved`;
         const key = savedRangeKey({ ino, generation: row.generation, id, start: gap.start });
         this.findings.add(

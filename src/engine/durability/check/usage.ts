@@ -22,21 +22,21 @@ import {
   unmeasuredBlobKey,
 } from '../../../metadata/index/schema/usage-rows.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
-import { emptyCoverage } from '../../namespace/transactions/blob-usage.js';
-import { sparseKeyOf, usageOf } from '../../namespace/transactions/usage-change.js';
+import { emptyBlobCoverage } from '../../namespace/transactions/blob-usage.js';
+import { sparseKeyIfSparse, readBlobUsage } from '../../namespace/transactions/usage-change.js';
 import { measure } from '../../namespace/usage/back-references.js';
-import { restartSurvey, usageSurveyOf } from '../../namespace/usage/survey.js';
-import { blobs, extents, keysOf, type Reading, rowsOf } from '../survey/rows.js';
-import type { Findings } from './finding.js';
+import { restartSurvey, readUsageSurvey } from '../../namespace/usage/survey.js';
+import { blobs, extents, scanTableKeys, type Reading, scanTableRows } from '../survey/rows.js';
+import type { FindingCollector } from './finding.js';
 import { dropRow, restoreRow } from './repairs.js';
 
 const COUNTED_AGAIN = 'the pool counts its space again when it is next opened';
 
 /** @param epoch the epoch of the last entry in the view */
-export async function checkUsage(reading: Reading, findings: Findings, epoch: number): Promise<void> {
+export async function checkUsage(reading: Reading, findings: FindingCollector, epoch: number): Promise<void> {
   // No release changes these rows without the others, so they agree with each other even if they are out of date.
   await checkDerivedRows(reading, findings);
-  const survey = await usageSurveyOf(reading.view);
+  const survey = await readUsageSurvey(reading.view);
   if (survey === undefined || survey.next !== null || survey.epoch < epoch) return;
   // One wrong row is enough, because the repair covers all of them.
   const message = (await wrongBackReference(reading)) ?? (await wrongUsage(reading));
@@ -56,7 +56,7 @@ async function wrongBackReference(reading: Reading): Promise<string | undefined>
       return `an extent of inode ${ino} has no back reference from blob ${extent.blob}`;
     }
   }
-  for await (const { ino, generation, extent } of rowsOf(reading, 'backReference')) {
+  for await (const { ino, generation, extent } of scanTableRows(reading, 'backReference')) {
     const value = await view.get(extentKey(ino, generation, extent.offset));
     if (value?.equals(encodeExtent(extent)) !== true) {
       return `blob ${extent.blob} refers back to an extent that inode ${ino} does not have`;
@@ -68,7 +68,7 @@ async function wrongBackReference(reading: Reading): Promise<string | undefined>
 async function wrongUsage(reading: Reading): Promise<string | undefined> {
   const { view } = reading;
   const options = { hasVersions: false, clock: { yield: () => reading.pause(0) } };
-  for await (const [blob, usage] of rowsOf(reading, 'blobUsage')) {
+  for await (const [blob, usage] of scanTableRows(reading, 'blobUsage')) {
     if ((await view.get(usedKey(blob))) === undefined) {
       return `the use of blob ${blob} is recorded, but the blob does not exist`;
     }
@@ -81,24 +81,24 @@ async function wrongUsage(reading: Reading): Promise<string | undefined> {
     }
   }
   for await (const { blob, location } of blobs(reading)) {
-    const empty = location && emptyCoverage(location);
-    if (empty === undefined || (await usageOf(view, blob)) !== undefined) continue;
+    const empty = location && emptyBlobCoverage(location);
+    if (empty === undefined || (await readBlobUsage(view, blob)) !== undefined) continue;
     const found = await measure(view, blob, empty, options);
     if (found.liveBytes + found.historyBytes > 0) return `the use of blob ${blob} is not recorded`;
   }
   return undefined;
 }
 
-async function checkDerivedRows(reading: Reading, findings: Findings): Promise<void> {
+async function checkDerivedRows(reading: Reading, findings: FindingCollector): Promise<void> {
   const sums = new Map<number, SpaceTotals>();
-  for await (const [blob, usage] of rowsOf(reading, 'blobUsage')) {
+  for await (const [blob, usage] of scanTableRows(reading, 'blobUsage')) {
     sums.set(usage.storageClass, addTotals(sums.get(usage.storageClass) ?? NO_SPACE, usage));
     await checkListed(reading, findings, blob, usage);
   }
-  for await (const listed of keysOf(reading, TABLES.sparseBlob, parseSparseBlobKey)) {
+  for await (const listed of scanTableKeys(reading, TABLES.sparseBlob, parseSparseBlobKey)) {
     const { blob } = listed;
     const key = sparseBlobKey(listed);
-    if (sparseKeyOf(blob, await usageOf(reading.view, blob))?.equals(key) === true) continue;
+    if (sparseKeyIfSparse(blob, await readBlobUsage(reading.view, blob))?.equals(key) === true) continue;
     findings.add(
       'space-usage',
       { blob },
@@ -108,7 +108,7 @@ async function checkDerivedRows(reading: Reading, findings: Findings): Promise<v
     );
   }
   const totals = new Map<number, SpaceTotals>();
-  for await (const [storageClass, stored] of rowsOf(reading, 'spaceTotals')) totals.set(storageClass, stored);
+  for await (const [storageClass, stored] of scanTableRows(reading, 'spaceTotals')) totals.set(storageClass, stored);
   for (const storageClass of new Set([...sums.keys(), ...totals.keys()])) {
     const sum = sums.get(storageClass) ?? NO_SPACE;
     if (sameTotals(sum, totals.get(storageClass) ?? NO_SPACE)) continue;
@@ -125,9 +125,14 @@ async function checkDerivedRows(reading: Reading, findings: Findings): Promise<v
   }
 }
 
-async function checkListed({ view }: Reading, findings: Findings, blob: BlobId, usage: BlobUsage): Promise<void> {
+async function checkListed(
+  { view }: Reading,
+  findings: FindingCollector,
+  blob: BlobId,
+  usage: BlobUsage,
+): Promise<void> {
   const lists = [
-    { key: sparseKeyOf(blob, usage), name: 'the sparse blobs' },
+    { key: sparseKeyIfSparse(blob, usage), name: 'the sparse blobs' },
     { key: usage.state === 'outdated' ? unmeasuredBlobKey(blob) : undefined, name: 'the blobs that must be measured' },
   ];
   for (const { key, name } of lists) {

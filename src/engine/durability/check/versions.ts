@@ -14,15 +14,15 @@ import {
   versionLinkKey,
   type VersionRow,
 } from '../../../metadata/index/schema/version-rows.js';
-import { DecodeError, attempt } from '../../../base/data/bytes.js';
+import { DecodeError, tryDecode } from '../../../base/data/bytes.js';
 import { versionIdText } from '../../namespace/api/version-ids.js';
 import { newestOlder, putVersion } from '../../objects/history.js';
 import { findObject, type TreeReader } from '../../objects/key-lookup.js';
 import { toText } from '../../objects/keys.js';
 import { isChanging } from '../../namespace/transactions/mirror-set.js';
-import { inodeAt, rowsOf, type Reading } from '../survey/rows.js';
+import { surveyInode, scanTableRows, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
-import type { Findings } from './finding.js';
+import type { FindingCollector } from './finding.js';
 import { dropRow, restoreRow } from './repairs.js';
 
 const shown = ({ key, version, ino }: VersionRow): string =>
@@ -30,37 +30,42 @@ const shown = ({ key, version, ino }: VersionRow): string =>
 
 export async function checkVersions(
   reading: Reading,
-  findings: Findings,
+  findings: FindingCollector,
   { damaged }: Pick<Census, 'damaged'>,
 ): Promise<void> {
   // A damaged row may be the bucket of these versions.
   if (damaged.has(TABLES.bucket)) return;
   const versioned = new Set<number>();
-  for await (const { directory, versioning } of rowsOf(reading, 'bucket')) {
+  for await (const { directory, versioning } of scanTableRows(reading, 'bucket')) {
     if (versioning !== undefined) versioned.add(directory);
   }
   // A mirror gets the versions of a key one by one.
   let isSettled = true;
-  for await (const mirror of rowsOf(reading, 'replica')) isSettled &&= !isChanging(mirror);
+  for await (const mirror of scanTableRows(reading, 'replica')) isSettled &&= !isChanging(mirror);
   let previous: VersionRow | undefined;
-  for await (const row of rowsOf(reading, 'version')) {
+  for await (const row of scanTableRows(reading, 'version')) {
     await checkVersion(reading, findings, row, versioned.has(row.bucket));
     if (isSettled && versioned.has(row.bucket) && (previous?.bucket !== row.bucket || previous.key !== row.key)) {
       await checkLatest(reading, findings, row);
     }
     previous = row;
   }
-  for await (const link of rowsOf(reading, 'versionLink')) {
+  for await (const link of scanTableRows(reading, 'versionLink')) {
     await checkLink(reading, findings, link, versioned.has(link.bucket));
   }
 }
 
 async function isHidden(reading: Reading, ino: number): Promise<boolean> {
-  const inode = await inodeAt(reading, ino);
+  const inode = await surveyInode(reading, ino);
   return inode === 'damaged' || (inode !== undefined && (inode.flags & INODE_HIDDEN) !== 0);
 }
 
-async function checkVersion(reading: Reading, findings: Findings, row: VersionRow, hasBucket: boolean): Promise<void> {
+async function checkVersion(
+  reading: Reading,
+  findings: FindingCollector,
+  row: VersionRow,
+  hasBucket: boolean,
+): Promise<void> {
   const { bucket, key, version, ino } = row;
   const place = ino === 0 ? {} : { ino };
   const drop = dropRow(versionKey(bucket, key, version));
@@ -89,12 +94,17 @@ async function checkVersion(reading: Reading, findings: Findings, row: VersionRo
   }
 }
 
-async function checkLink(reading: Reading, findings: Findings, link: VersionRow, hasBucket: boolean): Promise<void> {
+async function checkLink(
+  reading: Reading,
+  findings: FindingCollector,
+  link: VersionRow,
+  hasBucket: boolean,
+): Promise<void> {
   const { ino } = link;
   const key = versionKey(link.bucket, link.key, link.version);
   const value = await reading.view.get(key);
   // A damaged row is removed first.
-  if (value !== undefined && (attempt(() => decodeVersion({ key, value }))?.ino ?? ino) === ino) return;
+  if (value !== undefined && (tryDecode(() => decodeVersion({ key, value }))?.ino ?? ino) === ino) return;
   if (value === undefined && hasBucket && (await isHidden(reading, ino))) {
     findings.add(
       'version-link',
@@ -125,27 +135,27 @@ async function lacksLatest({ view }: Pick<Reading, 'view'>, { bucket, key }: Ver
       return value && decodeDirent(value);
     },
     inode: async (ino) => {
-      const row = await inodeAt({ view }, ino);
+      const row = await surveyInode({ view }, ino);
       if (typeof row !== 'object') throw new DecodeError('the inode is damaged or missing');
       return row;
     },
   };
   return (
-    (await attempt(
+    (await tryDecode(
       async () =>
         ((await newestOlder(view, bucket, key))?.ino ?? 0) !== 0 && (await findObject(tree, bucket, key)) === undefined,
     )) ?? false
   );
 }
 
-async function checkLatest(reading: Reading, findings: Findings, row: VersionRow): Promise<void> {
+async function checkLatest(reading: Reading, findings: FindingCollector, row: VersionRow): Promise<void> {
   if (!(await lacksLatest(reading, row))) return;
   const message = `the key ${JSON.stringify(toText(row.key))} has older versions, but neither a file nor a delete marker`;
   findings.add('version-latest', {}, message, 'a delete marker is added', async (change) => {
     const newest = (await lacksLatest({ view: change }, row))
       ? await newestOlder(change, row.bucket, row.key)
       : undefined;
-    const inode = newest && (await inodeAt({ view: change }, newest.ino));
+    const inode = newest && (await surveyInode({ view: change }, newest.ino));
     if (typeof inode !== 'object') return false;
     const version = change.newIno();
     putVersion(change, {

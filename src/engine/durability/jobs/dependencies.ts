@@ -3,7 +3,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { Log } from '../../../base/log.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
-import type { Usage } from './pace.js';
+import type { ForegroundActivity } from './pace.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 
@@ -11,7 +11,7 @@ export interface ServiceDependencies {
   readonly index: IndexStore;
   readonly storage: Storage;
   readonly diskSet: DiskSet;
-  readonly usage: Usage;
+  readonly usage: ForegroundActivity;
   readonly tasks: Supervisor;
   readonly clock: Clock;
   readonly log: Log;

@@ -2,7 +2,7 @@
  * The interface between a long-running job and the daemon's job runner. A job passes a checkpoint between its steps.
  * There it waits while it is paused or a job of higher priority runs, and there it learns that it must end.
  */
-import type { Progress } from './progress.js';
+import type { JobCounters } from './progress.js';
 
 /** Thrown by `checkpoint` when the job is asked to end. It is not a failure, and the job must let it propagate. */
 export class JobEnded extends Error {
@@ -32,7 +32,7 @@ export class JobUnfinished extends Error {
 export type JobOptions = Readonly<Record<string, unknown>>;
 
 export interface JobContext {
-  readonly progress: Progress;
+  readonly progress: JobCounters;
   /** The current options. Starting a job that is already running replaces them. */
   readonly options: JobOptions;
   /** The last value that an interrupted run saved; undefined in a new run. */

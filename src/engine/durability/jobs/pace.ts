@@ -20,7 +20,7 @@ import type { JobContext, JobOptions } from './job.js';
 import { PRIORITIES } from './priority.js';
 
 /** The pool's foreground activity. */
-export interface Usage {
+export interface ForegroundActivity {
   /** The requests in flight. */
   readonly inFlight: number;
   /** When the last request ended. */
@@ -62,7 +62,7 @@ export function checkPace(options: JobOptions): void {
 
 export interface PaceOptions {
   readonly clock: Clock;
-  readonly usage: Usage;
+  readonly usage: ForegroundActivity;
   /** The share of time that steps may take in a pool that is never idle: above 0, at most 1. */
   readonly share: number;
 }

@@ -1,7 +1,7 @@
 /**
- * The progress of a long-running job. `Job` is the status that the daemon sends to the command. `Progress` holds the
- * counters that the job updates; it smooths the rate with an exponentially weighted average, so that the estimated time
- * left does not jump.
+ * The progress of a long-running job. `JobStatus` is the status that the daemon sends to the command. `JobCounters`
+ * holds the counters that the job updates; it smooths the rate with an exponentially weighted average, so that the
+ * estimated time left does not jump.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import type { Priority } from './priority.js';
@@ -13,7 +13,7 @@ import type { Priority } from './priority.js';
 export type JobState = 'idle' | 'waiting' | 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
 
 /** The status of one kind of job: its current run, or how its last run ended. Times are in seconds since 1970. */
-export interface Job {
+export interface JobStatus {
   readonly kind: string;
   readonly state: JobState;
   readonly doneBytes: number;
@@ -46,7 +46,7 @@ export interface JobRun {
   readonly result: unknown;
 }
 
-export function isActive({ state }: Pick<Job, 'state'>): boolean {
+export function isJobActive({ state }: Pick<JobStatus, 'state'>): boolean {
   return state === 'waiting' || state === 'running' || state === 'paused';
 }
 
@@ -56,7 +56,7 @@ const SAMPLE_MS = 1000;
 const MEMORY_MS = 15_000;
 
 /** The counters of one run. The rate is in bytes if the job counts bytes, and otherwise in items. */
-export class Progress {
+export class JobCounters {
   doneBytes = 0;
   doneItems = 0;
   totalBytes = 0;

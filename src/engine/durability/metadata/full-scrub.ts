@@ -7,7 +7,7 @@ import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '.
 import { withUrgency } from '../scrub/deadline.js';
 import type { Scrub, ScrubResult } from '../scrub/scrub.js';
 import type { MetadataAudit } from './metadata-audit.js';
-import { describeLeft, reportOf, type MetadataItem, type MetadataReport } from './report.js';
+import { describeLeft, buildMetadataReport, type MetadataItem, type MetadataReport } from './report.js';
 
 export interface FullScrubResult extends ScrubResult {
   /** Missing in the runs of format version 1. */
@@ -94,7 +94,7 @@ export class FullScrub implements JobKind {
         job,
       ),
       beforeDiscard: (found) =>
-        context.save({ ...shardCursor, beforeDiscard: reportOf(found).problems }, { now: true }),
+        context.save({ ...shardCursor, beforeDiscard: buildMetadataReport(found).problems }, { now: true }),
     });
     context.progress.message = null;
     // What the last process found damaged and this one finds intact was repaired in between.
@@ -104,7 +104,7 @@ export class FullScrub implements JobKind {
       );
       if (at >= 0 && before.state !== 'unverified') items[at] = { ...before, state: 'repaired' };
     }
-    const metadata = reportOf(items);
+    const metadata = buildMetadataReport(items);
     await context.save({ ...shardCursor, metadata });
     return metadata;
   }

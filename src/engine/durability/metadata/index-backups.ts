@@ -7,15 +7,15 @@ import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
-import { damageOf, dropCache } from '../../../data/disk/device/media.js';
+import { describeDamage, dropCache } from '../../../data/disk/device/media.js';
 import { ExportReader } from '../../../metadata/index/export.js';
-import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../../metadata/quorum/api/audit.js';
-import type { Pause } from '../../../metadata/quorum/api/state-machine.js';
+import { afterRepair, attemptRepair, runVerification, type AuditOutcome } from '../../../metadata/quorum/api/audit.js';
+import type { VerificationPause } from '../../../metadata/quorum/api/state-machine.js';
 import { listBackups, readBackup, BACKUP_DIRECTORY } from '../recover/index-backups.js';
 import type { MetadataItem } from './report.js';
 
 /** Writes index backups. The daemon implements it. */
-export interface BackupWriter {
+export interface IndexBackupPort {
   /** Encrypts the backups of an encrypted pool. */
   readonly cipher?: MessageCipher | undefined;
   copy(name: string, from: Disk, to: Disk): Promise<void>;
@@ -31,16 +31,16 @@ export interface NumberedDisk {
 export interface BackupAuditOptions {
   readonly disks: readonly NumberedDisk[];
   readonly clock: Clock;
-  readonly pause: Pause;
+  readonly pause: VerificationPause;
   /** Decrypts the backups of an encrypted pool. */
   readonly cipher?: MessageCipher | undefined;
   /** Undefined if the audit must not repair anything. */
-  readonly writer: BackupWriter | undefined;
+  readonly writer: IndexBackupPort | undefined;
 }
 
 interface Copy extends NumberedDisk {
   readonly name: string;
-  readonly outcome: Outcome;
+  readonly outcome: AuditOutcome;
 }
 
 export async function auditBackups(options: BackupAuditOptions): Promise<MetadataItem[]> {
@@ -48,7 +48,7 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
   const items: MetadataItem[] = [];
   const copies: Copy[] = [];
   for (const { number, disk } of disks) {
-    const failure = await failureOf(async () => {
+    const failure = await attemptRepair(async () => {
       for (const { name } of await listBackups(disk, clock.now().seconds)) {
         const outcome = await verifyCopy(disk, name, options);
         if (outcome !== undefined) copies.push({ number, disk, name, outcome });
@@ -58,21 +58,21 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
   }
   let replacement: Promise<string | undefined> | undefined;
   for (const { number, disk, name, outcome } of copies) {
-    const add = (final: Outcome): void => void items.push({ part: 'backup', disk: number, ...final });
+    const add = (final: AuditOutcome): void => void items.push({ part: 'backup', disk: number, ...final });
     const twin = copies.find((other) => other.name === name && other.outcome.state === 'verified');
     if (outcome.state !== 'damaged' || writer === undefined) {
       add(outcome);
     } else if (twin !== undefined) {
-      const failure = await failureOf(() => writer.copy(name, twin.disk, disk));
+      const failure = await attemptRepair(() => writer.copy(name, twin.disk, disk));
       add(
         afterRepair(outcome, (await verifyCopy(disk, name, options)) ?? { state: 'verified', message: null }, failure),
       );
     } else {
-      replacement ??= failureOf(() => takeVerified(writer, options));
+      replacement ??= attemptRepair(() => takeVerified(writer, options));
       // A new index backup that is taken in the same second at the same position has the same name, and has replaced
       // the file.
-      const failure = (await replacement) ?? (await failureOf(() => removeIfDamaged(disk, name, options)));
-      const replaced: Outcome = {
+      const failure = (await replacement) ?? (await attemptRepair(() => removeIfDamaged(disk, name, options)));
+      const replaced: AuditOutcome = {
         state: 'repaired',
         message: `${outcome.message ?? ''}; no copy was intact, so a new index backup replaces it`,
       };
@@ -87,7 +87,7 @@ async function verifyCopy(
   disk: Disk,
   name: string,
   { pause, clock, cipher }: BackupAuditOptions,
-): Promise<Outcome | undefined> {
+): Promise<AuditOutcome | undefined> {
   async function* paced(): AsyncGenerator<Uint8Array, void, undefined> {
     for await (const piece of readBackup(disk, name)) {
       yield piece;
@@ -95,7 +95,7 @@ async function verifyCopy(
     }
   }
   const file = { expired: false };
-  const outcome = await outcomeOf(async () => {
+  const outcome = await runVerification(async () => {
     try {
       await dropCache(disk, `${BACKUP_DIRECTORY}/${name}`);
       const backupReader = await ExportReader.open(paced(), name, cipher);
@@ -104,13 +104,13 @@ async function verifyCopy(
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       file.expired = error.code === 'ENOENT';
-      return damageOf(error);
+      return describeDamage(error);
     }
   });
   return file.expired ? undefined : outcome;
 }
 
-async function takeVerified(writer: BackupWriter, options: BackupAuditOptions): Promise<void> {
+async function takeVerified(writer: IndexBackupPort, options: BackupAuditOptions): Promise<void> {
   const { name, disks } = await writer.take();
   for (const { disk } of options.disks) {
     if (disks.includes(disk.directory) && (await verifyCopy(disk, name, options))?.state !== 'verified') {

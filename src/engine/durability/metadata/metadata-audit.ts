@@ -7,18 +7,18 @@ import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
-import type { Inspection } from '../../../data/disk/device/media.js';
+import type { FileInspection } from '../../../data/disk/device/media.js';
 import { inspectSuperblock } from '../../../data/disk/identity/superblock-file.js';
 import type { ReadableReplica } from '../../../metadata/index/kv/readable-replica.js';
-import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../../metadata/quorum/api/audit.js';
+import { afterRepair, attemptRepair, runVerification, type AuditOutcome } from '../../../metadata/quorum/api/audit.js';
 import type { QuorumLog } from '../../../metadata/quorum/api/quorum-log.js';
-import type { Pause } from '../../../metadata/quorum/api/state-machine.js';
+import type { VerificationPause } from '../../../metadata/quorum/api/state-machine.js';
 import { JobEnded } from '../jobs/job.js';
 import { Pace, type PacedJob } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
 import type { DeadShards } from '../repair/dead-shards.js';
-import { auditBackups, type BackupWriter, type NumberedDisk } from './index-backups.js';
-import { describeItem, reportOf, type MetadataItem } from './report.js';
+import { auditBackups, type IndexBackupPort, type NumberedDisk } from './index-backups.js';
+import { describeItem, buildMetadataReport, type MetadataItem } from './report.js';
 
 /** The delay before the replicas are verified, so that the mount and the first requests go first. */
 const AFTER_START_MS = 5000;
@@ -32,18 +32,18 @@ export interface MetadataAuditOptions extends Pick<ServiceDependencies, 'usage' 
   readonly quorum: Pick<QuorumLog, 'audit'>;
   readonly working: Pick<ReadableReplica, 'discard' | 'isVerified'>;
   readonly diskSet: Pick<DiskSet, 'members'>;
-  readonly lineage: { inspect(disk: Disk): Promise<Inspection> };
+  readonly lineage: { inspect(disk: Disk): Promise<FileInspection> };
   /** In an encrypted pool, it inspects the superblocks together with their key slots. */
-  readonly keySlots?: { inspect(disk: Disk): Promise<Inspection> } | undefined;
+  readonly keySlots?: { inspect(disk: Disk): Promise<FileInspection> } | undefined;
   /** Otherwise this inspects the disk's share of the key for secrets, which is reported with the superblock. */
-  readonly shares?: { inspect(disk: Disk): Promise<Inspection> } | undefined;
-  readonly backups: BackupWriter;
+  readonly shares?: { inspect(disk: Disk): Promise<FileInspection> } | undefined;
+  readonly backups: IndexBackupPort;
   readonly deadDisks?: Pick<DeadShards, 'emptied'>;
 }
 
 export interface AuditRequest {
   readonly repair: boolean;
-  readonly pause: Pause;
+  readonly pause: VerificationPause;
   /**
    * Called with the findings so far before a damaged working replica is discarded, which ends the process of a mounted
    * pool.
@@ -65,7 +65,7 @@ export class MetadataAudit {
   async run({ repair, pause, beforeDiscard }: AuditRequest): Promise<MetadataItem[]> {
     const { diskSet, quorum, lineage, backups, clock } = this.#options;
     const { keySlots, shares } = this.#options;
-    const inspect = async (disk: Disk): Promise<Inspection> =>
+    const inspect = async (disk: Disk): Promise<FileInspection> =>
       together([await (keySlots?.inspect(disk) ?? inspectSuperblock(disk)), await shares?.inspect(disk)]);
     const items: MetadataItem[] = [];
     const disks: NumberedDisk[] = [];
@@ -108,7 +108,7 @@ export class MetadataAudit {
   }
 
   /** Returns a pause that lets an audit give way to users. */
-  paced(checkpoint: () => Promise<void>, wanted: () => boolean, job?: PacedJob): Pause {
+  paced(checkpoint: () => Promise<void>, wanted: () => boolean, job?: PacedJob): VerificationPause {
     const { clock, usage } = this.#options;
     const pace = new Pace({ clock, usage, share: PACE_SHARE });
     let stepFromMs = clock.monotonicMs();
@@ -138,7 +138,7 @@ export class MetadataAudit {
     try {
       const items = await this.#options.quorum.audit({ repair: true, logs: false, pause });
       this.#options.log('info', 'the replicas of the index were verified', {
-        verified: reportOf(items).verified.replica,
+        verified: buildMetadataReport(items).verified.replica,
       });
       // The status of the voters already shows which of them are offline.
       await this.#conclude(items.filter(({ state }) => state !== 'unverified'));
@@ -166,7 +166,7 @@ export class MetadataAudit {
   }
 }
 
-function together(all: readonly (Inspection | undefined)[]): Inspection {
+function together(all: readonly (FileInspection | undefined)[]): FileInspection {
   const damaged = all.filter((each) => each?.damage !== undefined);
   return {
     damage: damaged.length === 0 ? undefined : damaged.map((each) => each?.damage).join('; '),
@@ -176,16 +176,20 @@ function together(all: readonly (Inspection | undefined)[]): Inspection {
   };
 }
 
-async function auditFile(disk: Disk, inspect: (disk: Disk) => Promise<Inspection>, repair: boolean): Promise<Outcome> {
-  let inspected: Inspection | undefined;
+async function auditFile(
+  disk: Disk,
+  inspect: (disk: Disk) => Promise<FileInspection>,
+  repair: boolean,
+): Promise<AuditOutcome> {
+  let inspected: FileInspection | undefined;
   const verify = async (): Promise<string | undefined> => {
     inspected = await inspect(disk);
     return inspected.damage;
   };
-  const found = await outcomeOf(verify);
+  const found = await runVerification(verify);
   if (found.state !== 'damaged' || inspected === undefined) return found;
   disk.health.checksumErrors++;
   if (!repair) return found;
-  const failure = await failureOf(inspected.rewrite);
-  return afterRepair(found, await outcomeOf(verify), failure);
+  const failure = await attemptRepair(inspected.rewrite);
+  return afterRepair(found, await runVerification(verify), failure);
 }

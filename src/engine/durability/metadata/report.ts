@@ -4,11 +4,11 @@
  */
 import type { DiskNumber } from '../../../base/data/ids.js';
 import { plural } from '../../../base/plural.js';
-import type { AuditedPart, Outcome } from '../../../metadata/quorum/api/audit.js';
+import type { AuditedPart, AuditOutcome } from '../../../metadata/quorum/api/audit.js';
 
 export type MetadataPart = AuditedPart['part'] | 'superblock' | 'lineage' | 'backup';
 
-export interface MetadataItem extends Outcome {
+export interface MetadataItem extends AuditOutcome {
   readonly part: MetadataPart;
   /** Null for the working replica, which is on the system disk. */
   readonly disk: DiskNumber | null;
@@ -39,8 +39,8 @@ export const PART_NAMES: Readonly<Record<MetadataPart, string>> = {
 };
 
 /** Sums up the verified metadata items in a report. */
-export function reportOf(items: readonly MetadataItem[]): MetadataReport {
-  const those = (wanted: Outcome['state']): MetadataItem[] => items.filter(({ state }) => state === wanted);
+export function buildMetadataReport(items: readonly MetadataItem[]): MetadataReport {
+  const those = (wanted: AuditOutcome['state']): MetadataItem[] => items.filter(({ state }) => state === wanted);
   const damaged = those('damaged');
   const unverified = those('unverified');
   const repaired = those('repaired');
@@ -52,7 +52,7 @@ export function reportOf(items: readonly MetadataItem[]): MetadataReport {
   return { verified, repaired: repaired.length, damaged: damaged.length, unverified: unverified.length, problems };
 }
 
-const STATE_TEXTS: Readonly<Record<Outcome['state'], string>> = {
+const STATE_TEXTS: Readonly<Record<AuditOutcome['state'], string>> = {
   verified: 'is intact',
   repaired: 'was damaged and is repaired',
   damaged: 'is damaged',

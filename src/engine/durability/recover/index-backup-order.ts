@@ -7,7 +7,7 @@ import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { ExportAbout } from '../../../metadata/index/export-format.js';
 import { ExportReader } from '../../../metadata/index/export.js';
-import { listBackups, newestFirst, readBackup, type BackupFile } from './index-backups.js';
+import { listBackups, newestBackupFirst, readBackup, type BackupFile } from './index-backups.js';
 
 /** A position in the index's log, with its epoch. */
 export type IndexPoint = Pick<ExportAbout, 'epoch' | 'position'>;
@@ -56,7 +56,7 @@ export async function backupCopies(
       copies.push({ ...file, disk, about: await aboutBackup(disk, file.name, cipher) });
     }
   }
-  copies.sort(newestFirst(now));
+  copies.sort(newestBackupFirst(now));
   const ranked = copies.flatMap((copy) => (copy.about === undefined ? [] : { ...copy, about: copy.about }));
   ranked.sort((a, b) => compare(b.about, a.about));
   return copies.map((copy) => (copy.about === undefined ? copy : (ranked.shift() ?? copy)));

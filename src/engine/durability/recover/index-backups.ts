@@ -59,7 +59,7 @@ export function backupDate({ seconds }: BackupFile, now: number): number {
  * Sorts backups newest first. The date decides before the position, because positions restart with new voters. Backups
  * dated in the future are also sorted by date among themselves, since it may be the current time that is wrong.
  */
-export function newestFirst(now: number): (a: BackupFile, b: BackupFile) => number {
+export function newestBackupFirst(now: number): (a: BackupFile, b: BackupFile) => number {
   return (a, b) => backupDate(b, now) - backupDate(a, now) || b.seconds - a.seconds || b.position - a.position;
 }
 
@@ -72,7 +72,7 @@ export async function listBackups(disk: Disk, now: number): Promise<BackupFile[]
     const found = (await disk.list(BACKUP_DIRECTORY))
       .map((name) => parseBackupName(name))
       .filter((backup) => backup !== undefined);
-    return found.sort(newestFirst(now));
+    return found.sort(newestBackupFirst(now));
   } catch (error) {
     if (asOperatingError(error).code === 'ENOENT') return [];
     throw error;
@@ -121,7 +121,7 @@ export interface WriteBackupOptions {
  * Writes the backups of one pool. An open pool has one instance, which tracks the temporary files in use, because a
  * repair may take a backup while another is being written.
  */
-export class BackupWriter {
+export class IndexBackupWriter {
   readonly #beingWritten = new Set<string>();
   #begun = 0;
 

@@ -15,11 +15,11 @@ import { decodeInode, type InodeRow } from '../../../metadata/index/schema/inode
 import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
 import { extentRange, inodeKey } from '../../../metadata/index/schema/tables.js';
 import { extentOfRow } from '../../namespace/content/content.js';
-import type { Piece } from '../../namespace/content/lost-extents.js';
+import type { SalvagedPiece } from '../../namespace/content/lost-extents.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { SavedState } from '../../history/snapshots/saved-state.js';
-import { geometryOf } from '../../../data/storage/format/record.js';
-import type { Loss } from '../../namespace/api/loans.js';
+import { stripeGeometry } from '../../../data/storage/format/record.js';
+import type { BlobLoss } from '../../namespace/api/loans.js';
 import { decodeLocation } from '../../../data/storage/format/location-codec.js';
 
 /** A hole is yielded in pieces of this size. */
@@ -30,7 +30,7 @@ const EXTENT_ROWS = 32;
 /** The errors that show that a record is bad. Any other may pass. */
 const BAD_RECORD: readonly string[] = ['EBADMSG', 'ENODATA', 'EIO'];
 
-export interface FileId {
+export interface LostFileId {
   readonly ino: number;
   /** The id of the snapshot that has saved the data, or undefined for the live file. */
   readonly snapshot?: number | undefined;
@@ -45,10 +45,10 @@ export interface LostExtent {
   readonly extent: Extent & { readonly kind: 'blob' };
   /** Undefined if the extent was given up. */
   readonly location: Location | undefined;
-  readonly pieces: readonly Piece[];
+  readonly pieces: readonly SalvagedPiece[];
 }
 
-export const lostBytesOf = (pieces: readonly Piece[]): number =>
+export const countLostBytes = (pieces: readonly SalvagedPiece[]): number =>
   pieces.reduce((sum, { bytes, data }) => sum + (data ? 0 : bytes), 0);
 
 export class LostFile {
@@ -59,7 +59,7 @@ export class LostFile {
   ) {}
 
   /** @throws OperatingError ENOENT; EBUSY if a disk is offline */
-  static async open(options: LostFileOptions, { ino, snapshot = Infinity }: FileId): Promise<LostFile> {
+  static async open(options: LostFileOptions, { ino, snapshot = Infinity }: LostFileId): Promise<LostFile> {
     checkDisks(options.diskSet);
     const state = new SavedState(options.index, { id: snapshot }, options.clock);
     const value = (await state.get(inodeKey(ino))) ?? refuse('ENOENT', `there is no inode ${ino}`);
@@ -76,13 +76,13 @@ export class LostFile {
         const extent = extentOfRow(row);
         if (extent.kind === 'inline') continue;
         const { location, pieces } = await this.#read(extent);
-        if (lostBytesOf(pieces) > 0) yield { row, extent, location, pieces };
+        if (countLostBytes(pieces) > 0) yield { row, extent, location, pieces };
       }
     }
   }
 
   /** Yields the whole content in order. A hole has zeros as its data. */
-  async *content(): AsyncGenerator<Piece, void, undefined> {
+  async *content(): AsyncGenerator<SalvagedPiece, void, undefined> {
     const { size } = this.inode;
     const { metadataStore } = this.options.namespace;
     for (let at = 0; at < size;) {
@@ -110,7 +110,7 @@ export class LostFile {
           hint: 'Run the command again, or run "ostraka check".',
         });
       }
-      const read = async (start: number, count: number): Promise<Piece> => {
+      const read = async (start: number, count: number): Promise<SalvagedPiece> => {
         const data = Buffer.allocUnsafeSlow(count);
         try {
           await namespace.metadataStore.locations.read(storage, location, blobOffset + start, data);
@@ -123,7 +123,7 @@ export class LostFile {
       const whole = await read(0, bytes);
       if (whole.data !== undefined) return { location, pieces: [whole] };
       const { loan } = location;
-      const prove = async (): Promise<Loss> => {
+      const prove = async (): Promise<BlobLoss> => {
         const loss =
           loan === undefined ? await proveLoss(this.options, location) : await namespace.loans.proveLoss(loan);
         if (loss !== 'none') return loss;
@@ -132,7 +132,7 @@ export class LostFile {
         });
       };
       if ((await prove()) === 'total') return { location, pieces: [whole] };
-      const pieces: Piece[] = [];
+      const pieces: SalvagedPiece[] = [];
       for (let at = 0; at < bytes;) {
         const end = Math.min(bytes, unitEnd(location, blobOffset + at) - blobOffset);
         append(pieces, await read(at, end - at));
@@ -151,7 +151,7 @@ export class LostFile {
 export async function proveLoss(
   { storage, diskSet }: Pick<LostFileOptions, 'storage' | 'diskSet'>,
   location: Location,
-): Promise<Loss> {
+): Promise<BlobLoss> {
   /** Counts the shards that are not known to be gone or bad. */
   const left = async (depth: 'headers' | 'frames'): Promise<number> => {
     const bad = (await storage.inspect(location, depth)).flatMap(({ shard, code }) =>
@@ -163,7 +163,7 @@ export async function proveLoss(
     (await left('frames')) < location.k && !(await storage.isReadable(location, true));
   const isLost =
     location.inconsistent === true || (await lacksFrames()) || (await storage.alteredShards(location)) === undefined;
-  let loss: Loss = 'none';
+  let loss: BlobLoss = 'none';
   if (isLost) loss = (await left('headers')) === 0 ? 'total' : 'partial';
   checkDisks(diskSet);
   return loss;
@@ -176,13 +176,13 @@ function unitEnd(location: Location, at: number): number {
   const { loan } = location;
   if (loan !== undefined && loan.hint.length > 0) return unitEnd(decodeLocation(loan.hint), at);
   if (loan !== undefined || location.codec !== 0) return at - (at % CHUNK_BYTES_MIN) + CHUNK_BYTES_MIN;
-  const { shardBytes } = geometryOf(location);
+  const { shardBytes } = stripeGeometry(location);
   const inShard = at % shardBytes;
   return at - inShard + Math.min(shardBytes, inShard - (inShard % FRAME_BYTES) + FRAME_BYTES);
 }
 
 /** Joins neighbours of the same kind, because each piece becomes a row. */
-function append(pieces: Piece[], next: Piece): void {
+function append(pieces: SalvagedPiece[], next: SalvagedPiece): void {
   const last = pieces.at(-1);
   const joins =
     last !== undefined &&
@@ -208,7 +208,7 @@ export function checkDisks(diskSet: DiskSet): void {
   });
 }
 
-function* zeros(bytes: number): Generator<Piece> {
+function* zeros(bytes: number): Generator<SalvagedPiece> {
   for (let left = bytes; left > 0; left -= PIECE_BYTES) {
     const data = Buffer.alloc(Math.min(left, PIECE_BYTES));
     yield { bytes: data.length, data };

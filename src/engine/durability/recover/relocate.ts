@@ -11,7 +11,7 @@ import type { DiskSet } from '../../../data/disk/disk-set.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { decodeLocationRow, encodeEndangered, encodeLocationRow } from '../../../metadata/index/schema/blob-rows.js';
 import { blobKey, endangeredKey, freeKey, freeRangeOfBlob } from '../../../metadata/index/schema/tables.js';
-import { keptKey, usesOf } from '../../namespace/content/kept-blobs.js';
+import { keptKey, countBlobUses } from '../../namespace/content/kept-blobs.js';
 import {
   decodeLocation,
   disputedShards,
@@ -19,7 +19,7 @@ import {
   MISSING,
   samePlace,
 } from '../../../data/storage/format/location-codec.js';
-import { belongsTo } from '../../../data/storage/format/record.js';
+import { isRecordOfBlob } from '../../../data/storage/format/record.js';
 import type { ScannedShard, Storage } from '../../../data/storage/api/storage.js';
 import { LOST_BLOBS_MAX } from '../../namespace/limits.js';
 import { blobs } from '../survey/rows.js';
@@ -118,7 +118,7 @@ class DiskPass {
       return;
     }
     const location = decodeLocation(decodeLocationRow(row));
-    if (!belongsTo(record, location)) return;
+    if (!isRecordOfBlob(record, location)) return;
     const place = location.shards[shard] ?? MISSING;
     const here: ShardPlace = { disk, segment, offset };
     if (samePlace(place, here)) return;
@@ -167,7 +167,7 @@ async function put(index: IndexStore, location: Location, unreadable: readonly n
  */
 async function forgetIfKept(index: IndexStore, location: Location): Promise<boolean> {
   const { blob } = location;
-  if ((await index.get(keptKey(blob))) === undefined || (await usesOf(index, blob)) > 0) return false;
+  if ((await index.get(keptKey(blob))) === undefined || (await countBlobUses(index, blob)) > 0) return false;
   await index.transact(async (tx) => {
     for (const key of [keptKey(blob), blobKey(blob), endangeredKey(blob)]) tx.delete(key);
     tx.put(freeKey(blob, 0), encodeLocationRow(encodeLocation(location)));

@@ -20,7 +20,7 @@ import {
   restoringKey,
   SETTING_ROWS_MAX,
   settingRange,
-  settingsRevisionOf,
+  findSettingsRevision,
   operatorKey,
   tokensKey,
   unstatedLoansKey,
@@ -35,7 +35,7 @@ import { ignoreFailure, refuse } from '../../../base/errors.js';
 /** Rows that describe only the moment of the export, and are not restored. */
 const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];
 
-export interface RestoreOptions {
+export interface IndexRestoreOptions {
   readonly index: IndexStore;
   readonly clock: Pick<Clock, 'yield'>;
   /** Called with the number of rows restored so far. */
@@ -51,7 +51,10 @@ export async function isRestoring(index: Pick<IndexStore, 'get'>): Promise<boole
  * Replaces the rows of the index, and resolves with the number of rows restored.
  * @param reader an export that the caller has already verified
  */
-export async function restoreRows({ index, clock, progress }: RestoreOptions, reader: ExportReader): Promise<number> {
+export async function restoreRows(
+  { index, clock, progress }: IndexRestoreOptions,
+  reader: ExportReader,
+): Promise<number> {
   const { position } = await index.transact(async (tx) => {
     tx.put(restoringKey(), encodeSetting('yes'));
   });
@@ -100,7 +103,7 @@ export async function restoreRows({ index, clock, progress }: RestoreOptions, re
  * A restore takes the files back in time, but not the settings: the export's replace the pool's only if they are newer.
  */
 async function restoreSettings(index: IndexStore, exported: readonly Row[]): Promise<void> {
-  const newer = settingsRevisionOf(exported) > settingsRevisionOf(await index.scan(settingRange(SETTING_ROWS_MAX)));
+  const newer = findSettingsRevision(exported) > findSettingsRevision(await index.scan(settingRange(SETTING_ROWS_MAX)));
   await index.transact(async (tx) => {
     for (const { key, value } of exported) {
       if (newer || (await tx.get(key)) === undefined) tx.put(key, value);

@@ -19,17 +19,17 @@ import type { Log } from '../../../base/log.js';
 import { plural } from '../../../base/plural.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
-import { locationIn } from '../survey/rows.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
+import { tryDecodeLocation } from '../survey/rows.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { checkPace, Pace, type Usage } from '../jobs/pace.js';
+import { checkPace, Pace, type ForegroundActivity } from '../jobs/pace.js';
 import { DRAIN_PASSES_MAX, DRAIN_SETTLE_MS, HEAL_SHARE, SURVEY_ROWS } from '../limits.js';
-import { Rebuilder, type RebuilderOptions } from './rebuild.js';
+import { BlobRebuilder, type RebuilderOptions } from './rebuild.js';
 import { damagedRowsText, measureDisks, surveyBlobs, type Disks } from '../survey/survey.js';
 
 export interface DrainOptions extends RebuilderOptions {
   readonly disks: Disks;
-  readonly usage: Usage;
+  readonly usage: ForegroundActivity;
   readonly log: Log;
   /** Returns whether the disks are being searched for old copies of shards. */
   readonly isSearching?: () => boolean;
@@ -69,12 +69,12 @@ export class Drain implements JobKind {
   /** The search must not give way to the drain while this is true. */
   waitsForSearch = false;
   readonly #options: DrainOptions;
-  readonly #rebuilder: Rebuilder;
+  readonly #rebuilder: BlobRebuilder;
   readonly #pace: Pace;
 
   constructor(options: DrainOptions) {
     this.#options = options;
-    this.#rebuilder = new Rebuilder(options);
+    this.#rebuilder = new BlobRebuilder(options);
     this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: HEAL_SHARE });
   }
 
@@ -183,7 +183,7 @@ export class Drain implements JobKind {
         const rebuilt = await this.#rebuilder.rebuild(location, shards, { avoid: this.draining() });
         if (rebuilt === undefined) {
           moved.raced = true;
-          return shards.length * recordBytesOf(location.bytes, location.k);
+          return shards.length * bytesPerRecord(location.bytes, location.k);
         }
         moved.shards += rebuilt.moved.length;
         moved.bytes += rebuilt.bytes;
@@ -238,7 +238,9 @@ export class Drain implements JobKind {
     );
     for await (const rows of pages(namespace.metadataStore.index, tableRange(TABLES.free, SURVEY_ROWS), clock)) {
       for (const { value } of rows) {
-        if (locationIn(value)?.shards.some(({ disk }) => draining.has(disk) && disks.has(disk)) === true) return true;
+        if (tryDecodeLocation(value)?.shards.some(({ disk }) => draining.has(disk) && disks.has(disk)) === true) {
+          return true;
+        }
       }
     }
     return false;

@@ -24,14 +24,14 @@ import { BLOB_SHARDS_MAX } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import { plural } from '../../../base/plural.js';
 import { takesWrites } from '../../../data/disk/disk-set.js';
-import { locationOf } from '../../namespace/packing/blob-users.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
+import { findBlobLocation } from '../../namespace/packing/blob-users.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { checkPace, Pace, type Usage } from '../jobs/pace.js';
+import { checkPace, Pace, type ForegroundActivity } from '../jobs/pace.js';
 import type { DeadShards, RebuildAllowance } from './dead-shards.js';
 import { HEAL_ROUNDS_MAX, HEAL_SHARE } from '../limits.js';
 import { countInconsistent, inconsistentText } from '../survey/parity.js';
-import { Rebuilder, type RebuilderOptions } from './rebuild.js';
+import { BlobRebuilder, type RebuilderOptions } from './rebuild.js';
 import { canRescue, rescueReadable, type RescueOptions } from './rescue.js';
 import { SegmentFiles } from '../survey/segment-files.js';
 import {
@@ -52,7 +52,7 @@ export interface HealOptions extends RebuilderOptions {
   readonly releaseOld?: () => Promise<unknown>;
   readonly deadDisks?: DeadShards | undefined;
   readonly disks: Disks;
-  readonly usage: Usage;
+  readonly usage: ForegroundActivity;
   readonly log: Log;
 }
 
@@ -100,12 +100,12 @@ export class Heal implements JobKind {
   readonly kind = 'heal';
   readonly priority = JOB_PRIORITIES.heal;
   readonly #options: HealOptions;
-  readonly #rebuilder: Rebuilder;
+  readonly #rebuilder: BlobRebuilder;
   readonly #pace: Pace;
 
   constructor(options: HealOptions) {
     this.#options = options;
-    this.#rebuilder = new Rebuilder(options);
+    this.#rebuilder = new BlobRebuilder(options);
     this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: HEAL_SHARE });
   }
 
@@ -208,7 +208,7 @@ export class Heal implements JobKind {
         async ({ location, shards, headroomShare }) => {
           try {
             const rebuilt = await this.#rebuilder.rebuild(location, shards, { headroomShare });
-            const bytes = shards.length * recordBytesOf(location.bytes, location.k);
+            const bytes = shards.length * bytesPerRecord(location.bytes, location.k);
             progress.advance(bytes, 1);
             if (rebuilt === undefined) healed.raced = true;
             else if (rebuilt.missing.length < shards.length) healed.blobs++;
@@ -232,7 +232,7 @@ export class Heal implements JobKind {
     for await (const { location, shards, spare, deferred } of this.#tasks(undefined, checkpoint)) {
       workload.blobs[spare] = (workload.blobs[spare] ?? 0) + 1;
       if (deferred > 0) workload.blobs[spare + 1] = (workload.blobs[spare + 1] ?? 0) + 1;
-      workload.bytes += (shards.length + deferred) * recordBytesOf(location.bytes, location.k);
+      workload.bytes += (shards.length + deferred) * bytesPerRecord(location.bytes, location.k);
     }
     return workload;
   }
@@ -267,14 +267,14 @@ export class Heal implements JobKind {
 
   async #task({ blob, bad }: EndangeredRow): Promise<Task | undefined> {
     const { namespace, deadDisks } = this.#options;
-    let location = await locationOf(namespace.metadataStore, blob);
+    let location = await findBlobLocation(namespace.metadataStore, blob);
     let allowance: RebuildAllowance | undefined;
     if (location !== undefined && deadDisks !== undefined && deadDisks.shardsOf(location).length > 0) {
       // The repair of a listed shard comes first, and may use the reserve.
       const good = new DiskView(this.#options.disks).good(location, deadDisks.shardsOf(location));
       allowance = await deadDisks.makeRoom(location, bad.length === 0 && good <= location.k);
       // The repacker may have freed this very blob.
-      location = await locationOf(namespace.metadataStore, blob);
+      location = await findBlobLocation(namespace.metadataStore, blob);
     }
     // It is unknown which shards of an inconsistent blob are right, so none is rewritten.
     if (location === undefined || location.inconsistent) return undefined;

@@ -13,12 +13,12 @@
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import type { DrainOptions } from './drain.js';
 import { JOB_PRIORITIES, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace } from '../jobs/pace.js';
 import { PACE_SHARE, REBALANCE_PASSES_MAX, REBALANCE_TOLERANCE } from '../limits.js';
-import { Rebuilder } from './rebuild.js';
+import { BlobRebuilder } from './rebuild.js';
 import { measureDisks, surveyBlobs } from '../survey/survey.js';
 
 /** How full a disk was before and after the rebalance, from 0 to 1. */
@@ -112,12 +112,12 @@ export class Rebalance implements JobKind {
   readonly kind = 'rebalance';
   readonly priority = JOB_PRIORITIES.rebalance;
   readonly #options: DrainOptions;
-  readonly #rebuilder: Rebuilder;
+  readonly #rebuilder: BlobRebuilder;
   readonly #pace: Pace;
 
   constructor(options: DrainOptions) {
     this.#options = options;
-    this.#rebuilder = new Rebuilder(options);
+    this.#rebuilder = new BlobRebuilder(options);
     this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: PACE_SHARE });
   }
 
@@ -183,7 +183,7 @@ export class Rebalance implements JobKind {
       this.#pace,
       between,
       async ({ location, shard, targets }) => {
-        const bytes = recordBytesOf(location.bytes, location.k);
+        const bytes = bytesPerRecord(location.bytes, location.k);
         const from = location.shards[shard]?.disk ?? 0;
         try {
           const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets });
@@ -228,7 +228,7 @@ export class Rebalance implements JobKind {
         const task = location === undefined ? undefined : this.#choose(location, levels, mean);
         if (task === undefined) continue;
         const { shard } = task;
-        levels.change(task.location.shards[shard]?.disk ?? 0, -recordBytesOf(found.bytes, found.k));
+        levels.change(task.location.shards[shard]?.disk ?? 0, -bytesPerRecord(found.bytes, found.k));
         context.progress.message = null;
         yield task;
       }

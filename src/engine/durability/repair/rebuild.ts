@@ -19,7 +19,7 @@ import type { Location } from '../../../base/data/location.js';
 import { endangeredKey } from '../../../metadata/index/schema/tables.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { replacedShards, samePlaces } from '../../../data/storage/format/location-codec.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import type { RebuildOptions, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
 import type { Pace, PacedJob } from '../jobs/pace.js';
 import { PACE_SLEEP_MS, REBUILT_UNSYNCED_BYTES_MAX, REBUILDS_IN_FLIGHT_MAX } from '../limits.js';
@@ -41,7 +41,7 @@ export interface Rebuilt {
   readonly bytes: number;
 }
 
-export class Rebuilder {
+export class BlobRebuilder {
   readonly #options: RebuilderOptions;
   /** The running flush. If it fails, the next rebuild throws `#failure`. */
   #flush: Promise<unknown> | undefined;
@@ -83,7 +83,7 @@ export class Rebuilder {
       missing: rebuilt.missing,
       moved,
       location: rebuilt.location,
-      bytes: moved.length * recordBytesOf(location.bytes, location.k),
+      bytes: moved.length * bytesPerRecord(location.bytes, location.k),
     };
   }
 

@@ -8,7 +8,7 @@ import { asOperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import { unchangedUsers, usersOf, type BlobUser } from '../../namespace/packing/blob-users.js';
+import { unchangedUsers, listBlobUsers, type BlobUser } from '../../namespace/packing/blob-users.js';
 
 export interface RescueOptions {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'unreadable' | 'repacker' | 'gate'>;
@@ -29,7 +29,7 @@ async function* findRescuable({
   for await (const { location, offlineDisks } of unreadable.doubtfulBlobs(false)) {
     if (offlineDisks.length > 0 || !storage.storesInFullAs(location.storageClass ?? 0)) continue;
     if (location.loan === undefined && (await storage.isReadable(location))) continue;
-    const found = await usersOf(metadataStore, location.blob, clock);
+    const found = await listBlobUsers(metadataStore, location.blob, clock);
     const users: BlobUser[] = [];
     for (const user of await unchangedUsers(metadataStore, found, () => clock.yield())) {
       if ((await unreadable.judge(user.extent)) === undefined) users.push(user);

@@ -5,7 +5,7 @@
  */
 import * as v from 'valibot';
 import type { JobOptions } from '../jobs/job.js';
-import type { Job } from '../jobs/progress.js';
+import type { JobStatus } from '../jobs/progress.js';
 
 /** The share of the interval that the timetable leaves for the metadata, which is verified before any byte counts. */
 const START_SHARE = 0.02;
@@ -24,7 +24,7 @@ const LAG_SHARE_MIN = 0.05;
 const deadlineSchema = v.object({ from: v.number(), at: v.number() });
 export type Deadline = v.InferOutput<typeof deadlineSchema>;
 
-type Amounts = Pick<Job, 'doneBytes' | 'totalBytes'>;
+type Amounts = Pick<JobStatus, 'doneBytes' | 'totalBytes'>;
 
 function deadlineOf({ deadline }: JobOptions): Deadline | undefined {
   return deadline !== undefined && v.is(deadlineSchema, deadline) ? deadline : undefined;
@@ -51,7 +51,7 @@ export function withUrgency(options: JobOptions, progress: Amounts, nowSeconds: 
 }
 
 /** Returns why a scrub that is in progress cannot end within its interval, or undefined if it can. */
-export function lateness(job: Job, options: JobOptions | undefined, nowSeconds: number): string | undefined {
+export function lateness(job: JobStatus, options: JobOptions | undefined, nowSeconds: number): string | undefined {
   const deadline = options && deadlineOf(options);
   if (options === undefined || deadline === undefined) return undefined;
   const secondsNeeded = job.state === 'running' ? (job.secondsLeft ?? 0) : Infinity;

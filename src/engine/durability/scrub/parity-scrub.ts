@@ -6,7 +6,7 @@ import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { plural } from '../../../base/plural.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import type { JobContext } from '../jobs/job.js';
 import { Pace } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
@@ -74,7 +74,7 @@ export async function scrubParity(
       cursor.after = location.blob;
       await save();
       await clock.yield();
-      const bytes = location.shards.length * recordBytesOf(location.bytes, location.k);
+      const bytes = location.shards.length * bytesPerRecord(location.bytes, location.k);
       await pace.after(clock.monotonicMs() - beginMs, bytes, () => context.wanted(), context);
     }
   }

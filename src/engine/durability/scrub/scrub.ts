@@ -25,9 +25,9 @@ import type { Location } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import { blobKey } from '../../../metadata/index/schema/tables.js';
-import { belongsTo } from '../../../data/storage/format/record.js';
+import { isRecordOfBlob } from '../../../data/storage/format/record.js';
 import type { RecordCursor, ScannedRecord, ScannedShard } from '../../../data/storage/api/storage.js';
-import { locationIn } from '../survey/rows.js';
+import { tryDecodeLocation } from '../survey/rows.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { isKnown } from '../space/orphans.js';
 import { checkPace, Pace } from '../jobs/pace.js';
@@ -326,7 +326,7 @@ class DiskScrub {
     const location = await this.#namedBy(item);
     if (location !== undefined) {
       this.#seen.add(item.blob);
-      if (item.state === 'bad' || !belongsTo(item, location)) {
+      if (item.state === 'bad' || !isRecordOfBlob(item, location)) {
         counts.badRecords++;
         await this.#reportDamage(item.blob, item.shard);
       }
@@ -350,7 +350,7 @@ class DiskScrub {
   /** The location in the blob's row, if it names the place of this record. */
   async #namedBy({ blob, shard, segment, offset }: ScannedShard): Promise<Location | undefined> {
     const row = await this.#options.namespace.metadataStore.index.get(blobKey(blob));
-    const location = row === undefined ? undefined : locationIn(row);
+    const location = row === undefined ? undefined : tryDecodeLocation(row);
     const place = location?.shards[shard];
     return place?.disk === this.#disk && place.segment === segment && place.offset === offset ? location : undefined;
   }

@@ -22,7 +22,7 @@ import { plural } from '../../../base/plural.js';
 import { backoffMs } from '../../../base/tasks/backoff.js';
 import type { Task } from '../../../base/tasks/task.js';
 import { decodeLocationRow } from '../../../metadata/index/schema/blob-rows.js';
-import type { Range, Row } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../metadata/index/api/index-store.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
@@ -31,7 +31,7 @@ import { decodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { dropGarbage } from '../../namespace/content/content.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, decodeLocation, MISSING } from '../../../data/storage/format/location-codec.js';
-import { recordsOf } from '../../../data/storage/format/record.js';
+import { listLocationRecords } from '../../../data/storage/format/record.js';
 import type { Location } from '../../../base/data/location.js';
 import { rowLocation } from '../survey/survey.js';
 import { isSuperseded } from './old-copies.js';
@@ -205,7 +205,7 @@ export class Collector {
     const { index } = metadataStore;
     const table = tableRange(TABLES.free, CHANGE_STEP_ROWS);
     // Each page is read under the store's lock, so that readers already know of every change whose rows it contains.
-    const locked = { scan: (range: Range) => metadataStore.exclusively(() => index.scan(range)) };
+    const locked = { scan: (range: IndexRange) => metadataStore.exclusively(() => index.scan(range)) };
     const rows: Row[] = [];
     const mayGo = ({ key }: Row): boolean => {
       const { blob, serial } = parseFreeKey(key);
@@ -312,7 +312,7 @@ export class Collector {
     const location = await rowLocation(index, left.blob);
     if (location === undefined) return left;
     const shards = [...left.shards];
-    for (const record of recordsOf(left)) {
+    for (const record of listLocationRecords(left)) {
       if (await isSuperseded({ index, storage }, location, record.shard)) continue;
       storage.postpone(record);
       shards[record.shard] = MISSING;

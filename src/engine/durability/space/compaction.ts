@@ -29,7 +29,7 @@ import type { Task } from '../../../base/tasks/task.js';
 import type { ScannedShard, SegmentUse } from '../../../data/storage/api/storage.js';
 import { FREE_SHARE_OF_UNUSED } from '../../namespace/limits.js';
 import { Pace } from '../jobs/pace.js';
-import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
+import { BlobRebuilder, type RebuilderOptions } from '../repair/rebuild.js';
 import { plural } from '../../../base/plural.js';
 import {
   COMPACT_BYTES_MAX,
@@ -40,7 +40,8 @@ import {
 } from '../limits.js';
 import type { Disks } from '../survey/survey.js';
 
-export interface CompactorOptions extends RebuilderOptions, Pick<ServiceDependencies, 'usage' | 'clock' | 'log'> {
+export interface SegmentCompactorOptions
+  extends RebuilderOptions, Pick<ServiceDependencies, 'usage' | 'clock' | 'log'> {
   readonly disks: Disks;
 }
 
@@ -73,8 +74,8 @@ function withDeadSpace(segments: readonly SegmentUse[]): SegmentUse[] {
 }
 
 export class Compactor {
-  readonly #options: CompactorOptions;
-  readonly #rebuilder: Rebuilder;
+  readonly #options: SegmentCompactorOptions;
+  readonly #rebuilder: BlobRebuilder;
   readonly #pace: Pace;
   /**
    * The live records of each segment from which nothing could be moved. The segment is skipped until that number
@@ -85,9 +86,9 @@ export class Compactor {
   /** Allows one segment to be emptied at a time. */
   readonly #lock = new Mutex();
 
-  constructor(options: CompactorOptions) {
+  constructor(options: SegmentCompactorOptions) {
     this.#options = options;
-    this.#rebuilder = new Rebuilder(options);
+    this.#rebuilder = new BlobRebuilder(options);
     this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: COMPACT_SHARE });
   }
 

@@ -5,7 +5,7 @@
  *   recovery ─▶ undecided: no data from before it is freed, and nothing expires ──`recover --discard-unknown`──▶
  *   decided
  */
-import { DecodeError, attempt } from '../../../base/data/bytes.js';
+import { DecodeError, tryDecode } from '../../../base/data/bytes.js';
 import type { IndexStore, Row, Transaction } from '../../../metadata/index/api/index-store.js';
 import {
   decodeSetting,
@@ -55,7 +55,7 @@ export async function protectedEpoch(index: Pick<IndexStore, 'get'>): Promise<nu
  */
 export async function undecidedEpoch(index: Pick<IndexStore, 'get'>): Promise<number> {
   if ((await index.get(restoredKey())) === undefined) return 0;
-  return (await attempt(async () => (await keptEpoch(index)) ?? 0)) ?? Number.MAX_SAFE_INTEGER;
+  return (await tryDecode(async () => (await keptEpoch(index)) ?? 0)) ?? Number.MAX_SAFE_INTEGER;
 }
 
 /**
@@ -69,7 +69,7 @@ export async function restoreNumbering(tx: Transaction, rows: readonly Row[]): P
   const exported = { get: (key: Uint8Array) => rows.find((row) => row.key.equals(key))?.value };
   const value = exported.get(countersKey());
   const present = await tx.get(countersKey());
-  const [older, newer] = [value, present].map((row) => row && attempt(() => decodeCounters(row)));
+  const [older, newer] = [value, present].map((row) => row && tryDecode(() => decodeCounters(row)));
   const olderEpoch = await restoredEpoch(exported);
   const newerEpoch = newer === undefined ? 0 : await restoredEpoch(tx);
   const epoch = Math.max(olderEpoch, newerEpoch);
@@ -94,7 +94,7 @@ export async function markRestored(tx: Transaction, epoch: number): Promise<void
   const skipped = Math.max(0, epoch - (await restoredEpoch(tx))) * NUMBERS_PER_EPOCH;
   const row = await tx.get(countersKey());
   // `check` repairs damaged counters. An index without them has no root yet, whose number is fixed.
-  const counters = row && attempt(() => decodeCounters(row));
+  const counters = row && tryDecode(() => decodeCounters(row));
   if (counters !== undefined) {
     tx.put(countersKey(), encodeCounters({ ...counters, nextIno: counters.nextIno + skipped }));
   }

@@ -19,7 +19,7 @@ import type { FoundRecord, SegmentFilter, Storage } from '../../../data/storage/
 import { COLLECT_BLOBS_MAX, PACE_SLEEP_MS } from '../limits.js';
 import { judgeOldCopy, type OldCopyOptions } from './old-copies.js';
 import { keptEpoch, protectedEpoch } from './older-index.js';
-import { locationIn } from '../survey/rows.js';
+import { tryDecodeLocation } from '../survey/rows.js';
 
 export interface StrandedReport {
   records: number;
@@ -62,7 +62,7 @@ async function findNamingRow(
     return place?.disk === record.disk && place.segment === record.segment && place.offset === record.offset;
   };
   const mayName = (value: Uint8Array): boolean => {
-    const location = locationIn(value);
+    const location = tryDecodeLocation(value);
     return location === undefined || names(location) || names(storage.current(location));
   };
   const row = await index.get(blobKey(record.blob));

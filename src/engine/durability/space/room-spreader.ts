@@ -7,8 +7,8 @@ import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
-import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
+import { BlobRebuilder, type RebuilderOptions } from '../repair/rebuild.js';
 import { surveyBlobs } from '../survey/survey.js';
 
 export interface RoomSpreaderOptions extends RebuilderOptions {
@@ -19,12 +19,12 @@ export interface RoomSpreaderOptions extends RebuilderOptions {
 type Rooms = Map<DiskNumber, number>;
 
 export class RoomSpreader {
-  readonly #rebuilder: Rebuilder;
+  readonly #rebuilder: BlobRebuilder;
   /** The next search begins after this blob. */
   #cursor: BlobId | undefined;
 
   constructor(private readonly options: RoomSpreaderOptions) {
-    this.#rebuilder = new Rebuilder(options);
+    this.#rebuilder = new BlobRebuilder(options);
   }
 
   /**
@@ -80,7 +80,7 @@ export class RoomSpreader {
     const [source] = holders.filter((disk) => rooms.has(disk)).sort((a, b) => roomOf(a) - roomOf(b));
     if (source === undefined) return 0;
 
-    const bytes = recordBytesOf(location.bytes, location.k);
+    const bytes = bytesPerRecord(location.bytes, location.k);
     const group = storage.disksFor(location);
     const others = [...rooms.keys()].filter((disk) => !holders.includes(disk) && group?.has(disk) !== false);
     const targets = others.filter((disk) => roomOf(disk) >= roomOf(source) + 2 * bytes);

@@ -10,7 +10,7 @@
  * Nothing is recorded while a shard that still exists could not be read, since that shard might contradict the verdict.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
@@ -20,7 +20,7 @@ import { blobKey, endangeredKey } from '../../../metadata/index/schema/tables.js
 import { endangeredShards } from '../../namespace/transactions/locations.js';
 import { encodeLocation, samePlaces, withDigests } from '../../../data/storage/format/location-codec.js';
 import type { ParityVerdict, Storage } from '../../../data/storage/api/storage.js';
-import { locationIn } from './rows.js';
+import { tryDecodeLocation } from './rows.js';
 import { endangeredRows } from './survey.js';
 
 /** A blob whose shards move during this many comparisons in a row is left for the next run. */
@@ -36,7 +36,7 @@ type Rows = Pick<IndexStore, 'get'> | Transaction;
 
 async function locationOf(rows: Rows, blob: BlobId): Promise<Location | undefined> {
   const row = await rows.get(blobKey(blob));
-  return row === undefined ? undefined : locationIn(row);
+  return row === undefined ? undefined : tryDecodeLocation(row);
 }
 
 /** Compares the shards of a blob where they are now. Resolves with undefined if the blob is gone or has digests. */
@@ -69,7 +69,7 @@ export async function recordVerdict(tx: Transaction, { location, verdict }: Judg
     verdict.kind === 'decided' ? withDigests(before, verdict.digests) : { ...before, inconsistent: true };
   // An inconsistent blob is decided only when all of its shards were read, so the verdict replaces what was recorded.
   const row = before.inconsistent && verdict.kind === 'decided' ? undefined : await tx.get(endangeredKey(blob));
-  const recorded = row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? []);
+  const recorded = row === undefined ? [] : (tryDecode(() => decodeEndangered(row)) ?? []);
   const bad = new Set([...recorded, ...endangeredShards(after), ...(verdict.kind === 'decided' ? verdict.wrong : [])]);
   tx.put(blobKey(blob), encodeLocationRow(encodeLocation(after)));
   if (bad.size > 0) tx.put(endangeredKey(blob), encodeEndangered([...bad].sort((a, b) => a - b)));

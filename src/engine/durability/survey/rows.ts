@@ -2,11 +2,11 @@
  * Reads decoded rows from a view of the index, a page at a time. Rows that cannot be decoded are skipped here, and
  * `checkEncoding` reports each of them once. A damaged row is never mistaken for a missing one.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { KiB } from '../../../base/limits.js';
-import type { IndexView, Range, Row } from '../../../metadata/index/api/index-store.js';
+import type { IndexView, IndexRange, Row } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import {
   decodeLocationRow,
@@ -28,7 +28,7 @@ import {
   tableRange,
   TABLES,
 } from '../../../metadata/index/schema/tables.js';
-import { type Decoded, decoderOf, type TableName, traitsOf } from '../../../metadata/index/schema/traits.js';
+import { type Decoded, tableDecoder, type TableName, findTableTraits } from '../../../metadata/index/schema/traits.js';
 import { decodeLocation } from '../../../data/storage/format/location-codec.js';
 import { borrowedLocation } from '../../namespace/transactions/locations.js';
 
@@ -38,7 +38,7 @@ const PAGE_BYTES = 256 * KiB;
 const PAGE_ROWS_MAX = 128;
 const PAGE_ROWS_MIN = 8;
 
-export type Table = (typeof TABLES)[keyof typeof TABLES];
+export type TableTag = (typeof TABLES)[keyof typeof TABLES];
 
 /** The view that a check reads, and the function with which it yields to other work. */
 export interface Reading {
@@ -48,9 +48,9 @@ export interface Reading {
 }
 
 /** Yields all rows of a range, in pages of bounded memory. */
-export async function* pagesOf(
+export async function* scanPages(
   { view, pause }: Reading,
-  range: Range,
+  range: IndexRange,
 ): AsyncGenerator<readonly Row[], void, undefined> {
   let { start } = range;
   let limit = Math.min(PAGE_ROWS_MAX, range.limit);
@@ -67,18 +67,18 @@ export async function* pagesOf(
 }
 
 /** Decodes the location in a row of the table `blob` or `free`. Returns undefined if the row is damaged. */
-export function locationIn(value: Uint8Array): Location | undefined {
-  return attempt(() => decodeLocation(decodeLocationRow(value)));
+export function tryDecodeLocation(value: Uint8Array): Location | undefined {
+  return tryDecode(() => decodeLocation(decodeLocationRow(value)));
 }
 
 async function* decoded<T>(
   reading: Reading,
-  range: Range,
+  range: IndexRange,
   decode: (row: Row) => T,
 ): AsyncGenerator<T, void, undefined> {
-  for await (const rows of pagesOf(reading, range)) {
+  for await (const rows of scanPages(reading, range)) {
     for (const row of rows) {
-      const value = attempt(() => decode(row));
+      const value = tryDecode(() => decode(row));
       if (value !== undefined) yield value;
     }
   }
@@ -107,7 +107,7 @@ export interface BlobRow {
   readonly location: Location | undefined;
 }
 
-const all = (table: Table): Range => tableRange(table, PAGE_ROWS_MAX);
+const all = (table: TableTag): IndexRange => tableRange(table, PAGE_ROWS_MAX);
 
 export const dirents = (reading: Reading, range = all(TABLES.dirent)): AsyncGenerator<Dirent> =>
   decoded(reading, range, parseDirent);
@@ -118,7 +118,7 @@ export const orders = (reading: Reading): AsyncGenerator<Order> =>
 export const inodes = (reading: Reading, range = all(TABLES.inode)): AsyncGenerator<FoundInode> =>
   decoded(reading, range, ({ key, value }) => {
     const ino = parseNumberKey(key);
-    return { ino, row: attempt(() => decodeInode(ino, value)) };
+    return { ino, row: tryDecode(() => decodeInode(ino, value)) };
   });
 
 export const extents = (reading: Reading, firstIno = 0): AsyncGenerator<ContentExtent> =>
@@ -130,26 +130,29 @@ export const extents = (reading: Reading, firstIno = 0): AsyncGenerator<ContentE
 export const blobs = (reading: Reading, range = all(TABLES.blob)): AsyncGenerator<BlobRow> =>
   decoded(reading, range, ({ key, value }) => ({
     blob: parseBlobKey(key),
-    location: locationIn(value),
+    location: tryDecodeLocation(value),
   }));
 
 export const borrowedBlobs = (reading: Reading, part: 'used' | 'returning'): AsyncGenerator<BlobRow> =>
   decoded(reading, borrowedRange(part, PAGE_ROWS_MAX), ({ key, value }) => {
     const [, blob] = parseLoanKey(key);
-    return { blob, location: attempt(() => borrowedLocation(blob, decodeLoan(value))) };
+    return { blob, location: tryDecode(() => borrowedLocation(blob, decodeLoan(value))) };
   });
 
-export const rowsOf = <Name extends TableName>(reading: Reading, table: Name): AsyncGenerator<Decoded<Name>> =>
-  decoded(reading, all(TABLES[table]), decoderOf(table));
+export const scanTableRows = <Name extends TableName>(reading: Reading, table: Name): AsyncGenerator<Decoded<Name>> =>
+  decoded(reading, all(TABLES[table]), tableDecoder(table));
 
 /** Yields the parsed keys of a table and ignores the values. */
-export const keysOf = <T>(reading: Reading, table: Table, parse: (key: Uint8Array) => T): AsyncGenerator<T> =>
+export const scanTableKeys = <T>(reading: Reading, table: TableTag, parse: (key: Uint8Array) => T): AsyncGenerator<T> =>
   decoded(reading, all(table), ({ key }) => parse(key));
 
 /** Returns an inode's row, 'damaged' if the row cannot be decoded, or undefined if there is none. */
-export async function inodeAt({ view }: Pick<Reading, 'view'>, ino: number): Promise<InodeRow | 'damaged' | undefined> {
+export async function surveyInode(
+  { view }: Pick<Reading, 'view'>,
+  ino: number,
+): Promise<InodeRow | 'damaged' | undefined> {
   const value = await view.get(inodeKey(ino));
-  return value === undefined ? undefined : (attempt(() => decodeInode(ino, value)) ?? 'damaged');
+  return value === undefined ? undefined : (tryDecode(() => decodeInode(ino, value)) ?? 'damaged');
 }
 
 /** A sorted stream with one row of lookahead, for merging it with another stream. */
@@ -175,7 +178,7 @@ export class Peeked<T> {
 
 /** Decodes a row and all that it encloses. It accepts any row of a later version's table. @throws DecodeError */
 export function verifyRow(row: Row): true {
-  const traits = traitsOf(row.key);
+  const traits = findTableTraits(row.key);
   traits?.decode(row);
   const location = traits?.location?.(row);
   if (location !== undefined) decodeLocation(location);

@@ -11,7 +11,7 @@ import type { Location } from '../../../base/data/location.js';
 import type { Log } from '../../../base/log.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import { segmentPath } from '../../../data/storage/format/segment-format.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import { stillNamed, type Disks } from './survey.js';
@@ -67,7 +67,7 @@ export class SegmentFiles {
 
   /** Returns the shards of a blob whose segment file does not exist. The caller calls it once for each blob. */
   gone(location: Location): Awaitable<readonly number[]> {
-    const recordBytes = recordBytesOf(location.bytes, location.k);
+    const recordBytes = bytesPerRecord(location.bytes, location.k);
     let doubts: number[] | undefined;
     location.shards.forEach(({ disk, segment, offset }, shard) => {
       const end = this.#ends.get(disk)?.get(segment);

@@ -10,9 +10,9 @@
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { NO_DISK, type BlobId, type DiskNumber } from '../../../base/data/ids.js';
-import { type Location, contentBytesOf } from '../../../base/data/location.js';
+import { type Location, blobContentBytes } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import type { IndexStore, Row } from '../../../metadata/index/api/index-store.js';
@@ -28,7 +28,7 @@ import {
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isCompressed } from '../../../data/storage/codec/layout.js';
 import { decodeLocation, disputedShards, samePlace, sharesDisk } from '../../../data/storage/format/location-codec.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import type { UnreadableData } from '../../namespace/read/unreadable-data.js';
 import { SURVEY_ROWS } from '../limits.js';
 import type { CodeTally } from './code-tally.js';
@@ -117,7 +117,7 @@ export async function* surveyBlobs(
   for await (const rows of pages(index, range, clock)) {
     const found = rows.flatMap(
       ({ key, value }) =>
-        attempt(() => ({ blob: parseBlobKey(key), location: decodeLocation(decodeLocationRow(value)) })) ?? [],
+        tryDecode(() => ({ blob: parseBlobKey(key), location: decodeLocation(decodeLocationRow(value)) })) ?? [],
     );
     const bad = await recordedAsBad(index, found[0]?.blob, found.at(-1)?.blob);
     const blobs = found.map(({ blob, location }): SurveyedBlob => ({ location, bad: bad.get(blob) ?? [] }));
@@ -137,7 +137,7 @@ async function recordedAsBad(
     end: keyAfter(endangeredKey(last)),
     limit: SURVEY_ROWS,
   });
-  return new Map(rows.flatMap((row) => attempt(() => [[parseBlobKey(row.key), decodeEndangered(row.value)]]) ?? []));
+  return new Map(rows.flatMap((row) => tryDecode(() => [[parseBlobKey(row.key), decodeEndangered(row.value)]]) ?? []));
 }
 
 /** Counts the rows of the table of endangered blobs, including damaged rows. */
@@ -158,7 +158,7 @@ export async function* endangeredRows(
   clock: Yielding,
 ): AsyncGenerator<(EndangeredRow | undefined)[], void, undefined> {
   for await (const rows of endangeredPages(index, clock)) {
-    yield rows.map(({ key, value }) => attempt(() => ({ blob: parseBlobKey(key), bad: decodeEndangered(value) })));
+    yield rows.map(({ key, value }) => tryDecode(() => ({ blob: parseBlobKey(key), bad: decodeEndangered(value) })));
   }
 }
 
@@ -176,7 +176,7 @@ export async function recordEndangered(index: IndexStore, blobs: ReadonlyMap<Blo
       if ((await tx.get(blobKey(blob))) === undefined) continue;
       const before = await tx.get(endangeredKey(blob));
       // A damaged row is replaced. The next count or read of the blob finds the other bad shards again.
-      const recorded = before === undefined ? [] : (attempt(() => decodeEndangered(before)) ?? []);
+      const recorded = before === undefined ? [] : (tryDecode(() => decodeEndangered(before)) ?? []);
       const all = [...new Set([...recorded, ...shards])].sort((a, b) => a - b);
       if (all.length > recorded.length) tx.put(endangeredKey(blob), encodeEndangered(all));
     }
@@ -310,10 +310,10 @@ export async function measureDisks(
   for await (const { blobs, damagedRows: damaged } of surveyBlobs(index, clock)) {
     damagedRows += damaged;
     for (const { location, bad } of blobs) {
-      totals.contentBytes += contentBytesOf(location);
+      totals.contentBytes += blobContentBytes(location);
       totals.storedBytes += location.bytes;
       if (isCompressed(location)) totals.compressedBlobs++;
-      const bytes = recordBytesOf(location.bytes, location.k);
+      const bytes = bytesPerRecord(location.bytes, location.k);
       const { storageClass = 0 } = location;
       if (codes !== undefined) codes.add(location, bad).bytes += location.bytes;
       for (const { disk } of location.shards) {
@@ -341,8 +341,8 @@ export async function tallyBorrowed(
   codes: CodeTally,
 ): Promise<void> {
   for await (const rows of pages(index, borrowedRange('used', SURVEY_ROWS), clock)) {
-    for (const { hint, storageClass } of rows.flatMap(({ value }) => attempt(() => decodeLoan(value)) ?? [])) {
-      const location = attempt(() => decodeLocation(hint));
+    for (const { hint, storageClass } of rows.flatMap(({ value }) => tryDecode(() => decodeLoan(value)) ?? [])) {
+      const location = tryDecode(() => decodeLocation(hint));
       if (location !== undefined) codes.add({ ...location, storageClass }, [], true);
     }
     step();

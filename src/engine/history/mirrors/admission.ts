@@ -18,7 +18,7 @@ import { SavedState } from '../snapshots/saved-state.js';
 import { keptStates, pathText } from './tree-states.js';
 
 /** How a directory gets into the base state of a transfer. */
-export interface Admission {
+export interface MirrorAdmission {
   /** The snapshot that has the base, unless the mirror is known to be in that state. */
   readonly base?: Snapshot | undefined;
   /** The directory's present files are discarded. Otherwise they must be those of `base`. */
@@ -89,7 +89,7 @@ export async function admit(
   metadataStore: MetadataStore,
   options: ReceiveOptions,
   top: InodeRow | undefined,
-): Promise<Admission> {
+): Promise<MirrorAdmission> {
   const { transfer, force = false, adopt = force } = options;
   const shown = pathText(options.path);
   const mirror = top && metadataStore.mirrors.get(top.ino);
@@ -133,7 +133,7 @@ function admitToMirror(
   holds: NonNullable<MirrorRow['holds']>,
   states: readonly KeptState[],
   base: Snapshot | undefined,
-): Admission {
+): MirrorAdmission {
   const shown = pathText(path);
   const { target } = transfer;
   if (holds.state.id === target.id) refuse('EALREADY', `${shown} already has the snapshot ${describe(target)}`);
@@ -174,7 +174,7 @@ function admitToMirror(
 }
 
 /** @throws OperatingError ESTALE unless a directory is still as a snapshot has it */
-export async function checkUnchanged(
+export async function checkMirrorUnchanged(
   { metadataStore, clock }: ReceiverDependencies,
   shown: string,
   directory: Ino,

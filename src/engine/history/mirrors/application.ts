@@ -13,14 +13,20 @@ import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { hasRules, withRulesOf } from '../../namespace/api/outbox.js';
+import { hasRules, keepOutboxRules } from '../../namespace/api/outbox.js';
 import type { CarriedBucket, NodeId } from '../../namespace/api/tree-changes.js';
 import { BUCKETS_MAX } from '../../namespace/limits.js';
 import { checkBucketName } from '../../objects/bucket-store.js';
 import { withVersioning } from '../../objects/versioning-rules.js';
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
 import { type ApplyPlan, ApplyStep } from './apply-step.js';
-import { asReceiver, changeReceipt, inconsistent, type ReceiverDependencies, receivingAt } from './receipts.js';
+import {
+  asReceiver,
+  changeReceipt,
+  inconsistent,
+  type ReceiverDependencies,
+  requireReceivingMirror,
+} from './receipts.js';
 import { goneName, holdingName } from './mirror-links.js';
 import { Restoring } from './restoring.js';
 import type { SpooledRecord } from './spool.js';
@@ -45,7 +51,7 @@ export class Application {
   /** The records that undo a restore are applied as they are. */
   async #loadRestoring(): Promise<void> {
     const { dependencies, plan } = this;
-    const { restores, records } = receivingAt(dependencies.metadataStore, plan.directory).receipt;
+    const { restores, records } = requireReceivingMirror(dependencies.metadataStore, plan.directory).receipt;
     if (restores !== undefined && plan.origin === undefined) {
       this.#restoring ??= new Restoring(dependencies, plan, await loadPlan(dependencies, records));
     }
@@ -93,7 +99,7 @@ export class Application {
         plan,
         change,
         now,
-        must(receivingAt(metadataStore, plan.directory).receipt.cursor, 'a cursor'),
+        must(requireReceivingMirror(metadataStore, plan.directory).receipt.cursor, 'a cursor'),
       );
       const value = await body(step);
       changeReceipt(change, metadataStore, plan.directory, { cursor: step.cursor });
@@ -118,7 +124,7 @@ export class Application {
       this.#step(async (step) => {
         if (present === undefined) await this.#checkNewBucket(step, directory, name);
         else if (carried.versioning === undefined) await this.#checkNoVersions(step, present);
-        const settings = withRulesOf(metadataStore.buckets.get(directory), carried.settings);
+        const settings = keepOutboxRules(metadataStore.buckets.get(directory), carried.settings);
         // A change of nothing applies the rules for Object Lock.
         buckets.putIn(step.change, withVersioning({ ...carried, name, directory, settings }, {}));
         step.pass(bytes);
@@ -155,7 +161,7 @@ export class Application {
    */
   async #endRemovedBuckets(): Promise<void> {
     const { metadataStore, clock } = this.dependencies;
-    const holding = receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding ?? 0;
+    const holding = requireReceivingMirror(metadataStore, this.plan.directory).receipt.cursor?.holding ?? 0;
     if (holding === 0) return;
     for (const [at, bucket] of [...metadataStore.buckets.values()].entries()) {
       if ((await metadataStore.dirent(holding, goneName(bucket.directory))) !== undefined) {
@@ -220,7 +226,7 @@ export class Application {
     await this.#loadRestoring();
     const restoring = this.#restoring;
     if (restoring !== undefined) await this.#step((step) => restoring.endNode(step));
-    while (receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding !== 0) {
+    while (requireReceivingMirror(metadataStore, this.plan.directory).receipt.cursor?.holding !== 0) {
       const bucket = await this.#step((step) => this.#sweepSome(step));
       if (bucket !== undefined) await this.#endBucket(bucket);
     }

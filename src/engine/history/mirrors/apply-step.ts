@@ -5,14 +5,14 @@
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
 import { type Extent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { type ApplyCursor, bindingKey } from '../../../metadata/index/schema/mirror-rows.js';
 import { xattrRange } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
-import { decodeAcl, isAcl } from '../../namespace/api/acl.js';
+import { decodePosixAcl, isAcl } from '../../namespace/api/acl.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { fileType, isDirectory, isRegular } from '../../namespace/api/modes.js';
@@ -30,7 +30,7 @@ import { withAttributes } from './node-attributes.js';
 import { inconsistent, type ReceiverDependencies } from './receipts.js';
 import { type LocalPlace, MirrorLinks } from './mirror-links.js';
 import { checkLockKept, type KeptLocks } from './mirror-locks.js';
-import { inodeAt } from './saved-tree.js';
+import { findLinkedInode } from './saved-tree.js';
 import { SPOOL_NODE, spoolRow } from './spool.js';
 
 /**
@@ -218,7 +218,7 @@ export class ApplyStep {
     if (name !== '' && named === undefined) {
       plan.note(`This pool has no storage class "${name}", so those files have the class of the directory.`);
     }
-    const inherited = change.classes.areUsed ? classOf(await this.links.row(plan.directory)) : 0;
+    const inherited = change.classes.areUsed ? inodeStorageClass(await this.links.row(plan.directory)) : 0;
     this.links.reserveVersion(version);
     return withAttributes(change, row, attributes, row.ino === plan.directory ? inherited : (named ?? inherited));
   }
@@ -244,7 +244,7 @@ export class ApplyStep {
     const { change } = this;
     const row = await this.links.row(this.#cursor.node || inconsistent('an extended attribute belongs to no file'));
     checkXattr(name);
-    if (value !== undefined && isAcl(name)) decodeAcl(value);
+    if (value !== undefined && isAcl(name)) decodePosixAcl(value);
     this.dependencies.xattrs.changedBy(change, row.ino);
     if (value !== undefined) {
       // The sum also counts the values that are being replaced. The way back to a snapshot must not be refused.
@@ -296,7 +296,7 @@ export class ApplyStep {
     const row =
       inBase === undefined
         ? await change.inode(node === SPOOL_NODE ? plan.data : ((await this.#bound(node, 'now')) ?? 0))
-        : await state?.linkedInode(await inodeAt(state, plan.directory, inBase));
+        : await state?.linkedInode(await findLinkedInode(state, plan.directory, inBase));
     if (
       state === undefined ||
       row === undefined ||

@@ -15,7 +15,7 @@ const FIELDS = 4;
 const BLOCK_ENTRIES = 4096;
 export const HASH_BYTES = 6;
 
-export const hashOf = (chunk: Buffer): number => checksum(chunk).readUIntLE(0, HASH_BYTES);
+export const hashChunk = (chunk: Buffer): number => checksum(chunk).readUIntLE(0, HASH_BYTES);
 
 export class ChunkTable {
   readonly #chains = new Uint32Array(CHAINS);

@@ -4,33 +4,33 @@
  */
 import { type Extent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { savedIn, slices, type Span, without } from '../../namespace/content/saved-ranges.js';
-import type { SavedState, Source } from '../snapshots/saved-state.js';
+import { findSavedSpans, slices, type OffsetSpan, subtractSpans } from '../../namespace/content/saved-ranges.js';
+import type { SavedState, RowSource } from '../snapshots/saved-state.js';
 
 /** A file as it is in one state of the tree. */
-export interface SavedFile {
+export interface SentFile {
   readonly state: SavedState;
   readonly row: InodeRow;
   /** The range of a base that the receiver lacks, and so cannot keep. */
-  readonly missing?: Span | undefined;
+  readonly missing?: OffsetSpan | undefined;
 }
 
 /** A range of a file to send: an extent that must be read, or a range that the receiver keeps from the base. */
-export type Piece = Extent | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number };
+export type ContentPiece = Extent | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number };
 
 /** Pieces in order. The list is complete up to `end`. */
 export interface Pieces {
-  readonly pieces: readonly Piece[];
+  readonly pieces: readonly ContentPiece[];
   readonly end: number;
 }
 
-const keep = ({ start, end }: Span): Piece => ({ kind: 'keep', offset: start, bytes: end - start });
-const spanOf = ({ offset, bytes }: Extent): Span => ({ start: offset, end: offset + bytes });
-const isSameContent = ({ row: a }: SavedFile, { row: b }: SavedFile): boolean =>
+const keep = ({ start, end }: OffsetSpan): ContentPiece => ({ kind: 'keep', offset: start, bytes: end - start });
+const spanOf = ({ offset, bytes }: Extent): OffsetSpan => ({ start: offset, end: offset + bytes });
+const isSameContent = ({ row: a }: SentFile, { row: b }: SentFile): boolean =>
   a.ino === b.ino && a.generation === b.generation;
 
 /** Returns true if a file of two states may have other bytes in them. A program can set the time back after a write. */
-export async function mayDiffer(a: SavedFile, b: SavedFile): Promise<boolean> {
+export async function mayDiffer(a: SentFile, b: SentFile): Promise<boolean> {
   if (a.row.size !== b.row.size || !isSameContent(a, b)) return true;
   return (await a.state.firstSaving(a.row, Math.min(a.state.id, b.state.id))) < Math.max(a.state.id, b.state.id);
 }
@@ -40,9 +40,9 @@ export async function mayDiffer(a: SavedFile, b: SavedFile): Promise<boolean> {
  * range.
  */
 async function unwrittenUpTo(
-  index: Source,
-  { state, row }: SavedFile,
-  base: SavedFile,
+  index: RowSource,
+  { state, row }: SentFile,
+  base: SentFile,
   start: number,
 ): Promise<number> {
   let end = Math.min(
@@ -54,7 +54,7 @@ async function unwrittenUpTo(
   for (let id = Math.min(state.id, base.state.id); start < end; id++) {
     id = await state.firstSaving(row, id);
     if (id >= last) break;
-    end = (await savedIn(index, row, id, { start, end })).spans[0]?.start ?? end;
+    end = (await findSavedSpans(index, row, id, { start, end })).spans[0]?.start ?? end;
   }
   return end;
 }
@@ -66,10 +66,10 @@ function isSame(a: Extent, b: Extent | undefined): boolean {
 }
 
 /** Returns the first pieces from `start` on. The caller holds the lock of the `MetadataStore`. */
-export async function piecesFrom(
-  index: Source,
-  file: SavedFile,
-  base: SavedFile | undefined,
+export async function readContentPieces(
+  index: RowSource,
+  file: SentFile,
+  base: SentFile | undefined,
   start: number,
 ): Promise<Pieces> {
   // Most small files have one extent, which a lookup finds without a scan.
@@ -85,10 +85,10 @@ export async function piecesFrom(
   const end = old.end < compared ? old.end : current.end;
   const kept = slices(
     current.extents,
-    without(old.extents.map(spanOf), base.missing === undefined ? [] : [base.missing]),
+    subtractSpans(old.extents.map(spanOf), base.missing === undefined ? [] : [base.missing]),
   )
     .filter((extent) => isSame(extent, slices(old.extents, [spanOf(extent)])[0]))
     .map(spanOf);
-  const pieces = [...kept.map(keep), ...slices(current.extents, without([{ start, end }], kept))];
+  const pieces = [...kept.map(keep), ...slices(current.extents, subtractSpans([{ start, end }], kept))];
   return { pieces: pieces.sort((a, b) => a.offset - b.offset), end };
 }

@@ -2,9 +2,9 @@
 import { ignoreFailure } from '../../../base/errors.js';
 import { changedInode } from '../../../metadata/index/schema/inode-row.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { changedDirectory } from '../../namespace/tree/directories.js';
-import { asReceiver, putMirror, type ReceiverDependencies, receivingAt } from './receipts.js';
+import { asReceiver, putMirror, type ReceiverDependencies, requireReceivingMirror } from './receipts.js';
 import { dropPlan } from './stored-plan.js';
 
 /** A directory that holds no state becomes an ordinary one again. It is removed if it was made for the transfer. */
@@ -14,7 +14,7 @@ export async function discardReceipt(
   promotes: boolean,
 ): Promise<void> {
   const { metadataStore, activeInodes } = dependencies;
-  const { receipt, ...row } = receivingAt(metadataStore, directory);
+  const { receipt, ...row } = requireReceivingMirror(metadataStore, directory);
   // The snapshot would keep the space of a copy that is deleted again.
   const snapshot =
     promotes && receipt.restores === 'copy'
@@ -46,7 +46,7 @@ function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverDepende
     if (row?.size !== 0 || row.links === 0 || metadataStore.buckets.has(directory) || change.quotas.isSet(directory)) {
       return;
     }
-    const name = await nameOf(change, row);
+    const name = await findEntryName(change, row);
     const above = await change.inode(row.parent);
     const entry = name === undefined ? undefined : await change.dirent(row.parent, name);
     if (name === undefined || above === undefined || entry === undefined) return;

@@ -13,7 +13,7 @@ import { FRAME_BYTES } from '../../../base/limits.js';
 import { type Extent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import type { ContentId } from '../../namespace/content/content.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import type { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
@@ -32,7 +32,7 @@ export interface ExtentRead {
 }
 
 /** Whether a failure concerns only the data that was read, and not the whole pool. */
-export const isUnreadable = ({ code }: OperatingError): boolean => code === 'EIO' || code === 'EBADMSG';
+export const isDataError = ({ code }: OperatingError): boolean => code === 'EIO' || code === 'EBADMSG';
 
 interface BlobRange {
   readonly read: ExtentRead;
@@ -116,7 +116,7 @@ export async function readExtents(
   dependencies: ReadDependencies,
   state: SavedState,
   file: ContentId,
-  { start, end }: Span,
+  { start, end }: OffsetSpan,
 ): Promise<Buffer> {
   const reads = new ExtentReads(dependencies);
   const pieces: ExtentRead[] = [];

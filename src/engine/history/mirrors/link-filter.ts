@@ -2,24 +2,24 @@
 import { LRUCache } from 'lru-cache';
 import { refuse } from '../../../base/errors.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { CACHE_SIGNATURE, CACHE_TAG, type Exclusions, PathMatcher } from '../../namespace/api/exclusions.js';
+import { CACHE_SIGNATURE, CACHE_TAG, type BackupExclusions, PathMatcher } from '../../namespace/api/exclusions.js';
 import { isRegular, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import type { Path } from '../../namespace/api/path-store.js';
+import type { PoolPath } from '../../namespace/api/path-store.js';
 import type { NamePlace, VersionPlace } from '../../namespace/api/tree-changes.js';
-import { ESCAPED_KEYS_DIRECTORY, pathOf } from '../../objects/keys.js';
+import { ESCAPED_KEYS_DIRECTORY, keyToPath } from '../../objects/keys.js';
 import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import type { SavedState } from '../snapshots/saved-state.js';
 import type { StatePaths } from '../snapshots/state-paths.js';
 
 export interface FilterOptions {
-  readonly exclusions: Exclusions;
+  readonly exclusions: BackupExclusions;
   /** Whether a file begins with the signature of a cache's tag. */
   readonly hasSignature: (state: SavedState, file: InodeRow) => Promise<boolean>;
 }
 
 interface Directory {
-  readonly path: Path;
+  readonly path: PoolPath;
   readonly isCache: boolean;
 }
 
@@ -48,7 +48,7 @@ export class LinkFilter {
 
   /** An older version goes with the path of its key. */
   async #admitsKey({ bucket, key }: VersionPlace): Promise<boolean> {
-    const names = pathOf(bucket, key);
+    const names = keyToPath(bucket, key);
     if (names === undefined) return true;
     let parent = bucket;
     for (const name of this.options.exclusions.caches ? names : []) {
@@ -78,7 +78,7 @@ export class LinkFilter {
     return directory;
   }
 
-  async #pathOf(ino: Ino): Promise<Path> {
+  async #pathOf(ino: Ino): Promise<PoolPath> {
     if (ino === this.top) return this.options.exclusions.top;
     const entry = await this.paths.directory(ino);
     if (entry === undefined) refuse('EIO', `directory ${ino} has no name`, 'Run "ostraka check" on the pool.');

@@ -6,7 +6,7 @@ import type { Time } from '../../../base/async/clock.js';
 import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import {
   changedInode,
-  draftOf,
+  draftInode,
   INODE_HAD_NAMES,
   INODE_HIDDEN,
   type InodeRow,
@@ -17,11 +17,11 @@ import type { NamePlace, VersionPlace } from '../../namespace/api/tree-changes.j
 import { allocateInode } from '../../namespace/inodes/inode-writer.js';
 import { DIRECTORY_DEPTH_MAX, LINKS_MAX } from '../../namespace/limits.js';
 import { deleteVersion, olderVersion, putVersion } from '../../objects/history.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
 import { moveToQuota } from '../../namespace/tree/quota-moves.js';
-import { inconsistent, type ReceiverDependencies, receivingAt } from './receipts.js';
+import { inconsistent, type ReceiverDependencies, requireReceivingMirror } from './receipts.js';
 
 /**
  * A sender may raise the counter to half of the ids that a stream can carry. The pool's own backups can then still be
@@ -114,7 +114,10 @@ export class MirrorLinks {
   reserveVersion(id: number): void {
     const { change } = this;
     if (id < change.counters.nextIno) return;
-    if (id > RAISED_COUNTER_MAX && !receivingAt(this.dependencies.metadataStore, this.top).receipt.promotes) {
+    if (
+      id > RAISED_COUNTER_MAX &&
+      !requireReceivingMirror(this.dependencies.metadataStore, this.top).receipt.promotes
+    ) {
       refuse('ERANGE', `the stream has the version id ${id}, which would use up the ids of this pool`);
     }
     change.counters = { ...change.counters, nextIno: id + 1 };
@@ -127,8 +130,8 @@ export class MirrorLinks {
       inconsistent('a file has too many links');
     }
     const cookie = above.nextCookie;
-    const linked = draftOf(row);
-    const grown = draftOf(above);
+    const linked = draftInode(row);
+    const grown = draftInode(above);
     if (!isDir) {
       if (linked.links > 0) linked.flags |= INODE_HAD_NAMES;
       linked.links++;
@@ -183,7 +186,7 @@ export class MirrorLinks {
 
   /** Takes an inode out of the holding directory if it is there, and returns its row for `add`. */
   async release(row: InodeRow): Promise<InodeRow> {
-    const name = row.parent === this.holding && this.holding !== 0 ? await nameOf(this.change, row) : undefined;
+    const name = row.parent === this.holding && this.holding !== 0 ? await findEntryName(this.change, row) : undefined;
     if (name !== undefined) return this.remove(row, { kind: 'name', parent: this.holding, name });
     return isDirectory(row.mode) ? inconsistent('it gives a directory a second name') : row;
   }
@@ -191,7 +194,7 @@ export class MirrorLinks {
   /** Makes the row of a file point to one of its names, unless it does. */
   async remind(row: InodeRow, place: LocalPlace): Promise<void> {
     const { change } = this;
-    if (place.kind !== 'name' || (await nameOf(change, row)) !== undefined) return;
+    if (place.kind !== 'name' || (await findEntryName(change, row)) !== undefined) return;
     change.putInode(
       changedInode(row, { parent: place.parent, cookie: (await change.dirent(place.parent, place.name))?.cookie }),
     );

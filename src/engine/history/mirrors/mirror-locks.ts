@@ -6,7 +6,7 @@ import {
   INODE_SOFT_RETENTION,
   type InodeRow,
 } from '../../../metadata/index/schema/inode-row.js';
-import { LockError, protectionOf, type TrustedMs } from '../../namespace/api/locks.js';
+import { LockError, explainProtection, type TrustedMs } from '../../namespace/api/locks.js';
 
 /**
  * - `compliance`: a sender may have lifted any lock, except a retention in compliance mode.
@@ -41,7 +41,7 @@ export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | u
       'Compare the clocks of both machines, or receive into another directory.',
     );
   }
-  const protection = kept !== 'compliance' ? protectionOf(row, nowMs) : undefined;
+  const protection = kept !== 'compliance' ? explainProtection(row, nowMs) : undefined;
   const keepsLock =
     next !== undefined && (row.flags & ~next.flags & INODE_LOCK_FLAGS) === 0 && next.lockedUntilMs >= row.lockedUntilMs;
   if (protection !== undefined && !keepsLock) {

@@ -6,18 +6,22 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { NamePlace, VersionPlace } from '../../namespace/api/tree-changes.js';
 import type { UnreadableData } from '../../namespace/read/unreadable-data.js';
 import type { CoreDependencies } from '../../namespace/inodes/core-dependencies.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
-import { inodeAt, type SavedTree } from './saved-tree.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
+import { findLinkedInode, type SavedTree } from './saved-tree.js';
 
-export async function missingAt(tree: SavedTree, place: NamePlace | VersionPlace, range: Span): Promise<MissingFile> {
+export async function describeMissingRange(
+  tree: SavedTree,
+  place: NamePlace | VersionPlace,
+  range: OffsetSpan,
+): Promise<MissingFile> {
   return { ...(await tree.pathOf(place)), range };
 }
 
 /** Returns the missing range of each listed file that the tree has. */
-export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): Promise<Map<Ino, Span>> {
-  const ranges = new Map<Ino, Span>();
+export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): Promise<Map<Ino, OffsetSpan>> {
+  const ranges = new Map<Ino, OffsetSpan>();
   for (const { path, version, range } of files) {
-    const ino = await inodeAt(tree.state, tree.top, { path, version });
+    const ino = await findLinkedInode(tree.state, tree.top, { path, version });
     if (ino !== 0 && range !== undefined) ranges.set(ino, range);
     await tree.pause();
   }
@@ -28,7 +32,7 @@ export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): P
  * Lists each name of the files whose data was given up, or is known to be lost. It reads only blobs that are known to
  * be damaged.
  */
-export async function knownMissingIn(
+export async function listKnownMissing(
   { metadataStore, unreadable }: Pick<CoreDependencies, 'metadataStore'> & { readonly unreadable: UnreadableData },
   tree: SavedTree,
 ): Promise<MissingFiles> {
@@ -44,7 +48,9 @@ export async function knownMissingIn(
       const { extents, end } = await metadataStore.exclusively(() => tree.state.extents(row, { start, end: row.size }));
       for (const extent of extents) {
         if (extent.kind !== 'blob' || !(await isLost(extent))) continue;
-        missing.add(await missingAt(tree, place, { start: extent.offset, end: extent.offset + extent.bytes }));
+        missing.add(
+          await describeMissingRange(tree, place, { start: extent.offset, end: extent.offset + extent.bytes }),
+        );
       }
       start = end;
       await tree.pause();

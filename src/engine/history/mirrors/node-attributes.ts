@@ -2,9 +2,9 @@
 import { Buffer } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { classOf, withClass } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass, withClass } from '../../../metadata/index/schema/class-rows.js';
 import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
-import { draftOf, INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import { draftInode, INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { parseXattrKey, symlinkKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import type { TablesWith } from '../../../metadata/index/schema/traits.js';
@@ -12,7 +12,7 @@ import { CARRIED_FLAGS } from '../../namespace/api/change-codec.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from '../../namespace/api/modes.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
 import type { NodeAttributes } from '../../namespace/api/tree-changes.js';
-import { summaryOf } from '../../objects/key-lookup.js';
+import { summariseObject } from '../../objects/key-lookup.js';
 import type { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
@@ -20,7 +20,7 @@ const NOTHING = Buffer.alloc(0);
 
 type AttributeRows = Record<TablesWith<'sent', 'attribute'> | TablesWith<'moved', 'attribute'>, Buffer | undefined>;
 
-export async function attributesOf(
+export async function readNodeAttributes(
   state: SavedState,
   row: InodeRow,
   classes: Pick<ClassNames, 'nameOf'>,
@@ -45,8 +45,8 @@ export async function attributesOf(
     lockedUntilMs,
     version,
     // The ETag of a file that the mount wrote follows from its inode number, which the copy does not keep.
-    etag: row.etag === '' && isRegular(mode) ? summaryOf('', row).etag : row.etag,
-    storageClass: classOf(row) === 0 ? '' : classes.nameOf(classOf(row)),
+    etag: row.etag === '' && isRegular(mode) ? summariseObject('', row).etag : row.etag,
+    storageClass: inodeStorageClass(row) === 0 ? '' : classes.nameOf(inodeStorageClass(row)),
     target: symlink === undefined ? NOTHING : Buffer.from(decodeBytes(symlink, 'symlink')),
     object: object === undefined ? NOTHING : Buffer.from(object),
     parts: objectParts === undefined ? NOTHING : Buffer.from(objectParts),
@@ -56,7 +56,7 @@ export async function attributesOf(
 export const haveSameAttributes = (a: NodeAttributes, b: NodeAttributes): boolean => isDeepStrictEqual(a, b);
 
 /** Yields the extended attributes of an inode in the order of their names. */
-export async function* xattrsOf(
+export async function* scanXattrs(
   state: SavedState,
   row: InodeRow,
 ): AsyncGenerator<{ name: string; value: Buffer }, undefined> {
@@ -88,7 +88,7 @@ export async function withAttributes(
     else if (value.length === 0 && present.length > 0) change.delete(keyOf(row.ino));
   }
   const flags = (row.flags & ~CARRIED_FLAGS) | attributes.flags;
-  const changed = Object.assign(draftOf(row), {
+  const changed = Object.assign(draftInode(row), {
     mode,
     uid,
     gid,

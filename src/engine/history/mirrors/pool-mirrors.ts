@@ -18,14 +18,14 @@ import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
 import type { UnreadableData } from '../../namespace/read/unreadable-data.js';
-import { knownMissingIn } from './missing-ranges.js';
+import { listKnownMissing } from './missing-ranges.js';
 import { holdLifecycles } from './held-lifecycles.js';
-import { Publication } from './publication.js';
+import { MirrorPublication } from './publication.js';
 import { asReceiver, putMirror, type ReceiverDependencies } from './receipts.js';
-import { Receiver } from './receiver.js';
+import { MirrorReceiver } from './receiver.js';
 import { SavedTree } from './saved-tree.js';
-import { Sender } from './sender.js';
-import { keptStates, pathText, rowAt } from './tree-states.js';
+import { MirrorSender } from './sender.js';
+import { keptStates, pathText, findPathRow } from './tree-states.js';
 
 export type PoolMirrorsOptions = Omit<ReceiverDependencies, 'readSlots' | 'checkRunning' | 'isInUse'> & {
   readonly tasks: Supervisor;
@@ -74,25 +74,25 @@ export class PoolMirrors implements api.MirrorStore {
   async outgoing(options: api.SendOptions): Promise<api.PoolOutgoing> {
     const { snapshot, since = snapshot } = options;
     await this.#dependencies.snapshots.afterPurge([snapshot.id, since.id]);
-    return Sender.open(this.#dependencies, options);
+    return MirrorSender.open(this.#dependencies, options);
   }
 
   async knownMissing(path: readonly string[], snapshot = { id: Infinity, full: true }): Promise<MissingFiles> {
     const { metadataStore, clock } = this.#dependencies;
-    const top = (await rowAt(metadataStore, path)) ?? refuse('ENOENT', `${pathText(path)} does not exist`);
-    return knownMissingIn(this.#dependencies, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
+    const top = (await findPathRow(metadataStore, path)) ?? refuse('ENOENT', `${pathText(path)} does not exist`);
+    return listKnownMissing(this.#dependencies, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
   }
 
-  async incoming(options: api.ReceiveOptions): Promise<api.Incoming<api.Received>> {
+  async incoming(options: api.ReceiveOptions): Promise<api.IncomingTransfer<api.Received>> {
     const { metadataStore } = this.#dependencies;
-    const user = this.#use((await rowAt(metadataStore, options.path))?.ino ?? 0, options.path);
+    const user = this.#use((await findPathRow(metadataStore, options.path))?.ino ?? 0, options.path);
     const host = {
-      publish: (publication: Publication, begin: () => Promise<void>) => this.#publish(publication, begin),
+      publish: (publication: MirrorPublication, begin: () => Promise<void>) => this.#publish(publication, begin),
       release: () => void this.#users.delete(user),
     };
     try {
       await this.#finishAt(user.directory);
-      const receiver = await Receiver.open(
+      const receiver = await MirrorReceiver.open(
         this.#dependencies,
         options,
         await metadataStore.inode(user.directory),
@@ -126,7 +126,7 @@ export class PoolMirrors implements api.MirrorStore {
     return user;
   }
 
-  #publish(publication: Publication, begin: () => Promise<void>): Promise<void> {
+  #publish(publication: MirrorPublication, begin: () => Promise<void>): Promise<void> {
     const published = this.#publishing.enqueue(async () => {
       await this.#finishOthers();
       this.#dependencies.checkRunning();
@@ -141,7 +141,7 @@ export class PoolMirrors implements api.MirrorStore {
     return published;
   }
 
-  async #run(publication: Publication): Promise<void> {
+  async #run(publication: MirrorPublication): Promise<void> {
     try {
       await publication.run();
       this.#applying.retry();
@@ -159,7 +159,7 @@ export class PoolMirrors implements api.MirrorStore {
     const { metadataStore, checkRunning } = this.#dependencies;
     for (const { directory } of metadataStore.mirrors.all().filter(isUnfinished)) {
       checkRunning();
-      await this.#run(new Publication(this.#dependencies, directory));
+      await this.#run(new MirrorPublication(this.#dependencies, directory));
     }
   }
 
@@ -208,20 +208,21 @@ export class PoolMirrors implements api.MirrorStore {
 
   async at(path: readonly string[]): Promise<api.Mirror | undefined> {
     const { metadataStore } = this.#dependencies;
-    const row = metadataStore.mirrors.stored((await rowAt(metadataStore, path))?.ino ?? 0);
+    const row = metadataStore.mirrors.stored((await findPathRow(metadataStore, path))?.ino ?? 0);
     return row && this.#described(row);
   }
 
   async states(pool: Uuid, path: readonly string[]): Promise<api.KeptState[]> {
     const { metadataStore } = this.#dependencies;
-    const row = await rowAt(metadataStore, path);
+    const row = await findPathRow(metadataStore, path);
     return row === undefined || !isDirectory(row.mode) ? [] : keptStates(metadataStore, pool, row.ino);
   }
 
   /** Runs a command on a mirror that no receiver uses. Returns false if the path is no mirror. */
   async #command(path: readonly string[], run: (directory: Ino) => Promise<boolean>): Promise<boolean> {
     const { metadataStore, changes } = this.#dependencies;
-    const directory = (await rowAt(metadataStore, path))?.ino ?? refuse('ENOENT', `${pathText(path)} does not exist`);
+    const directory =
+      (await findPathRow(metadataStore, path))?.ino ?? refuse('ENOENT', `${pathText(path)} does not exist`);
     if (metadataStore.mirrors.stored(directory) === undefined) return false;
     const user = this.#use(directory, path);
     try {
@@ -260,7 +261,7 @@ export class PoolMirrors implements api.MirrorStore {
     return this.#command(path, (directory) =>
       this.#publishing.enqueue(async () => {
         const phase = dependencies.metadataStore.mirrors.stored(directory)?.receipt?.phase;
-        const publication = new Publication(dependencies, directory);
+        const publication = new MirrorPublication(dependencies, directory);
         if (phase === 'applying') {
           await publication.reject(new OperatingError('ECANCELED', 'the operator has discarded the transfer'));
         }

@@ -27,11 +27,11 @@ import { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Application } from './application.js';
 import { discardReceipt } from './discarding.js';
-import { asReceiver, changeReceipt, putMirror, type ReceiverDependencies, receivingAt } from './receipts.js';
+import { asReceiver, changeReceipt, putMirror, type ReceiverDependencies, requireReceivingMirror } from './receipts.js';
 import type { KeptLocks } from './mirror-locks.js';
 import { checkRetainedFiles } from './retained-files.js';
 import { SavedTree } from './saved-tree.js';
-import { readRecords, sharedNodes, type SpooledRecord, spoolRow } from './spool.js';
+import { readSpoolRecords, sharedNodes, type SpooledRecord, spoolRow } from './spool.js';
 import { TreeDiff } from './tree-diff.js';
 
 /** The transient errors, after which the work is tried again. Any other makes the receiver undo the changes. */
@@ -44,7 +44,7 @@ export function newCursor(stage: ApplyCursor['stage']): ApplyCursor {
   return { stage, record: 0, within: 0, data: 0, node: 0, base: 0, offset: 0, xattrBytes: 0, holding: 0 };
 }
 
-export class Publication {
+export class MirrorPublication {
   readonly notes = new Set<string>();
   onProgress: ((fraction: number) => void) | undefined;
   /** The snapshot of the new state, once readers see that. */
@@ -58,7 +58,7 @@ export class Publication {
   ) {}
 
   get #row(): MirrorRow & { readonly receipt: Receipt } {
-    return receivingAt(this.dependencies.metadataStore, this.directory);
+    return requireReceivingMirror(this.dependencies.metadataStore, this.directory);
   }
 
   /** Works until the receipt is gone. It can be called again after a failure. */
@@ -124,7 +124,7 @@ export class Publication {
       const at = must(this.#row.receipt.cursor, 'a cursor').record;
       if (at >= file.size) break;
       this.onProgress?.(at / file.size);
-      await application.apply(await readRecords(dependencies, file, at));
+      await application.apply(await readSpoolRecords(dependencies, file, at));
     }
     await application.sweep();
     await checkRetainedFiles(dependencies, directory, this.#snapshot(before), this.#row.adopted ? 'all' : 'compliance');

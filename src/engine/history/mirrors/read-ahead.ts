@@ -17,10 +17,10 @@ import {
   type StructureChange,
   type VersionPlace,
 } from '../../namespace/api/tree-changes.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../limits.js';
-import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';
-import { type ExtentRead, ExtentReads, isUnreadable, readExtents, type ReadDependencies } from './extent-reads.js';
+import { type ContentPiece, readContentPieces, type SentFile } from './content-pieces.js';
+import { type ExtentRead, ExtentReads, isDataError, readExtents, type ReadDependencies } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import type { SharedExtents } from './shared-extents.js';
 import type { ChangeSink } from './tree-diff.js';
@@ -32,7 +32,7 @@ const BATCH_ITEMS = 512;
 const READ_BYTES = 2 * MiB;
 
 type Link = NamePlace | VersionPlace;
-type Shared = ShareChange & { readonly own: { readonly blob: BlobId; readonly file: SavedFile; readonly place: Link } };
+type Shared = ShareChange & { readonly own: { readonly blob: BlobId; readonly file: SentFile; readonly place: Link } };
 type Item =
   | Exclude<Change, { kind: 'lost' | 'share' }>
   | Shared
@@ -54,7 +54,7 @@ function weightOf(change: StructureChange): number {
   return change.kind === 'bucket' ? BATCH_BYTES : 0;
 }
 
-export class ReadAhead implements ChangeSink {
+export class ChangeReadAhead implements ChangeSink {
   readonly #ready: Batch[] = [];
   /** V8 would let about 60 MiB of these pile up. There are never more than were in use at once. */
   readonly #spare: Buffer[] = [];
@@ -72,7 +72,7 @@ export class ReadAhead implements ChangeSink {
     private readonly dependencies: ReadDependencies,
     private readonly resumption: Resumption,
     private readonly mayReuse: boolean,
-    private readonly onLost: (place: Link, range: Span) => Promise<void>,
+    private readonly onLost: (place: Link, range: OffsetSpan) => Promise<void>,
     private readonly sharing: SharedExtents | undefined,
   ) {
     this.#open = this.#newBatch();
@@ -108,13 +108,13 @@ export class ReadAhead implements ChangeSink {
     return this.#room();
   }
 
-  async content(file: SavedFile, base: SavedFile | undefined, place: Link): Promise<void> {
+  async content(file: SentFile, base: SentFile | undefined, place: Link): Promise<void> {
     const { metadataStore } = this.dependencies;
     await this.sharing?.begin(file, base, this.resumption.contentOffset);
     let at = this.resumption.contentOffset;
     while (at < file.row.size) {
       at = await metadataStore.exclusively(async () => {
-        const { pieces, end } = await piecesFrom(metadataStore.index, file, base, at);
+        const { pieces, end } = await readContentPieces(metadataStore.index, file, base, at);
         for (const piece of pieces) {
           if (piece.offset > at && this.#open.bytes >= BATCH_BYTES) return piece.offset;
           if (piece.kind === 'blob' && piece.blob !== GIVEN_UP && piece.bytes > READ_BYTES) {
@@ -129,7 +129,7 @@ export class ReadAhead implements ChangeSink {
     }
   }
 
-  async #addPiece(piece: Piece, file: SavedFile, place: Link): Promise<void> {
+  async #addPiece(piece: ContentPiece, file: SentFile, place: Link): Promise<void> {
     const open = this.#open;
     const { offset, bytes } = piece;
     const last = open.items.at(-1);
@@ -224,7 +224,7 @@ export class ReadAhead implements ChangeSink {
       }
       const result = must(item.read.result, 'the reads of a batch have ended');
       if (result instanceof OperatingError) {
-        if (!isUnreadable(result)) throw result;
+        if (!isDataError(result)) throw result;
         const { offset, bytes: length } = item.read.extent;
         if (item.read.extent.kind === 'blob') this.#damaged.add(item.read.extent.blob);
         await this.onLost(item.place, { start: offset, end: offset + length });

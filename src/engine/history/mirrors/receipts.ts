@@ -7,7 +7,7 @@ import { encodeMirror, type Receipt, mirrorKey, type MirrorRow } from '../../../
 import type { Storage } from '../../../data/storage/api/storage.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { BlobWriter } from '../../namespace/content/blob-writer.js';
-import type { Space } from '../../namespace/content/space.js';
+import type { PoolSpace } from '../../namespace/content/space.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import type { OwnerQuotaKeeper } from '../../namespace/tree/owner-quota-keeper.js';
 import type { BucketStore } from '../../objects/bucket-store.js';
@@ -35,7 +35,7 @@ export interface ReceiverDependencies extends ReadDependencies {
   readonly packer: Packer;
   readonly quotas: Pick<QuotaKeeper, 'set'>;
   readonly ownerQuotas: Pick<OwnerQuotaKeeper, 'recountUsersAfter'>;
-  readonly space: Space;
+  readonly space: PoolSpace;
   readonly writer: BlobWriter;
   readonly writeBack: Pick<WriteBack, 'room'>;
   /** Buffers of the size of a blob. */
@@ -70,7 +70,10 @@ export function putMirror(
 }
 
 /** Returns the committed row of a mirror that has a receipt. */
-export function receivingAt({ mirrors }: MetadataStore, directory: Ino): MirrorRow & { readonly receipt: Receipt } {
+export function requireReceivingMirror(
+  { mirrors }: MetadataStore,
+  directory: Ino,
+): MirrorRow & { readonly receipt: Receipt } {
   const row = must(mirrors.stored(directory), 'a mirror stays while it receives');
   return { ...row, receipt: must(row.receipt, 'a receipt stays while it is used') };
 }
@@ -82,6 +85,6 @@ export function changeReceipt(
   directory: Ino,
   changes: Partial<Receipt>,
 ): void {
-  const row = receivingAt(metadataStore, directory);
+  const row = requireReceivingMirror(metadataStore, directory);
   putMirror(change, metadataStore, directory, { ...row, receipt: { ...row.receipt, ...changes } });
 }

@@ -15,21 +15,21 @@ import {
 import type { Receipt } from '../../../metadata/index/schema/mirror-rows.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import type { Incoming, Received, ReceiveOptions } from '../../namespace/api/mirrors.js';
+import type { IncomingTransfer, Received, ReceiveOptions } from '../../namespace/api/mirrors.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
-import { type Change, isSamePosition, type Position, START } from '../../namespace/api/tree-changes.js';
+import { type Change, isSamePosition, type ChangePosition, START } from '../../namespace/api/tree-changes.js';
 import { MIRRORS_MAX, SNAPSHOTS_FOR_OWN_USE } from '../limits.js';
 import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { checkName } from '../../namespace/tree/directories.js';
+import { checkFileName } from '../../namespace/tree/directories.js';
 import { makeDirectory } from '../../namespace/tree/entries.js';
-import { type Admission, admit, checkPlace, checkUnchanged } from './admission.js';
+import { type MirrorAdmission, admit, checkPlace, checkMirrorUnchanged } from './admission.js';
 import { discardReceipt } from './discarding.js';
-import { newCursor, Publication } from './publication.js';
-import { asReceiver, changeReceipt, putMirror, type ReceiverDependencies, receivingAt } from './receipts.js';
-import { newSpoolFile, readRecords, spoolRow, SpoolWriter } from './spool.js';
+import { newCursor, MirrorPublication } from './publication.js';
+import { asReceiver, changeReceipt, putMirror, type ReceiverDependencies, requireReceivingMirror } from './receipts.js';
+import { newSpoolFile, readSpoolRecords, spoolRow, SpoolWriter } from './spool.js';
 import { storePlan } from './stored-plan.js';
-import { pathText, rowAt } from './tree-states.js';
+import { pathText, findPathRow } from './tree-states.js';
 
 /** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
 const ROW_BYTES_PER_RECORD_BYTE = 8;
@@ -37,7 +37,7 @@ const ROW_BYTES_PER_RECORD_BYTE = 8;
 /** What a receiver needs from the service that has opened it. */
 export interface ReceiverHost {
   /** Runs `begin` once no other mirror changes, and then the publication. */
-  publish(publication: Publication, begin: () => Promise<void>): Promise<void>;
+  publish(publication: MirrorPublication, begin: () => Promise<void>): Promise<void>;
   /** Is called when the receiver is closed. */
   release(): void;
 }
@@ -83,7 +83,7 @@ async function directoryFor(
   }
   await checkPlace(dependencies.metadataStore, pathText(path), top, depth === path.length);
   for (const name of path.slice(depth)) {
-    checkName(name);
+    checkFileName(name);
     top = await makeDirectory(change, { parent: top.ino, name }, top, dependencies.clock.now());
   }
   return { top, isMade: depth < path.length };
@@ -130,7 +130,7 @@ async function reopenReceipt(
   const promotes = options.promote === true;
   if (promotes || metadataStore.mirrors.interrupted.has(directory)) {
     await changes.run(async (change) => {
-      const top = await rowAt(metadataStore, options.path);
+      const top = await findPathRow(metadataStore, options.path);
       const shown = pathText(options.path);
       const row = metadataStore.mirrors.stored(directory);
       if (top?.ino !== directory || row?.receipt === undefined) refuse('EBUSY', `${shown} has just changed`);
@@ -218,8 +218,8 @@ async function openReceipt(
   return directory;
 }
 
-export class Receiver implements Incoming<Received> {
-  readonly position: Position;
+export class MirrorReceiver implements IncomingTransfer<Received> {
+  readonly position: ChangePosition;
   readonly takesShares = true;
   readonly #spool: SpoolWriter;
   /** The inodes that the changes so far add, less those that they remove. */
@@ -243,7 +243,7 @@ export class Receiver implements Incoming<Received> {
     options: ReceiveOptions,
     found: InodeRow | undefined,
     host: ReceiverHost,
-  ): Promise<Receiver> {
+  ): Promise<MirrorReceiver> {
     const { metadataStore } = dependencies;
     const shown = pathText(options.path);
     checkSnapshotRoom(dependencies);
@@ -255,9 +255,9 @@ export class Receiver implements Incoming<Received> {
     }
     // The check is repeated at the end, but a refusal should not wait for the whole stream.
     if (found !== undefined && base !== undefined && !discards) {
-      await checkUnchanged(dependencies, shown, found.ino, base);
+      await checkMirrorUnchanged(dependencies, shown, found.ino, base);
     }
-    const receiver = new Receiver(dependencies, options, await openReceipt(dependencies, options, found), host);
+    const receiver = new MirrorReceiver(dependencies, options, await openReceipt(dependencies, options, found), host);
     await receiver.#countSpooled().catch(async (error: unknown) => {
       await receiver.close();
       throw error;
@@ -268,12 +268,12 @@ export class Receiver implements Incoming<Received> {
   /** A resumed transfer counts the inodes of its earlier attempts too, if a quota limits them. */
   async #countSpooled(): Promise<void> {
     const { metadataStore, clock, checkRunning } = this.dependencies;
-    const file = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.records);
+    const file = await spoolRow(metadataStore, requireReceivingMirror(metadataStore, this.directory).receipt.records);
     if (metadataStore.quotas.room(file.quota).inodes === Infinity) return;
     let at = 0;
     while (at < file.size) {
       checkRunning();
-      for (const { record, bytes } of await readRecords(this.dependencies, file, at)) {
+      for (const { record, bytes } of await readSpoolRecords(this.dependencies, file, at)) {
         this.#inodes += addedInodes(record);
         at += bytes;
       }
@@ -283,7 +283,7 @@ export class Receiver implements Incoming<Received> {
 
   async #checkInodes(): Promise<void> {
     const { metadataStore } = this.dependencies;
-    const { quota } = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.data);
+    const { quota } = await spoolRow(metadataStore, requireReceivingMirror(metadataStore, this.directory).receipt.data);
     const refusal = metadataStore.quotas.refusal(quota, 0, this.#inodes);
     if (refusal !== undefined) throw refusal;
   }
@@ -325,12 +325,12 @@ export class Receiver implements Incoming<Received> {
     if (plan !== undefined) {
       await storePlan(
         this.dependencies,
-        receivingAt(this.dependencies.metadataStore, this.directory).receipt.records,
+        requireReceivingMirror(this.dependencies.metadataStore, this.directory).receipt.records,
         plan,
       );
     }
     this.#restores = plan && (plan.isCopy ? 'copy' : 'all');
-    const publication = Object.assign(new Publication(this.dependencies, this.directory), { onProgress });
+    const publication = Object.assign(new MirrorPublication(this.dependencies, this.directory), { onProgress });
     await this.host.publish(publication, () => this.#begin());
     if (publication.refusal !== undefined) throw publication.refusal;
     return {
@@ -343,13 +343,15 @@ export class Receiver implements Incoming<Received> {
   async #begin(): Promise<void> {
     const { dependencies, options, directory } = this;
     const { metadataStore, snapshots, writeBack } = dependencies;
-    const { holds, adopted, receipt } = receivingAt(metadataStore, directory);
+    const { holds, adopted, receipt } = requireReceivingMirror(metadataStore, directory);
     checkSnapshotRoom(dependencies);
     await writeBack.room(ROW_BYTES_PER_RECORD_BYTE * (await spoolRow(metadataStore, receipt.records)).size);
     if (!metadataStore.features.has('s3')) await this.#gain('s3');
     const admission = await admit(metadataStore, options, await metadataStore.inode(directory));
     const { base, discards } = admission;
-    if (base !== undefined && !discards) await checkUnchanged(dependencies, pathText(options.path), directory, base);
+    if (base !== undefined && !discards) {
+      await checkMirrorUnchanged(dependencies, pathText(options.path), directory, base);
+    }
     const keptBaseId = discards ? undefined : base?.id;
     const same = adopted ? keptBaseId : holds?.snapshot;
     const last = (): Snapshot | undefined => snapshots.all().find(({ id }) => id === same);
@@ -364,7 +366,12 @@ export class Receiver implements Incoming<Received> {
     }
   }
 
-  #start(change: MetadataTransaction, { base, discards }: Admission, before: Snapshot, keepsBefore: boolean): void {
+  #start(
+    change: MetadataTransaction,
+    { base, discards }: MirrorAdmission,
+    before: Snapshot,
+    keepsBefore: boolean,
+  ): void {
     const { transfer, promote = false } = this.options;
     asReceiver(change);
     changeReceipt(change, this.dependencies.metadataStore, this.directory, {

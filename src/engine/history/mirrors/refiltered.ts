@@ -8,7 +8,7 @@ import { parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js
 import { CACHE_TAG } from '../../namespace/api/exclusions.js';
 import { isRegular, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { nameInKey } from '../snapshots/state-paths.js';
 import { mayDiffer } from './content-pieces.js';
 import type { SavedTree } from './saved-tree.js';
@@ -65,7 +65,7 @@ export class Refiltered {
     const row = old && (await after.state.linkedInode(ino));
     if (old === undefined || row === undefined || !isRegular(row.mode)) return;
     if (!(await mayDiffer({ state: before.state, row: old }, { state: after.state, row }))) return;
-    const onlyName = row.links === 1 ? await nameOf(after.state, row) : undefined;
+    const onlyName = row.links === 1 ? await findEntryName(after.state, row) : undefined;
     if (onlyName !== undefined && onlyName !== CACHE_TAG) return;
     const wasTag = await before.filter?.isTag(old);
     const isTag = await after.filter?.isTag(row);

@@ -16,13 +16,13 @@ import { heldText } from '../../namespace/api/lifecycle.js';
 import { fileType, isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { S3_ACL_XATTR } from '../../namespace/api/object-store.js';
-import { identityOf, type RestorePlan } from '../../namespace/api/restore-plan.js';
+import { inodeIdentity, type RestorePlan } from '../../namespace/api/restore-plan.js';
 import type { CarriedBucket } from '../../namespace/api/tree-changes.js';
 import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { toText } from '../../objects/keys.js';
 import { removeGrants } from '../snapshots/restored-buckets.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
-import { accessText, madePrivate } from '../../namespace/tree/private-paths.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
+import { accessFingerprint, madePrivate } from '../../namespace/tree/private-paths.js';
 import { restoreAccess } from '../../namespace/tree/restored-access.js';
 import type { ApplyPlan, ApplyStep } from './apply-step.js';
 import { holdLifecycles } from './held-lifecycles.js';
@@ -114,7 +114,9 @@ export class Restoring {
     const { path, ino } = await this.#counterpart(step, row);
     const found = ino === 0 ? undefined : await change.inode(ino);
     const present =
-      found && identityOf(found) === identityOf(row) && fileType(found.mode) === fileType(row.mode) ? [found] : [];
+      found && inodeIdentity(found) === inodeIdentity(row) && fileType(found.mode) === fileType(row.mode)
+        ? [found]
+        : [];
     if (present.length > 0) {
       const made = await restoreAccess(
         change,
@@ -137,7 +139,8 @@ export class Restoring {
     const now = this.dependencies.clock.now();
     change.putInode(isDirectory(row.mode) ? row : changedInode({ ...row, btime: now }, { ctime: now }));
     const opensTop =
-      node === directory && (isExposed || (replaced !== undefined && replaced !== (await accessText(change, row))));
+      node === directory &&
+      (isExposed || (replaced !== undefined && replaced !== (await accessFingerprint(change, row))));
     // An original that was moved or replaced may be closed now, wherever it is.
     if (opensTop || (original !== 0 && present.length === 0)) await this.#closeTop(step);
   }
@@ -162,7 +165,7 @@ export class Restoring {
       this.#directories.get(row.parent) ?? (await this.#counterpart(step, await step.links.row(row.parent)));
     this.#directories.set(row.parent, above);
     if (above.ino === 0) return above;
-    const name = (await nameOf(step.change, row)) ?? '';
+    const name = (await findEntryName(step.change, row)) ?? '';
     return { path: `${above.path}/${name}`, ino: (await step.change.dirent(above.ino, name))?.ino ?? 0 };
   }
 

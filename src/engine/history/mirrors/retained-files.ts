@@ -18,12 +18,12 @@ import { findObject } from '../../objects/key-lookup.js';
 import { CONTINUED, ESCAPED_KEYS_DIRECTORY, unescapeKey } from '../../objects/keys.js';
 import { changedKeys } from '../snapshots/changed-keys.js';
 import { PRESENT, SavedState } from '../snapshots/saved-state.js';
-import type { SavedFile } from './content-pieces.js';
+import type { SentFile } from './content-pieces.js';
 import { readExtents } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import type { ReceiverDependencies } from './receipts.js';
 import { checkLockKept, isRetainedStrictly, type KeptLocks } from './mirror-locks.js';
-import { inodeAt, SavedTree } from './saved-tree.js';
+import { findLinkedInode, SavedTree } from './saved-tree.js';
 
 const COMPARED_BYTES = 2 * MiB;
 
@@ -70,7 +70,7 @@ async function successorOf(
   version: number,
 ): Promise<InodeRow | undefined> {
   const { path } = place;
-  const same = await live.linkedInode(await inodeAt(live, top, place));
+  const same = await live.linkedInode(await findLinkedInode(live, top, place));
   if (same?.version === version) return same;
   let bucket = top;
   let depth = 0;
@@ -90,7 +90,7 @@ async function successorOf(
 }
 
 /** Bytes that the old file had lost may have come back. */
-async function isSameFile(dependencies: ReceiverDependencies, old: SavedFile, next: SavedFile): Promise<boolean> {
+async function isSameFile(dependencies: ReceiverDependencies, old: SentFile, next: SentFile): Promise<boolean> {
   const { mode, size, mtime, version } = old.row;
   if (fileType(mode) !== fileType(next.row.mode) || version !== next.row.version) return false;
   if (isDirectory(mode)) return true;
@@ -102,7 +102,7 @@ async function isSameFile(dependencies: ReceiverDependencies, old: SavedFile, ne
     const b = await runAt(dependencies, next, start);
     const isRead = a.kind !== 'lost' && (a.kind === 'data' || b.kind === 'data');
     const span = { start, end: Math.min(a.end, b.end, isRead ? start + COMPARED_BYTES : Infinity) };
-    const bytesOf = async ({ state, row }: SavedFile, { kind }: Run): Promise<Buffer> =>
+    const bytesOf = async ({ state, row }: SentFile, { kind }: Run): Promise<Buffer> =>
       kind === 'data' ? readExtents(dependencies, state, row, span) : Buffer.alloc(span.end - span.start);
     if (a.kind !== 'lost' && b.kind === 'lost') return false;
     if (isRead && !(await bytesOf(old, a)).equals(await bytesOf(next, b))) return false;
@@ -118,7 +118,7 @@ interface Run {
 }
 
 /** Returns what a file has at an offset, and an offset up to which that continues. */
-async function runAt({ metadataStore }: ReceiverDependencies, { state, row }: SavedFile, start: number): Promise<Run> {
+async function runAt({ metadataStore }: ReceiverDependencies, { state, row }: SentFile, start: number): Promise<Run> {
   const { extents, end } = await metadataStore.exclusively(() => state.extents(row, { start, end: row.size }));
   const [first] = extents;
   if (first?.offset !== start) return { kind: 'hole', end: first?.offset ?? end };

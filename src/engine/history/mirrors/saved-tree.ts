@@ -22,13 +22,13 @@ import { withAclId } from '../../namespace/api/access-settings.js';
 import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
-import type { NamePlace, Place, TreePath, VersionPlace } from '../../namespace/api/tree-changes.js';
+import type { NamePlace, NodeLink, TreePath, VersionPlace } from '../../namespace/api/tree-changes.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { olderVersion } from '../../objects/history.js';
-import { SavedState, type Source } from '../snapshots/saved-state.js';
+import { SavedState, type RowSource } from '../snapshots/saved-state.js';
 import { nameInKey, StatePaths } from '../snapshots/state-paths.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { type Included, includedNames } from '../../namespace/api/included-paths.js';
 import { type FilterOptions, LinkFilter } from './link-filter.js';
@@ -37,7 +37,7 @@ import { type FilterOptions, LinkFilter } from './link-filter.js';
 const YIELD_LINKS = 64;
 
 /** A name, an older version or a delete marker. A marker has the inode 0, and a time. */
-export interface Link {
+export interface SavedLink {
   readonly place: NamePlace | VersionPlace;
   readonly ino: Ino;
   readonly type: number;
@@ -45,21 +45,21 @@ export interface Link {
 }
 
 /** Returns the directory of a name, or the bucket of a version. */
-export const directoryOf = (place: NamePlace | VersionPlace): Ino =>
+export const linkDirectory = (place: NamePlace | VersionPlace): Ino =>
   place.kind === 'name' ? place.parent : place.bucket;
 
-function linkOfVersion({ bucket, key, version, order, ino, deleted }: VersionRow): Link {
+function linkOfVersion({ bucket, key, version, order, ino, deleted }: VersionRow): SavedLink {
   return { place: { kind: 'version', bucket, key, version, order }, ino, type: S_IFREG, deleted };
 }
 
 /** Decodes a row of the table of names or of versions. */
-export function linkOfRow(row: Row): Link {
+export function linkOfRow(row: Row): SavedLink {
   if (row.key[0] === TABLES.version) return linkOfVersion(decodeVersion(row));
   return { place: { kind: 'name', ...nameInKey(row.key) }, ...decodeDirent(row.value) };
 }
 
 /** Returns 0 if the tree has no such file. */
-export async function inodeAt(state: SavedState, top: Ino, { path, version }: TreePath): Promise<Ino> {
+export async function findLinkedInode(state: SavedState, top: Ino, { path, version }: TreePath): Promise<Ino> {
   let ino = top;
   for (const name of path) ino &&= (await state.dirent(ino, name))?.ino ?? 0;
   if (version !== undefined) ino &&= (await olderVersion(state, ino, version.key, version.id))?.ino ?? 0;
@@ -82,7 +82,7 @@ export class SavedTree {
   #steps = 0;
 
   private constructor(
-    source: Source,
+    source: RowSource,
     private readonly clock: Pick<Clock, 'yield'>,
     snapshot: Pick<Snapshot, 'id' | 'full' | 'excluded'>,
     readonly top: Ino,
@@ -95,7 +95,7 @@ export class SavedTree {
 
   /** @param snapshot the id Infinity selects the live rows, of a tree that does not change meanwhile */
   static async open(
-    source: Source,
+    source: RowSource,
     clock: Pick<Clock, 'yield'>,
     snapshot: Pick<Snapshot, 'id' | 'full' | 'excluded'>,
     top: Ino,
@@ -124,14 +124,14 @@ export class SavedTree {
   }
 
   /** Whether a link in one of the tree's directories belongs to the tree. */
-  async admits({ place, type }: Pick<Link, 'place' | 'type'>): Promise<boolean> {
-    const names = this.limited.get(directoryOf(place));
+  async admits({ place, type }: Pick<SavedLink, 'place' | 'type'>): Promise<boolean> {
+    const names = this.limited.get(linkDirectory(place));
     if (names !== undefined) return place.kind === 'name' && names.has(place.name);
     return this.filter?.admits(place, type === S_IFDIR) ?? true;
   }
 
   async #holds(place: NamePlace | VersionPlace, { mode }: InodeRow): Promise<boolean> {
-    return (await this.contains(directoryOf(place))) && this.admits({ place, type: fileType(mode) });
+    return (await this.contains(linkDirectory(place))) && this.admits({ place, type: fileType(mode) });
   }
 
   get #isWhole(): boolean {
@@ -152,7 +152,7 @@ export class SavedTree {
   }
 
   /** Visits the entries of a directory in the order of their creation, and then its versions. */
-  eachLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
+  eachLink(directory: Ino, visit: (link: SavedLink) => Promise<void>): Promise<void> {
     if (this.#isWhole) return this.eachStoredLink(directory, visit);
     return this.eachStoredLink(directory, async (link) => {
       if (await this.admits(link)) await visit(link);
@@ -160,7 +160,7 @@ export class SavedTree {
   }
 
   /** Visits each link of a directory, including those that the tree leaves out. */
-  async eachStoredLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
+  async eachStoredLink(directory: Ino, visit: (link: SavedLink) => Promise<void>): Promise<void> {
     for await (const rows of pages(this.state, orderRange(directory, 0, CHANGE_STEP_ROWS))) {
       for (const { value } of rows) {
         const { name, ino, type } = decodeOrder(value);
@@ -179,7 +179,7 @@ export class SavedTree {
   }
 
   /** Whether the snapshot has this very link, even if the tree leaves it out. */
-  async stores(link: Link): Promise<boolean> {
+  async stores(link: SavedLink): Promise<boolean> {
     const { place, ino } = link;
     if (place.kind === 'name') return (await this.state.dirent(place.parent, place.name))?.ino === ino;
     const version = await olderVersion(this.state, place.bucket, place.key, place.version);
@@ -187,7 +187,7 @@ export class SavedTree {
   }
 
   /** Visits every link of the tree. */
-  async walk(visit: (link: Link) => Promise<void> | void, directory = this.top): Promise<void> {
+  async walk(visit: (link: SavedLink) => Promise<void> | void, directory = this.top): Promise<void> {
     await this.eachLink(directory, async (link) => {
       await visit(link);
       if (link.type === S_IFDIR) await this.walk(visit, link.ino);
@@ -206,7 +206,7 @@ export class SavedTree {
       isInside = !isLeftOut && (at === this.top || this.#isInside.get(at));
     }
     for (const ino of climbed.reverse()) {
-      const place: Place | undefined =
+      const place: NodeLink | undefined =
         isInside && this.filter !== undefined ? await this.placeOfDirectory(ino) : undefined;
       if (place?.kind === 'name') isInside = await this.admits({ place, type: S_IFDIR });
       this.#isInside.set(ino, isInside);
@@ -241,7 +241,7 @@ export class SavedTree {
     return place !== undefined && (await this.#holds(place, row)) ? place : undefined;
   }
 
-  async placeOfDirectory(ino: Ino): Promise<Place> {
+  async placeOfDirectory(ino: Ino): Promise<NodeLink> {
     if (ino === this.top) return { kind: 'top' };
     const name = await this.#paths.directory(ino);
     return {
@@ -252,7 +252,7 @@ export class SavedTree {
 
   async pathOf(place: NamePlace | VersionPlace): Promise<TreePath> {
     const path = place.kind === 'name' ? [place.name] : [];
-    let at = await this.placeOfDirectory(directoryOf(place));
+    let at = await this.placeOfDirectory(linkDirectory(place));
     while (at.kind === 'name') {
       path.unshift(at.name);
       at = await this.placeOfDirectory(at.parent);
@@ -262,7 +262,7 @@ export class SavedTree {
 
   async #knownPlace(row: InodeRow): Promise<NamePlace | VersionPlace | undefined> {
     if (hasName(row)) {
-      const name = await nameOf(this.state, row);
+      const name = await findEntryName(this.state, row);
       return name === undefined ? undefined : { kind: 'name', parent: row.parent, name };
     }
     const key = versionLinkKey(row.ino);

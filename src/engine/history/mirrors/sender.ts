@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, isErrno, refuse } from '../../../base/errors.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
-import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
 import { CACHE_SIGNATURE, CACHE_TAG } from '../../namespace/api/exclusions.js';
 import { chosenPaths, includedState } from '../../namespace/api/included-paths.js';
 import {
@@ -17,23 +17,23 @@ import {
   NO_FILES,
 } from '../../namespace/api/missing-files.js';
 import { fileType, isDirectory } from '../../namespace/api/modes.js';
-import { isPresent } from '../../namespace/api/present-files.js';
-import type { PoolOutgoing, ReadRange, SendOptions } from '../../namespace/api/mirrors.js';
-import { type Change, type Position, Resumption } from '../../namespace/api/tree-changes.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import { isPresentState } from '../../namespace/api/present-files.js';
+import type { PoolOutgoing, FileRangeReader, SendOptions } from '../../namespace/api/mirrors.js';
+import { type Change, type ChangePosition, Resumption } from '../../namespace/api/tree-changes.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive, watchSnapshot } from '../snapshots/snapshot-watch.js';
 import { ancestry } from './admission.js';
-import { piecesFrom, type SavedFile } from './content-pieces.js';
-import { isUnreadable, readExtents, type ReadDependencies } from './extent-reads.js';
+import { readContentPieces, type SentFile } from './content-pieces.js';
+import { isDataError, readExtents, type ReadDependencies } from './extent-reads.js';
 import type { FilterOptions } from './link-filter.js';
-import { missingAt, rangesByInode } from './missing-ranges.js';
-import { ReadAhead } from './read-ahead.js';
-import { type Link, SavedTree } from './saved-tree.js';
+import { describeMissingRange, rangesByInode } from './missing-ranges.js';
+import { ChangeReadAhead } from './read-ahead.js';
+import { type SavedLink, SavedTree } from './saved-tree.js';
 import { SharedExtents } from './shared-extents.js';
 import { type ChangeSink, TreeDiff, TreeListing } from './tree-diff.js';
-import { pathText, rowAt, stateOf } from './tree-states.js';
+import { pathText, findPathRow, describeTreeState } from './tree-states.js';
 
 export interface SenderDependencies extends ReadDependencies {
   readonly clock: Pick<Clock, 'yield'>;
@@ -43,53 +43,54 @@ export interface SenderDependencies extends ReadDependencies {
 /** The path of a transfer is for messages, and its schema bounds it. */
 const PATH_CHARS_MAX = 4096;
 
-export class Sender implements PoolOutgoing {
+export class MirrorSender implements PoolOutgoing {
   readonly missing = new MissingList();
 
   /** @param only the one file that is sent, if the path names a file */
   private constructor(
     private readonly dependencies: SenderDependencies,
     private readonly options: SendOptions,
-    readonly transfer: Transfer,
+    readonly transfer: TreeTransfer,
     private readonly top: number,
-    private readonly only: Link | undefined,
+    private readonly only: SavedLink | undefined,
     private readonly changeCount: number,
     private readonly snapshotChecks: readonly (() => void)[],
   ) {}
 
-  static async open(dependencies: SenderDependencies, options: SendOptions): Promise<Sender> {
+  static async open(dependencies: SenderDependencies, options: SendOptions): Promise<MirrorSender> {
     const { metadataStore, clock } = dependencies;
     const { pool, snapshot, since, path, included, exclusions, baseExclusions } = options;
     const { changeCount } = metadataStore;
-    const stored = [snapshot, since ?? snapshot].filter((each) => !isPresent(each));
+    const stored = [snapshot, since ?? snapshot].filter((each) => !isPresentState(each));
     const checks = stored.map((each) => watchSnapshot(metadataStore, each));
     const shown = pathText(path);
     const state = new SavedState(metadataStore.index, snapshot, clock);
-    const row = await rowAt(state, path);
-    const parent = await rowAt(state, path.slice(0, -1));
-    if (!isPresent(snapshot)) checkLive(metadataStore, snapshot);
+    const row = await findPathRow(state, path);
+    const parent = await findPathRow(state, path.slice(0, -1));
+    if (!isPresentState(snapshot)) checkLive(metadataStore, snapshot);
     if (row === undefined || parent === undefined) {
       return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
     }
     const required = options.skipsAbsent === true ? [] : chosenPaths(options);
     for (const wanted of required) {
-      const found = await rowAt(state, wanted);
+      const found = await findPathRow(state, wanted);
       if (found === undefined) refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${pathText(wanted)}`);
     }
     const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
     const only = isDirectory(row.mode) ? undefined : { place, ino: row.ino, type: fileType(row.mode) };
-    if (isPresent(snapshot)) await checkNoMixture(dependencies, only === undefined ? row.ino : parent.ino);
+    if (isPresentState(snapshot)) await checkNoMixture(dependencies, only === undefined ? row.ino : parent.ino);
     if (since !== undefined) {
       if (only !== undefined) {
         refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
       }
       await checkBase(dependencies, options, since, row.ino);
     }
-    const base = since && includedState(await stateOf(metadataStore, pool, since, row.ino), included, baseExclusions);
-    const target = includedState(await stateOf(metadataStore, pool, snapshot, row.ino), included, exclusions);
+    const base =
+      since && includedState(await describeTreeState(metadataStore, pool, since, row.ino), included, baseExclusions);
+    const target = includedState(await describeTreeState(metadataStore, pool, snapshot, row.ino), included, exclusions);
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
     const top = only === undefined ? row.ino : parent.ino;
-    return new Sender(dependencies, options, transfer, top, only, changeCount, checks);
+    return new MirrorSender(dependencies, options, transfer, top, only, changeCount, checks);
   }
 
   #tree(snapshot: SendOptions['snapshot'], hasSignature = this.#hasSignature): Promise<SavedTree> {
@@ -106,25 +107,25 @@ export class Sender implements PoolOutgoing {
       const start = await readExtents(this.dependencies, state, file, { start: 0, end: CACHE_SIGNATURE.length });
       return start.toString('latin1') === CACHE_SIGNATURE;
     } catch (thrown) {
-      if (!isUnreadable(asOperatingError(thrown))) throw thrown;
+      if (!isDataError(asOperatingError(thrown))) throw thrown;
       if (state.id === this.options.since?.id) refuseUnknownTag();
       return false;
     }
   };
 
   async *changes(
-    from?: Position,
+    from?: ChangePosition,
     mayReuse = false,
     mayShare = false,
   ): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
     let tree: SavedTree | undefined;
-    const onLost = async (place: Link['place'], range: Span): Promise<void> => {
+    const onLost = async (place: SavedLink['place'], range: OffsetSpan): Promise<void> => {
       this.#check();
       tree ??= await this.#tree(this.options.snapshot);
-      this.missing.add(await missingAt(tree, place, range));
+      this.missing.add(await describeMissingRange(tree, place, range));
     };
-    const ahead = new ReadAhead(
+    const ahead = new ChangeReadAhead(
       this.dependencies,
       resumption,
       mayReuse,
@@ -140,7 +141,11 @@ export class Sender implements PoolOutgoing {
     resumption.end();
   }
 
-  async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
+  async measure(
+    signal: AbortSignal,
+    from?: ChangePosition,
+    mayShare = false,
+  ): Promise<{ count: number; bytes: number }> {
     const resumption = new Resumption(from);
     const sharing = mayShare ? await this.#sharing(signal) : undefined;
     const total = { count: 0, bytes: 0 };
@@ -192,8 +197,8 @@ export class Sender implements PoolOutgoing {
   }
 
   async #dataBytes(
-    file: SavedFile,
-    base: SavedFile | undefined,
+    file: SentFile,
+    base: SentFile | undefined,
     start: number,
     sharing: SharedExtents | undefined,
   ): Promise<number> {
@@ -202,7 +207,9 @@ export class Sender implements PoolOutgoing {
     const { metadataStore, clock } = this.dependencies;
     let bytes = 0;
     for (let at = start; at < file.row.size;) {
-      const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
+      const { pieces, end } = await metadataStore.exclusively(() =>
+        readContentPieces(metadataStore.index, file, base, at),
+      );
       for (const piece of pieces) {
         const parts =
           piece.kind === 'blob' && sharing !== undefined ? await sharing.divide(file.row.ino, piece) : [piece];
@@ -220,7 +227,7 @@ export class Sender implements PoolOutgoing {
   #check(): void {
     const { snapshot } = this.options;
     for (const check of this.snapshotChecks) check();
-    if (isPresent(snapshot) && this.dependencies.metadataStore.changeCount !== this.changeCount) {
+    if (isPresentState(snapshot) && this.dependencies.metadataStore.changeCount !== this.changeCount) {
       refuse(
         'EAGAIN',
         'the pool has changed while its present files were being sent',
@@ -270,7 +277,7 @@ export class Sender implements PoolOutgoing {
     return undefined;
   }
 
-  readonly read: ReadRange = async (id, start, bytes) => {
+  readonly read: FileRangeReader = async (id, start, bytes) => {
     const { dependencies, options } = this;
     const state = new SavedState(
       dependencies.metadataStore.index,
@@ -281,7 +288,7 @@ export class Sender implements PoolOutgoing {
     const row = await state.linkedInode(id);
     if (row === undefined) return undefined;
     const data = await readExtents(dependencies, state, row, { start, end: start + bytes }).catch((thrown: unknown) => {
-      if (!isUnreadable(asOperatingError(thrown))) throw thrown;
+      if (!isDataError(asOperatingError(thrown))) throw thrown;
       return undefined;
     });
     this.#check();

@@ -9,11 +9,11 @@ import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import { extentKey, referencesKey } from '../../../metadata/index/schema/tables.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { SHARE_PATH_BYTES_MAX, type ShareChange, type TreePath } from '../../namespace/api/tree-changes.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { BASE_SEARCH_BLOBS_MAX, BASE_SEARCH_BYTES_MIN, BASE_SEARCH_ROW_BYTES } from '../limits.js';
-import { type BlobUser, blobUserOf, referencesTo } from '../../namespace/packing/blob-users.js';
+import { type BlobUser, tryDecodeBlobUser, countReferences } from '../../namespace/packing/blob-users.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
-import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';
+import { type ContentPiece, readContentPieces, type SentFile } from './content-pieces.js';
 import type { SavedTree } from './saved-tree.js';
 import { SentRanges } from './sent-ranges.js';
 import type { ChangeSink } from './tree-diff.js';
@@ -26,7 +26,7 @@ type BlobExtent = BlobUser['extent'];
 export interface SharingBase {
   readonly tree: SavedTree;
   /** The files that the receiver does not have whole. */
-  readonly missing: ReadonlyMap<Ino, Span>;
+  readonly missing: ReadonlyMap<Ino, OffsetSpan>;
   /** Lists the changes of the transfer once more. */
   readonly list: (sink: ChangeSink) => Promise<void>;
 }
@@ -57,7 +57,7 @@ export class SharedExtents {
    * Precedes the content of each file.
    * @param start the receiver has the file up to this offset, from an interrupted transfer
    */
-  async begin(file: SavedFile, base: SavedFile | undefined, start: number): Promise<void> {
+  async begin(file: SentFile, base: SentFile | undefined, start: number): Promise<void> {
     if (!this.#isSearched && this.base !== undefined) await this.#search(this.base);
     this.#isSearched = true;
     if (start > 0) await this.#remember(file.row.ino, file, base, { start: 0, end: start });
@@ -98,16 +98,18 @@ export class SharedExtents {
   }
 
   async #eachShared(
-    file: SavedFile,
-    base: SavedFile | undefined,
-    span: Span,
+    file: SentFile,
+    base: SentFile | undefined,
+    span: OffsetSpan,
     visit: (extent: BlobExtent) => unknown,
   ): Promise<void> {
     const { metadataStore } = this;
     const last = Math.min(span.end, file.row.size);
-    const isInside = (piece: Piece): piece is BlobExtent => piece.kind === 'blob' && piece.offset < last;
+    const isInside = (piece: ContentPiece): piece is BlobExtent => piece.kind === 'blob' && piece.offset < last;
     for (let at = span.start; at < last;) {
-      const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
+      const { pieces, end } = await metadataStore.exclusively(() =>
+        readContentPieces(metadataStore.index, file, base, at),
+      );
       for (const piece of pieces.filter(isInside)) {
         if (await this.#isShared(piece.blob)) {
           await visit({ ...piece, bytes: Math.min(piece.bytes, last - piece.offset) });
@@ -118,7 +120,7 @@ export class SharedExtents {
     }
   }
 
-  #remember(node: number, file: SavedFile, base: SavedFile | undefined, span: Span): Promise<void> {
+  #remember(node: number, file: SentFile, base: SentFile | undefined, span: OffsetSpan): Promise<void> {
     return this.#eachShared(file, base, span, (extent) =>
       this.#ranges.divide(extent.blob, extent.blobOffset, node, extent),
     );
@@ -128,7 +130,7 @@ export class SharedExtents {
   async #wanted({ list }: SharingBase): Promise<Map<BlobId, Wanted>> {
     const wanted = new Map<BlobId, Wanted>();
     const count = async ({ blob, blobOffset: start, bytes }: BlobExtent): Promise<void> => {
-      const known = wanted.get(blob) ?? { start, end: 0, references: await referencesTo(this.metadataStore, blob) };
+      const known = wanted.get(blob) ?? { start, end: 0, references: await countReferences(this.metadataStore, blob) };
       known.start = Math.min(known.start, start);
       known.end = Math.max(known.end, start + bytes);
       known.references--;
@@ -167,7 +169,7 @@ export class SharedExtents {
       });
       for (const row of rows) {
         budget -= BASE_SEARCH_ROW_BYTES + row.value.length;
-        const user = blobUserOf(metadataStore, row, (blob) => wanted.has(blob));
+        const user = tryDecodeBlobUser(metadataStore, row, (blob) => wanted.has(blob));
         if (user !== undefined) await this.#examine(base, user, wanted);
       }
       end = rows.at(-1)?.key;

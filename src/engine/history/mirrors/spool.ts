@@ -12,7 +12,7 @@ import { must } from '../../../base/assert.js';
 import { ByteReader, ByteWriter } from '../../../base/data/bytes.js';
 import { allSettled, asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../../base/errors.js';
 import { BLOB_BYTES_MAX, KiB } from '../../../base/limits.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { changedInode, INODE_CLASS_MASK, type InodeRow, UNCHARGED } from '../../../metadata/index/schema/inode-row.js';
 import { orphanKey } from '../../../metadata/index/schema/tables.js';
@@ -24,7 +24,7 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import {
   type Change,
   type NodeId,
-  type Position,
+  type ChangePosition,
   positionAfter,
   type ShareChange,
 } from '../../namespace/api/tree-changes.js';
@@ -33,10 +33,10 @@ import { DEDUP_CHUNKS_PER_BLOB, DIRECT_WRITE_OFFSET_MIN } from '../../namespace/
 import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { SPOOL_SESSION } from '../../namespace/transactions/mirror-set.js';
-import { ChunkTable, HASH_BYTES, hashOf } from './chunk-table.js';
+import { ChunkTable, HASH_BYTES, hashChunk } from './chunk-table.js';
 import { readExtents } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
-import { asReceiver, changeReceipt, type ReceiverDependencies, receivingAt } from './receipts.js';
+import { asReceiver, changeReceipt, type ReceiverDependencies, requireReceivingMirror } from './receipts.js';
 
 /** The records are appended at this size, even if little data has come with them. */
 const RECORDS_BYTES = 512 * KiB;
@@ -88,7 +88,7 @@ export function newSpoolFile(change: MetadataTransaction, top: InodeRow): Ino {
 
 export class SpoolWriter {
   /** The end of what was added. */
-  position: Position;
+  position: ChangePosition;
   #records = new ByteWriter(4 * KiB);
   #data: Buffer | undefined;
   #dataBytes = 0;
@@ -113,7 +113,7 @@ export class SpoolWriter {
     private readonly dependencies: ReceiverDependencies,
     private readonly directory: Ino,
   ) {
-    this.position = receivingAt(dependencies.metadataStore, directory).receipt.position;
+    this.position = requireReceivingMirror(dependencies.metadataStore, directory).receipt.position;
     this.#chunkBytes = Math.ceil(dependencies.windows.bytes / DEDUP_CHUNKS_PER_BLOB);
   }
 
@@ -138,7 +138,7 @@ export class SpoolWriter {
   /** Reads what earlier attempts have spooled. */
   async #load(): Promise<void> {
     const { metadataStore } = this.dependencies;
-    const { records, data } = receivingAt(metadataStore, this.directory).receipt;
+    const { records, data } = requireReceivingMirror(metadataStore, this.directory).receipt;
     let start = 0;
     let blobStart = 0;
     await eachRecord(this.dependencies, await spoolRow(metadataStore, records), (encoded) => {
@@ -192,7 +192,7 @@ export class SpoolWriter {
     const offset = this.position.offset - bytes;
     const buffer = must(this.#data, 'an open chunk has a buffer');
     const chunk = buffer.subarray(start, start + bytes);
-    const hash = hashOf(chunk);
+    const hash = hashChunk(chunk);
     const from = this.#chunks.take(hash);
     let original: Buffer | undefined;
     if (from !== undefined) {
@@ -216,7 +216,7 @@ export class SpoolWriter {
     const { metadataStore } = this.dependencies;
     const { start, data } = this.#compared;
     if (from >= start && from + bytes <= start + data.length) return data.subarray(from - start);
-    const ino = receivingAt(metadataStore, this.directory).receipt.data;
+    const ino = requireReceivingMirror(metadataStore, this.directory).receipt.data;
     if ((await spoolRow(metadataStore, ino)).size < from + bytes) await this.#awaitAppend();
     const ahead = from >= start && from <= start + 2 * data.length ? Math.min(this.#chunkBytes, 4 * data.length) : 0;
     const read = await readSpool(
@@ -295,15 +295,15 @@ export class SpoolWriter {
       .finally(() => buffer && this.dependencies.windows.give(buffer));
   }
 
-  async #append(records: Buffer, data: Buffer, position: Position): Promise<void> {
+  async #append(records: Buffer, data: Buffer, position: ChangePosition): Promise<void> {
     const { metadataStore, storage, writer, writeBack, checkRunning } = this.dependencies;
-    const { receipt } = receivingAt(metadataStore, this.directory);
+    const { receipt } = requireReceivingMirror(metadataStore, this.directory);
     const sharedBytes = this.#sharedBytes;
     checkRunning();
     const file = await spoolRow(metadataStore, receipt.data);
     const refusal = sharedBytes > 0 ? metadataStore.quotas.refusal(file.quota, sharedBytes + data.length) : undefined;
     if (refusal !== undefined) throw refusal;
-    await writeBack.room(records.length + data.length, classOf(file));
+    await writeBack.room(records.length + data.length, inodeStorageClass(file));
     const pieces = [
       ...split(receipt.records, records, storage.blobBytesMax),
       ...split(receipt.data, data, storage.blobBytesMax),
@@ -311,7 +311,11 @@ export class SpoolWriter {
     const store = async ({ bytes }: { bytes: Buffer }): Promise<StoredBlob | undefined> =>
       bytes.length < writer.inlineBytesMax
         ? undefined
-        : writer.store(bytes, classOf(file), bytes.buffer === data.buffer && file.size >= DIRECT_WRITE_OFFSET_MIN);
+        : writer.store(
+            bytes,
+            inodeStorageClass(file),
+            bytes.buffer === data.buffer && file.size >= DIRECT_WRITE_OFFSET_MIN,
+          );
     const results = await allSettled(pieces.map(store));
     const stored = results.map((result) => (result.status === 'fulfilled' ? result.value : undefined));
     try {
@@ -363,7 +367,7 @@ export interface SpooledRecord {
 }
 
 /** Returns at least one record from an offset on. @throws OperatingError, DecodeError */
-export async function readRecords(
+export async function readSpoolRecords(
   dependencies: ReceiverDependencies,
   file: InodeRow,
   offset: number,

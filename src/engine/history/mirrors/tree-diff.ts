@@ -15,16 +15,16 @@ import { sameTime } from '../../namespace/api/file-clock.js';
 import { isDirectory, isRegular, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
-import type { NamePlace, Place, StructureChange, VersionPlace } from '../../namespace/api/tree-changes.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import type { NamePlace, NodeLink, StructureChange, VersionPlace } from '../../namespace/api/tree-changes.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { findObject } from '../../objects/key-lookup.js';
 import { changedKeys } from '../snapshots/changed-keys.js';
-import type { Source } from '../snapshots/saved-state.js';
-import { mayDiffer, type SavedFile } from './content-pieces.js';
+import type { RowSource } from '../snapshots/saved-state.js';
+import { mayDiffer, type SentFile } from './content-pieces.js';
 import { IdSet } from '../../../base/data/id-set.js';
-import { attributesOf, haveSameAttributes, xattrsOf } from './node-attributes.js';
+import { readNodeAttributes, haveSameAttributes, scanXattrs } from './node-attributes.js';
 import { Refiltered } from './refiltered.js';
-import { directoryOf, type Link, linkOfRow, type SavedTree } from './saved-tree.js';
+import { linkDirectory, type SavedLink, linkOfRow, type SavedTree } from './saved-tree.js';
 
 const LINKS: Record<TablesWith<'sent', 'link'>, number> = { dirent: TABLES.dirent, version: TABLES.version };
 
@@ -37,11 +37,11 @@ const COMPARED_BYTES_MIN = 16 * 1024;
 export interface ChangeSink {
   add(change: StructureChange): Awaitable<void>;
   /** Follows the `node` and the extended attributes of a file that has data. */
-  content(file: SavedFile, base: SavedFile | undefined, place: NamePlace | VersionPlace): Awaitable<void>;
+  content(file: SentFile, base: SentFile | undefined, place: NamePlace | VersionPlace): Awaitable<void>;
 }
 
 export interface DiffDependencies {
-  readonly index: Source;
+  readonly index: RowSource;
   readonly clock: Pick<Clock, 'yield'>;
   readonly classes: Pick<ClassNames, 'nameOf'>;
 }
@@ -65,7 +65,7 @@ export class TreeListing {
   ) {}
 
   /** @param only limits the top directory to one file */
-  async whole(only?: Link): Promise<void> {
+  async whole(only?: SavedLink): Promise<void> {
     const row = await this.after.row(this.after.top);
     await this.node(row, { kind: 'top' });
     if (only === undefined) await this.below(row.ino);
@@ -78,7 +78,7 @@ export class TreeListing {
     await this.after.eachLink(directory, (link) => this.added(link));
   }
 
-  protected async added(link: Link, replaced?: InodeRow): Promise<void> {
+  protected async added(link: SavedLink, replaced?: InodeRow): Promise<void> {
     const { place, ino, deleted } = link;
     if (place.kind === 'version' && deleted !== undefined) return this.sink.add({ kind: 'marker', place, deleted });
     if (this.sent.has(ino)) return this.sink.add({ kind: 'link', id: ino, place });
@@ -90,14 +90,14 @@ export class TreeListing {
     if (isDirectory(row.mode)) await this.below(row.ino);
   }
 
-  protected async node(row: InodeRow, place: Place, base?: SavedFile): Promise<void> {
+  protected async node(row: InodeRow, place: NodeLink, base?: SentFile): Promise<void> {
     const { state } = this.after;
     const hasLinks = !isDirectory(row.mode) && row.links > 1;
     if (hasLinks || base !== undefined) this.sent.add(row.ino);
-    const attributes = await attributesOf(state, row, this.dependencies.classes);
+    const attributes = await readNodeAttributes(state, row, this.dependencies.classes);
     await this.sink.add({ kind: 'node', id: row.ino, place, attributes, base: base?.row.ino ?? 0, hasLinks });
     if ((row.flags & INODE_HAS_XATTRS) !== 0) {
-      for await (const xattr of xattrsOf(state, row)) await this.sink.add({ kind: 'xattr', ...xattr });
+      for await (const xattr of scanXattrs(state, row)) await this.sink.add({ kind: 'xattr', ...xattr });
     }
     if (place.kind !== 'top' && row.allocatedBytes > 0) await this.sink.content({ state, row }, base, place);
   }
@@ -117,7 +117,7 @@ export class TreeDiff extends TreeListing {
     private readonly before: SavedTree,
     after: SavedTree,
     sink: ChangeSink,
-    private readonly missing: ReadonlyMap<Ino, Span> = new Map(),
+    private readonly missing: ReadonlyMap<Ino, OffsetSpan> = new Map(),
   ) {
     super(dependencies, after, sink);
   }
@@ -129,7 +129,7 @@ export class TreeDiff extends TreeListing {
     await this.#buckets();
     await this.#eachChangedLink(async (old, now) => {
       if (now === undefined) return;
-      await this.#locateDirectory(directoryOf(now.place));
+      await this.#locateDirectory(linkDirectory(now.place));
       await this.added(now, await this.#replacedBy(now, old));
     });
     for await (const key of this.#keys(TABLES.inode)) await this.#inode(parseNumberKey(key));
@@ -151,12 +151,14 @@ export class TreeDiff extends TreeListing {
     await sink.add({
       kind: 'update',
       id,
-      attributes: await attributesOf(before.state, row, this.dependencies.classes),
+      attributes: await readNodeAttributes(before.state, row, this.dependencies.classes),
     });
-    for await (const { name } of xattrsOf(before.state, row)) await sink.add({ kind: 'xattr', name, value: undefined });
+    for await (const { name } of scanXattrs(before.state, row)) {
+      await sink.add({ kind: 'xattr', name, value: undefined });
+    }
   }
 
-  #base(row: InodeRow): SavedFile {
+  #base(row: InodeRow): SentFile {
     return { state: this.before.state, row, missing: this.missing.get(row.ino) };
   }
 
@@ -171,13 +173,13 @@ export class TreeDiff extends TreeListing {
 
   /** Visits the names and versions that differ, in the directories that both trees have. */
   async #eachChangedLink(
-    visit: (old: Link | undefined, now: Link | undefined) => Promise<void> | undefined,
+    visit: (old: SavedLink | undefined, now: SavedLink | undefined) => Promise<void> | undefined,
   ): Promise<void> {
-    const linkAt = async (tree: SavedTree, key: Buffer): Promise<Link | undefined> => {
+    const linkAt = async (tree: SavedTree, key: Buffer): Promise<SavedLink | undefined> => {
       const value = await tree.state.get(key);
       return value && linkOfRow({ key, value });
     };
-    const admitted = async (tree: SavedTree, link: Link | undefined): Promise<Link | undefined> =>
+    const admitted = async (tree: SavedTree, link: SavedLink | undefined): Promise<SavedLink | undefined> =>
       link !== undefined && (await tree.admits(link)) ? link : undefined;
     for (const table of Object.values(LINKS)) {
       for await (const key of this.#keys(table)) {
@@ -208,9 +210,9 @@ export class TreeDiff extends TreeListing {
     }
   }
 
-  async #locateAt(id: Ino, place: Place): Promise<void> {
+  async #locateAt(id: Ino, place: NodeLink): Promise<void> {
     if (this.#located.has(id)) return;
-    if (place.kind !== 'top') await this.#locateDirectory(directoryOf(place));
+    if (place.kind !== 'top') await this.#locateDirectory(linkDirectory(place));
     this.#located.add(id);
     await this.sink.add({ kind: 'locate', id, place });
   }
@@ -222,9 +224,9 @@ export class TreeDiff extends TreeListing {
     return this.#located.has(old.ino);
   }
 
-  async #emitRemoval({ place, ino, type }: Link, all = false): Promise<void> {
+  async #emitRemoval({ place, ino, type }: SavedLink, all = false): Promise<void> {
     const isGone = all || ino === 0 || (await this.after.member(ino)) === undefined;
-    await this.#locateDirectory(directoryOf(place));
+    await this.#locateDirectory(linkDirectory(place));
     if (!isGone || type === S_IFDIR) await this.#locateAt(ino, place);
     await this.sink.add({ kind: 'unlink', id: ino, place, isGone });
     if (type === S_IFDIR && isGone) await this.before.eachLink(ino, (link) => this.#emitRemoval(link, all));
@@ -252,7 +254,7 @@ export class TreeDiff extends TreeListing {
    * Returns the file with which a new link may share data: the one that had its name, or the current version of its
    * key.
    */
-  async #replacedBy({ place, ino }: Link, old: Link | undefined): Promise<InodeRow | undefined> {
+  async #replacedBy({ place, ino }: SavedLink, old: SavedLink | undefined): Promise<InodeRow | undefined> {
     const { state } = this.before;
     if (place.kind === 'name') return old && state.inode(old.ino);
     return ino === 0 ? undefined : (await findObject(state, place.bucket, place.key))?.row;
@@ -296,18 +298,18 @@ export class TreeDiff extends TreeListing {
     if (!(await this.#needsNode(old, row))) return this.#update(old, row);
     const place = row.links === 1 ? await after.placeOf(row) : undefined;
     if (place === undefined || !(await this.#locateFile(old))) return this.#deferred.add(ino);
-    await this.#locateDirectory(directoryOf(place));
+    await this.#locateDirectory(linkDirectory(place));
     await this.node(row, place, this.#base(old));
   }
 
   async #update(old: InodeRow, row: InodeRow): Promise<void> {
     const { before, after, sink, dependencies } = this;
-    const attributes = await attributesOf(after.state, row, dependencies.classes);
+    const attributes = await readNodeAttributes(after.state, row, dependencies.classes);
     const xattrs = this.#changedXattrs(old, row);
     let next = await xattrs.next();
     if (
       next.done === true &&
-      haveSameAttributes(await attributesOf(before.state, old, dependencies.classes), attributes)
+      haveSameAttributes(await readNodeAttributes(before.state, old, dependencies.classes), attributes)
     ) {
       return;
     }
@@ -321,9 +323,9 @@ export class TreeDiff extends TreeListing {
   }
 
   async *#changedXattrs(old: InodeRow, row: InodeRow): AsyncGenerator<StructureChange, undefined> {
-    const olds = xattrsOf(this.before.state, old);
+    const olds = scanXattrs(this.before.state, old);
     let other = (await olds.next()).value;
-    for await (const { name, value } of xattrsOf(this.after.state, row)) {
+    for await (const { name, value } of scanXattrs(this.after.state, row)) {
       while (other !== undefined && other.name < name) {
         yield { kind: 'xattr', name: other.name, value: undefined };
         other = (await olds.next()).value;
@@ -343,7 +345,7 @@ export class TreeDiff extends TreeListing {
     if (this.sent.has(id) || this.#deferred.has(id)) return;
     const place = await this.after.placeOf(await this.after.row(id));
     if (place === undefined) return this.#deferred.add(id);
-    await this.#locateDirectory(directoryOf(place));
+    await this.#locateDirectory(linkDirectory(place));
     await this.sink.add({ kind: 'link', id, place });
   }
 
@@ -356,7 +358,7 @@ export class TreeDiff extends TreeListing {
     }
     await after.walk(async ({ ino: id, place }) => {
       if (!this.#deferred.has(id)) return;
-      await this.#locateDirectory(directoryOf(place));
+      await this.#locateDirectory(linkDirectory(place));
       if (this.sent.has(id)) return this.sink.add({ kind: 'link', id, place });
       const old = await before.row(id);
       const row = await after.row(id);

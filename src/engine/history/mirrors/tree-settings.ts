@@ -1,15 +1,15 @@
 /** Reads what a restore needs to know of a tree apart from its changes, and gives a restored tree those settings. */
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError } from '../../../base/errors.js';
-import { classOf, withClass } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass, withClass } from '../../../metadata/index/schema/class-rows.js';
 import { type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
 import type { TablesWith } from '../../../metadata/index/schema/traits.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
-import { hasRules, NOTIFICATION_SETTING, rulesOf } from '../../namespace/api/outbox.js';
-import { barrierOf, type TreeSettings } from '../../namespace/api/restore-plan.js';
+import { hasRules, NOTIFICATION_SETTING, readOutboxRules } from '../../namespace/api/outbox.js';
+import { barrierIdentity, type TreeSettings } from '../../namespace/api/restore-plan.js';
 import { QUOTAS_MAX } from '../../namespace/limits.js';
 import type { TreeReader } from '../../objects/key-lookup.js';
 import { toText } from '../../objects/keys.js';
@@ -20,7 +20,11 @@ import type { ApplyPlan } from './apply-step.js';
 import { asReceiver, type ReceiverDependencies } from './receipts.js';
 
 /** Returns the directories on a path as far as they exist, beginning with `from`. */
-export async function directoriesOn(tree: TreeReader, path: readonly string[], from = ROOT_INO): Promise<InodeRow[]> {
+export async function listPathDirectories(
+  tree: TreeReader,
+  path: readonly string[],
+  from = ROOT_INO,
+): Promise<InodeRow[]> {
   const rows: InodeRow[] = [];
   for (let row = await tree.inode(from); row !== undefined;) {
     const name = path[rows.push(row) - 1];
@@ -33,8 +37,8 @@ export async function directoriesOn(tree: TreeReader, path: readonly string[], f
 /** @param depth the number of directories that are left out, from the root down */
 export async function barriersAbove(state: SavedState, path: readonly string[], depth = 0): Promise<string[]> {
   const found: string[] = [];
-  for (const row of (await directoriesOn(state, path)).slice(depth, path.length)) {
-    if (!(await admitsEveryone(state, row))) found.push(barrierOf(row));
+  for (const row of (await listPathDirectories(state, path)).slice(depth, path.length)) {
+    if (!(await admitsEveryone(state, row))) found.push(barrierIdentity(row));
   }
   return found;
 }
@@ -75,10 +79,10 @@ export async function readSettings(
   for await (const bucket of tableRows(state, 'bucket', clock)) {
     if (!hasRules(bucket)) continue;
     const path = await pathOf(bucket.directory);
-    const { notification, replication } = rulesOf(bucket);
+    const { notification, replication } = readOutboxRules(bucket);
     if (path !== undefined) rules.push({ path, notification: [...notification], replicates: replication.length > 0 });
   }
-  const number = classOf((await directoriesOn(state, top))[top.length] ?? { flags: 0 });
+  const number = inodeStorageClass((await listPathDirectories(state, top))[top.length] ?? { flags: 0 });
   return {
     ...settingsWithin({ topClass: '', quotas, rules }, top),
     topClass: number === 0 ? '' : classes.nameOf(number),
@@ -99,12 +103,14 @@ export async function applySettings(
     dependencies.checkRunning();
     await dependencies.clock.yield();
     const names = path.split('/').slice(1);
-    return (await directoriesOn(metadataStore, names, top))[names.length]?.ino;
+    return (await listPathDirectories(metadataStore, names, top))[names.length]?.ino;
   };
   await changes.commit(async (change) => {
     const row = await change.inode(top);
     const number = change.classes.numberOf(settings.topClass);
-    if (row !== undefined && number !== undefined && classOf(row) === 0) change.putInode(withClass(row, number));
+    if (row !== undefined && number !== undefined && inodeStorageClass(row) === 0) {
+      change.putInode(withClass(row, number));
+    }
   });
   for (const [path, bytesMax, inodesMax] of settings.quotas) {
     const ino = await find(path);

@@ -16,7 +16,7 @@ import {
 } from '../../../metadata/index/schema/mirror-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { isPresent } from '../../namespace/api/present-files.js';
+import { isPresentState } from '../../namespace/api/present-files.js';
 import type { KeptState } from '../../namespace/api/mirrors.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { TreeReader } from '../../objects/key-lookup.js';
@@ -27,7 +27,7 @@ import type { SnapshotSet } from '../../namespace/transactions/snapshot-set.js';
 export const pathText = (path: readonly string[]): string => `/${toText(path.join('/'))}`;
 
 /** Returns undefined if the path does not exist. It follows no symbolic link. @throws OperatingError ENOTDIR */
-export async function rowAt(tree: TreeReader, path: readonly string[]): Promise<InodeRow | undefined> {
+export async function findPathRow(tree: TreeReader, path: readonly string[]): Promise<InodeRow | undefined> {
   let row = await tree.inode(ROOT_INO);
   for (const [at, name] of path.entries()) {
     if (row === undefined) break;
@@ -64,13 +64,13 @@ function afterPurges(snapshots: SnapshotSet, { id }: Snapshot, ino: Ino, state: 
 }
 
 /** A state that was received keeps the id that its sender gave it. */
-export async function stateOf(
+export async function describeTreeState(
   { index, snapshots }: MetadataStore,
   pool: Uuid,
   snapshot: Snapshot,
   ino: Ino,
 ): Promise<TreeState> {
-  if (isPresent(snapshot)) {
+  if (isPresentState(snapshot)) {
     // The id lasts until the next commit, so that a transfer can be resumed, and is not repeated.
     const view = index.view();
     view.close();

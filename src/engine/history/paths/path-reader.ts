@@ -13,19 +13,25 @@ import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-ro
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
 import { direntKey, symlinkKey } from '../../../metadata/index/schema/tables.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
-import { hasLock, lockOf, protectionOf } from '../../namespace/api/locks.js';
+import { hasLock, inodeLock, explainProtection } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
 import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';
 import { needsCustomerKey, type Metadata } from '../../namespace/api/object-store.js';
-import type { FileReader, Path, PathEntry, PathListing, PathListOptions } from '../../namespace/api/path-store.js';
+import type {
+  FileContentReader,
+  PoolPath,
+  PathEntry,
+  PathListing,
+  PathListOptions,
+} from '../../namespace/api/path-store.js';
 import type { Snapshot, SnapshotStore, SnapshotTree } from '../../namespace/api/snapshots.js';
-import { summaryOf, type TreeReader } from '../../objects/key-lookup.js';
+import { summariseObject, type TreeReader } from '../../objects/key-lookup.js';
 import { readMetadata } from '../../objects/metadata.js';
 import { OpenObject, type OpenObjectOptions } from '../../objects/open-object.js';
 import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-watch.js';
 import { nameInKey } from '../snapshots/state-paths.js';
-import { checkName } from '../../namespace/tree/directories.js';
+import { checkFileName } from '../../namespace/tree/directories.js';
 
 /** The bytes of a snapshot's file that are read at a time. */
 const PIECE_BYTES = 1 * MiB;
@@ -36,15 +42,15 @@ export interface PathReaderOptions extends OpenObjectOptions {
 }
 
 /** @throws OperatingError EINVAL, ENAMETOOLONG */
-export function checkPath(path: Path): void {
-  for (const name of path) checkName(name);
+export function checkPath(path: PoolPath): void {
+  for (const name of path) checkFileName(name);
   if (path[0] === CONTROL_NAME) refuse('EINVAL', `the name /${CONTROL_NAME} is reserved`);
 }
 
 /** @throws OperatingError ENOENT, ENOTDIR */
-export async function resolve(
+export async function resolvePoolPath(
   tree: Pick<TreeReader, 'dirent'>,
-  path: Path,
+  path: PoolPath,
   top = ROOT_INO,
 ): Promise<Pick<DirentRow, 'ino' | 'type'>> {
   let found = { ino: top, type: S_IFDIR };
@@ -56,7 +62,7 @@ export async function resolve(
 }
 
 /** A pool that has never had S3 counts no changes of content, so this reader compares the attributes too. */
-class OpenFile extends OpenObject implements FileReader {
+class OpenFile extends OpenObject implements FileContentReader {
   get size(): number {
     return this.row.size;
   }
@@ -103,8 +109,8 @@ export class PathReader {
     return result;
   }
 
-  async list(path: Path, { prefix, after, limit }: PathListOptions): Promise<PathListing> {
-    const { ino, type } = await resolve(this.#state, path, this.top);
+  async list(path: PoolPath, { prefix, after, limit }: PathListOptions): Promise<PathListing> {
+    const { ino, type } = await resolvePoolPath(this.#state, path, this.top);
     if (type !== S_IFDIR) refuse('ENOTDIR', 'the path is not a directory');
     const first = direntKey(ino, prefix);
     const start = after < prefix ? first : keyAfter(direntKey(ino, after));
@@ -130,11 +136,11 @@ export class PathReader {
       if (row === undefined) return undefined;
       const link = type === S_IFLNK ? await this.#state.get(symlinkKey(ino)) : undefined;
       const details = {
-        size: type === S_IFDIR ? row.size : summaryOf('', row).size,
+        size: type === S_IFDIR ? row.size : summariseObject('', row).size,
         mode: row.mode,
         modified: row.mtime,
         protection: hasLock(row)
-          ? protectionOf(row, this.options.metadataStore.clockWatch.trustedMs, false)
+          ? explainProtection(row, this.options.metadataStore.clockWatch.trustedMs, false)
           : undefined,
         hasCustomerKey: hasCustomerKey(row),
         target: link && Buffer.from(decodeBytes(link, 'symlink')).toString('latin1'),
@@ -146,12 +152,12 @@ export class PathReader {
     }
   }
 
-  async #row(path: Path): Promise<InodeRow> {
-    const row = await this.#state.inode((await resolve(this.#state, path, this.top)).ino);
+  async #row(path: PoolPath): Promise<InodeRow> {
+    const row = await this.#state.inode((await resolvePoolPath(this.#state, path, this.top)).ino);
     return this.#checked(row) ?? refuse('ENOENT', 'there is no such file or directory');
   }
 
-  async #readable(path: Path): Promise<InodeRow> {
+  async #readable(path: PoolPath): Promise<InodeRow> {
     const row = await this.#row(path);
     if (isDirectory(row.mode)) refuse('EISDIR', 'the path is a directory');
     if (!isRegular(row.mode)) refuse('EINVAL', 'the path is a symbolic link or a special file, which has no content');
@@ -159,17 +165,17 @@ export class PathReader {
     return row;
   }
 
-  async open(path: Path): Promise<FileReader> {
+  async open(path: PoolPath): Promise<FileContentReader> {
     const { options, snapshot } = this;
     if (snapshot === undefined) {
       return options.metadataStore.exclusively(async () => {
         const row = await this.#readable(path);
         return new OpenFile(options, row, {
-          ...summaryOf('', row),
+          ...summariseObject('', row),
           metadata: new Map(),
           checksum: undefined,
           upload: 0,
-          lock: lockOf(row),
+          lock: inodeLock(row),
         });
       });
     }
@@ -181,7 +187,7 @@ export class PathReader {
     };
   }
 
-  async metadata(path: Path): Promise<Metadata> {
+  async metadata(path: PoolPath): Promise<Metadata> {
     return this.#checked(await readMetadata(this.#state, await this.#row(path)));
   }
 }

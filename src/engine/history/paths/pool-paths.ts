@@ -6,15 +6,21 @@
 import { must } from '../../../base/assert.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { changedInode, INODE_HAS_XATTRS, ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { direntRange, xattrKey } from '../../../metadata/index/schema/tables.js';
 import { ACCESS_ACL } from '../../namespace/api/acl.js';
-import { hasLock, LockError, protectionOf } from '../../namespace/api/locks.js';
+import { hasLock, LockError, explainProtection } from '../../namespace/api/locks.js';
 import { S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import type { Bucket, Draft, Metadata, Owner } from '../../namespace/api/object-store.js';
-import type { FileReader, Path, PathListing, PathListOptions, PathStore } from '../../namespace/api/path-store.js';
+import type { Bucket, Draft, Metadata, FileOwner } from '../../namespace/api/object-store.js';
+import type {
+  FileContentReader,
+  PoolPath,
+  PathListing,
+  PathListOptions,
+  PathStore,
+} from '../../namespace/api/path-store.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { Files } from '../../namespace/files/files.js';
 import type { LockedFiles } from '../../namespace/files/locked-files.js';
@@ -26,9 +32,9 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
 import { directory, entry, newInodeRow, target, type Directories } from '../../namespace/tree/directories.js';
 import { makeDirectory, newRow, publishFile } from '../../namespace/tree/entries.js';
-import { descend, checkWritablePath } from '../../namespace/tree/mirror-directories.js';
+import { followDirectories, checkWritablePath } from '../../namespace/tree/mirror-directories.js';
 import type { Renames } from '../../namespace/tree/rename.js';
-import { checkPath, PathReader, resolve, type PathReaderOptions } from './path-reader.js';
+import { checkPath, PathReader, resolvePoolPath, type PathReaderOptions } from './path-reader.js';
 
 /**
  * The directories that one change may make. They must fit in one transaction, and in the mount's record of outdated
@@ -51,7 +57,7 @@ export type PoolPathsOptions = DraftOptions &
   };
 
 /** Returns how far the path of a new entry exists. @throws OperatingError ENOTDIR, ENAMETOOLONG */
-async function walkTo(tree: TreeReader, path: Path): Promise<Walk> {
+async function walkTo(tree: TreeReader, path: PoolPath): Promise<Walk> {
   const found = await walk(tree, ROOT_INO, path);
   const missing = path.length - found.parents.length;
   if (missing > 0 && found.entry !== undefined) refuse('ENOTDIR', 'a part of the path is not a directory');
@@ -92,16 +98,16 @@ async function rowLike(
   return changedInode(row, { gid, flags: row.flags | (acl === undefined ? 0 : INODE_HAS_XATTRS) });
 }
 
-export class PoolPaths implements PathStore {
+export class PoolPathStore implements PathStore {
   constructor(private readonly options: PoolPathsOptions) {}
 
   /** A client lists before it changes anything, so the mount learns early that changes may bypass it. */
-  #begin(path: Path): void {
+  #begin(path: PoolPath): void {
     checkPath(path);
     this.options.changes.usesPaths = true;
   }
 
-  async #beginChange(path: Path): Promise<void> {
+  async #beginChange(path: PoolPath): Promise<void> {
     this.#begin(path);
     if (path.length === 0) refuse('EINVAL', "the path is the pool's root directory");
     this.options.checkWritable();
@@ -119,9 +125,9 @@ export class PoolPaths implements PathStore {
 
   /** Reads a path. Without a snapshot that is the live tree, or the old state of a mirror that is changing. */
   async #read<T>(
-    path: Path,
+    path: PoolPath,
     snapshot: Snapshot | undefined,
-    read: (reader: PathReader, path: Path) => Promise<T>,
+    read: (reader: PathReader, path: PoolPath) => Promise<T>,
     discard?: (result: T) => Promise<void>,
   ): Promise<T> {
     const { metadataStore } = this.options;
@@ -129,7 +135,7 @@ export class PoolPaths implements PathStore {
     this.#begin(path);
     if (snapshot !== undefined || mirrors.size === 0) return read(new PathReader(this.options, snapshot), path);
     const { transitions, changing } = mirrors;
-    const { mirror, depth } = await descend(metadataStore, ROOT_INO, path);
+    const { mirror, depth } = await followDirectories(metadataStore, ROOT_INO, path);
     const old =
       mirror === changing?.directory ? snapshots.live.find(({ id }) => id === changing?.receipt?.before) : undefined;
     if (old !== undefined) return read(new PathReader(this.options, old, mirror), path.slice(depth));
@@ -139,11 +145,11 @@ export class PoolPaths implements PathStore {
     return this.#read(path, snapshot, read, discard);
   }
 
-  async list(path: Path, options: PathListOptions, snapshot?: Snapshot): Promise<PathListing> {
+  async list(path: PoolPath, options: PathListOptions, snapshot?: Snapshot): Promise<PathListing> {
     return this.#read(path, snapshot, (reader, below) => reader.list(below, options));
   }
 
-  async open(path: Path, snapshot?: Snapshot): Promise<FileReader> {
+  async open(path: PoolPath, snapshot?: Snapshot): Promise<FileContentReader> {
     return this.#read(
       path,
       snapshot,
@@ -152,11 +158,11 @@ export class PoolPaths implements PathStore {
     );
   }
 
-  async metadata(path: Path, snapshot?: Snapshot): Promise<Metadata> {
+  async metadata(path: PoolPath, snapshot?: Snapshot): Promise<Metadata> {
     return this.#read(path, snapshot, (reader, below) => reader.metadata(below));
   }
 
-  async bucketOf(path: Path): Promise<{ bucket: Bucket; names: Path } | undefined> {
+  async bucketOf(path: PoolPath): Promise<{ bucket: Bucket; names: PoolPath } | undefined> {
     const { metadataStore } = this.options;
     this.#begin(path);
     const { parents, entry: last } =
@@ -168,7 +174,7 @@ export class PoolPaths implements PathStore {
     return undefined;
   }
 
-  async draft(path: Path, bytes: number, overwrite: boolean): Promise<Draft> {
+  async draft(path: PoolPath, bytes: number, overwrite: boolean): Promise<Draft> {
     const { metadataStore, writeBack, changes } = this.options;
     await this.#beginChange(path);
     const check = async (): Promise<number> => {
@@ -177,13 +183,13 @@ export class PoolPaths implements PathStore {
       const old = found.entry && (await metadataStore.inode(found.entry.ino));
       const protection =
         old !== undefined && hasLock(old)
-          ? protectionOf(old, this.options.metadataStore.clockWatch.trustedMs, false)
+          ? explainProtection(old, this.options.metadataStore.clockWatch.trustedMs, false)
           : undefined;
       if (protection !== undefined) throw new LockError(`the file ${protection}`);
       const above = (await metadataStore.inode(lastOf(found.parents))) ?? { quota: 0, flags: 0 };
       const refusal = metadataStore.quotas.refusal(above.quota, bytes - (old?.allocatedBytes ?? 0));
       if (refusal !== undefined) throw refusal;
-      return classOf(above);
+      return inodeStorageClass(above);
     };
     const storageClass = await Promise.resolve(metadataStore.exclusively(check)).catch((error: unknown) =>
       changes.refuse(error),
@@ -197,7 +203,7 @@ export class PoolPaths implements PathStore {
     change: MetadataTransaction,
     { names, parents }: Walk,
     now: Time,
-  ): Promise<{ parent: Ino; owner: Owner }> {
+  ): Promise<{ parent: Ino; owner: FileOwner }> {
     let parent = lastOf(parents);
     const owner =
       (await bucketAround(change, this.options.metadataStore.buckets, parent))?.files ??
@@ -208,7 +214,7 @@ export class PoolPaths implements PathStore {
     return { parent, owner };
   }
 
-  async put(path: Path, draft: Draft, overwrite: boolean): Promise<void> {
+  async put(path: PoolPath, draft: Draft, overwrite: boolean): Promise<void> {
     const { changes, directories } = this.options;
     await this.#beginChange(path);
     const content = await sealed(draft);
@@ -231,7 +237,7 @@ export class PoolPaths implements PathStore {
     });
   }
 
-  async makeDirectory(path: Path): Promise<void> {
+  async makeDirectory(path: PoolPath): Promise<void> {
     await this.#beginChange(path);
     await this.options.writeBack.room();
     await this.options.changes.run(async (change, now) => {
@@ -243,15 +249,15 @@ export class PoolPaths implements PathStore {
     });
   }
 
-  async rename(from: Path, ino: Ino, to: Path): Promise<void> {
+  async rename(from: PoolPath, ino: Ino, to: PoolPath): Promise<void> {
     const { changes, renames, metadataStore } = this.options;
     await this.#beginChange(from);
     await this.#beginChange(to);
     const source = async (tree: TreeReader): Promise<{ parent: Ino; name: string }> => {
-      if ((await resolve(tree, from)).ino !== ino) {
+      if ((await resolvePoolPath(tree, from)).ino !== ino) {
         refuse('ESTALE', 'another file has taken this name since it was listed');
       }
-      return { parent: (await resolve(tree, from.slice(0, -1))).ino, name: lastOf(from) };
+      return { parent: (await resolvePoolPath(tree, from.slice(0, -1))).ino, name: lastOf(from) };
     };
     const before = await source(metadataStore);
     await this.options.lockedFiles.checkMove(ino);
@@ -267,7 +273,7 @@ export class PoolPaths implements PathStore {
     });
   }
 
-  async remove(path: Path, ino: Ino, limit: number): Promise<{ removed: number; done: boolean }> {
+  async remove(path: PoolPath, ino: Ino, limit: number): Promise<{ removed: number; done: boolean }> {
     const { changes, activity, clock } = this.options;
     await this.#beginChange(path);
     return activity.during(async () => {
@@ -291,13 +297,19 @@ export class PoolPaths implements PathStore {
    * Removes the first file or empty directory of a tree, and returns true if that was its top. Each step starts at the
    * pool's root, so it never reaches a directory that has been moved out of the tree.
    */
-  async #removeOne(change: MetadataTransaction, path: Path, ino: Ino, isFirst: boolean, now: Time): Promise<boolean> {
+  async #removeOne(
+    change: MetadataTransaction,
+    path: PoolPath,
+    ino: Ino,
+    isFirst: boolean,
+    now: Time,
+  ): Promise<boolean> {
     const { directories, metadataStore } = this.options;
-    let found = await resolve(change, path);
+    let found = await resolvePoolPath(change, path);
     if (found.ino !== ino) refuse('ESTALE', 'another file has taken this name since it was listed');
     const inner =
       isFirst && found.type === S_IFDIR ? await bucketWithin(change, metadataStore.buckets, ino) : undefined;
-    let place = { parent: (await resolve(change, path.slice(0, -1))).ino, name: lastOf(path) };
+    let place = { parent: (await resolvePoolPath(change, path.slice(0, -1))).ino, name: lastOf(path) };
     while (found.type === S_IFDIR) {
       const bucket = inner ?? metadataStore.buckets.get(found.ino);
       if (bucket !== undefined) {

@@ -17,9 +17,9 @@ import { PURGE_DIRECTORIES_MAX, PURGES_MAX } from '../limits.js';
 import { withHistory } from '../search/pool-history.js';
 import type { ResolvedPath, TreeHistory } from '../search/tree-history.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import { NoRoomToPurge, PurgeRun, type PurgeRunDependencies } from './purge-run.js';
-import { Survey } from './survey.js';
+import { PurgeSurveyor } from './survey.js';
 
 /** The snapshots that one transaction gives new slots. A row has up to 2 KiB. */
 const STEP_SNAPSHOTS = 64;
@@ -34,7 +34,7 @@ export interface PoolPurgesOptions extends PurgeRunDependencies {
 /** Returns the states that have a path or some of its keys, and the directories of `.s3-keys` that hold those. */
 async function findHolders(
   tree: TreeHistory,
-  path: Path,
+  path: RestorePath,
   resolved: ResolvedPath,
 ): Promise<{ holders: States; keyDirectories: Set<Ino> }> {
   let holders = resolved.links.reduce((all, link) => all | link.states, 0n);
@@ -74,20 +74,20 @@ export class PoolPurges implements Purges {
     return this.options.metadataStore.snapshots.purgesOf(id);
   }
 
-  holders(path: Path): Promise<{ snapshots: Snapshot[]; isPresent: boolean }> {
+  holders(path: RestorePath): Promise<{ snapshots: Snapshot[]; isPresent: boolean }> {
     return withHistory(this.options, path, {}, async (tree) => {
       const { holders } = await findHolders(tree, path, await tree.resolve(path));
       return { snapshots: tree.timeline.snapshotsIn(holders), isPresent: (holders & tree.timeline.live) !== 0n };
     });
   }
 
-  async survey(path: Path, snapshots: readonly Snapshot[], onExamined?: OnExamined): Promise<PurgeSurvey> {
+  async survey(path: RestorePath, snapshots: readonly Snapshot[], onExamined?: OnExamined): Promise<PurgeSurvey> {
     const { survey } = await this.#plan(path, snapshots, onExamined);
     return survey;
   }
 
   #plan(
-    path: Path,
+    path: RestorePath,
     snapshots: readonly Snapshot[],
     onExamined: OnExamined | undefined,
   ): Promise<{ survey: PurgeSurvey; ids: number[]; directories: number[] }> {
@@ -101,7 +101,7 @@ export class PoolPurges implements Purges {
       const directories = [...new Set([...above.map(({ ino }) => ino), ...keyDirectories])];
       if (directories.length > PURGE_DIRECTORIES_MAX) refuse('E2BIG', 'the path has led through too many directories');
       if ((holders & timeline.live) !== 0n) this.#checkNoMirror(directories);
-      const survey = await new Survey(this.options.metadataStore, tree, states, holders & ~states).run(path);
+      const survey = await new PurgeSurveyor(this.options.metadataStore, tree, states, holders & ~states).run(path);
       return { survey, directories, ids: timeline.snapshotsIn(states).map(({ id }) => id) };
     });
   }
@@ -113,7 +113,7 @@ export class PoolPurges implements Purges {
     refuse('EROFS', 'a mirror still has the path', 'Delete the path at the source, and send the mirror that change.');
   }
 
-  async begin(path: Path, snapshots: readonly Snapshot[], options: PurgeOptions = {}): Promise<Purge> {
+  async begin(path: RestorePath, snapshots: readonly Snapshot[], options: PurgeOptions = {}): Promise<Purge> {
     const { metadataStore, changes, clock } = this.options;
     this.#checkMayBegin(snapshots.map(({ id }) => id));
     const { survey, ids, directories } = await this.#plan(path, snapshots, options.onExamined);

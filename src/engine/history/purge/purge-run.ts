@@ -9,7 +9,7 @@ import { pages } from '../../../metadata/index/kv/pages.js';
 import { changeKey, parseChangeKey, parseContentKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { inodeKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { Purge } from '../../namespace/api/path-history.js';
-import type { Space } from '../../namespace/content/space.js';
+import type { PoolSpace } from '../../namespace/content/space.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Timeline } from '../../namespace/transactions/timeline.js';
 import type { HistoryDependencies } from '../search/pool-history.js';
@@ -23,7 +23,7 @@ import { RowEditor } from './row-editor.js';
 const STEP_LINKS = 32;
 
 export interface PurgeRunDependencies extends HistoryDependencies {
-  readonly space: Pick<Space, 'indexHasRoom' | 'makeIndexRoom' | 'paceDeletion'>;
+  readonly space: Pick<PoolSpace, 'indexHasRoom' | 'makeIndexRoom' | 'paceDeletion'>;
 }
 
 /** The sets of states refer to the list of snapshots, so a walk begins again when that changes. */

@@ -2,7 +2,7 @@
 import { IdSet } from '../../../base/data/id-set.js';
 import { refuse } from '../../../base/errors.js';
 import { INODE_COMPLIANCE, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { protectionOf } from '../../namespace/api/locks.js';
+import { explainProtection } from '../../namespace/api/locks.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { PurgeSurvey } from '../../namespace/api/path-history.js';
@@ -16,7 +16,7 @@ import { SURVEYED_LINKS_MAX } from '../limits.js';
 import { pathText } from '../mirrors/tree-states.js';
 import type { HistoryLink, TreeHistory } from '../search/tree-history.js';
 import { FreedSpace } from '../snapshots/freed-space.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 
 interface InodeVersion {
   readonly row: InodeRow;
@@ -50,7 +50,7 @@ function statesWithoutLink(versions: readonly InodeVersion[], removed: readonly 
   return gone;
 }
 
-export class Survey {
+export class PurgeSurveyor {
   #files = 0;
   #elsewhere: PurgeSurvey['elsewhere'];
   readonly #seen = new IdSet();
@@ -73,7 +73,7 @@ export class Survey {
     this.#viewers = new SnapshotViewers(tree.timeline);
   }
 
-  async run(path: Path): Promise<PurgeSurvey> {
+  async run(path: RestorePath): Promise<PurgeSurvey> {
     const { tree } = this;
     const resolved = await tree.resolve(path, this.states);
     await tree.eachKeyAt(path, resolved, (link, below) => this.#visit(link, [...path, ...below]));
@@ -87,7 +87,7 @@ export class Survey {
     return { files: this.#files, freedBytes: await this.#freed.total(), ...(elsewhere && { elsewhere }) };
   }
 
-  async #visit({ ino, type, states }: HistoryLink, path: Path): Promise<void> {
+  async #visit({ ino, type, states }: HistoryLink, path: RestorePath): Promise<void> {
     if (ino === 0) return;
     if (this.metadataStore.mirrors.get(ino) !== undefined) {
       refuse('EROFS', 'the path holds a mirror, which needs its snapshots', 'Purge the paths beside it, or in it.');
@@ -119,7 +119,7 @@ export class Survey {
     for (const { row, states } of versions) {
       const isLive = (states & tree.timeline.live) !== 0n;
       const isRetained = (row.flags & INODE_COMPLIANCE) !== 0 && row.lockedUntilMs > nowMs;
-      const protection = isLive || isRetained ? protectionOf(withBindingRetention(row), nowMs) : undefined;
+      const protection = isLive || isRetained ? explainProtection(withBindingRetention(row), nowMs) : undefined;
       if (protection !== undefined) return protection;
     }
     return undefined;

@@ -13,19 +13,19 @@ import {
   heldText,
   isLifecycleHeld,
   LIFECYCLE_SETTING,
-  lifecycleOf,
+  storedLifecycleJson,
   withHeldLifecycle,
 } from '../../namespace/api/lifecycle.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
-import { hasRules, withRulesOf } from '../../namespace/api/outbox.js';
+import { hasRules, keepOutboxRules } from '../../namespace/api/outbox.js';
 import { ancestors } from '../snapshots/ancestors.js';
-import { startsWith, type Path } from '../snapshots/restore-run.js';
+import { hasPathPrefix, type RestorePath } from '../snapshots/restore-run.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import type { KeyHistories, Versioned } from './key-histories.js';
 import type { RollbackRun } from './rollback-run.js';
 
-async function pathOfDirectory(paths: StatePaths, ino: Ino): Promise<Path | undefined> {
+async function pathOfDirectory(paths: StatePaths, ino: Ino): Promise<RestorePath | undefined> {
   if (ino === ROOT_INO) return [];
   const name = await paths.directory(ino);
   return name && paths.pathOf(name);
@@ -60,7 +60,7 @@ export class BucketMatcher {
   constructor(
     private readonly run: RollbackRun,
     private readonly histories: KeyHistories,
-    private readonly top: Path,
+    private readonly top: RestorePath,
   ) {}
 
   savedAt(directory: Ino): Bucket | undefined {
@@ -78,15 +78,16 @@ export class BucketMatcher {
     for (const live of buckets.all()) {
       await run.pause();
       const path = await pathOfDirectory(paths, live.directory);
-      if (path === undefined || !(startsWith(path, top) || startsWith(top, path))) continue;
+      if (path === undefined || !(hasPathPrefix(path, top) || hasPathPrefix(top, path))) continue;
       const above = await ancestors(metadataStore, live.directory);
       const isSpared = (ino: Ino): boolean => metadataStore.isSparedByRollback(ino, run.snapshot);
       if (above.some(isSpared) || run.kept.has(path) || (await run.isLeftOut(live.directory))) continue;
       // The rollback of a directory inside such a bucket leaves its settings anyway.
-      if (startsWith(path, top) && above.some((ino) => run.kept.hasBucket(ino))) continue;
+      if (hasPathPrefix(path, top) && above.some((ino) => run.kept.hasBucket(ino))) continue;
       const named = this.#savedByName.get(live.name);
       const oldPath = named && (await pathOfDirectory(run.paths, named.directory));
-      const movesBack = named?.directory === live.directory && startsWith(path, top) && startsWith(oldPath ?? [], top);
+      const movesBack =
+        named?.directory === live.directory && hasPathPrefix(path, top) && hasPathPrefix(oldPath ?? [], top);
       const saved = movesBack || isDeepStrictEqual(oldPath, path) ? named : undefined;
       yield { live, saved, path, prefix: top.slice(path.length).reduce((prefix, name) => `${prefix}${name}/`, '') };
     }
@@ -110,7 +111,7 @@ export class BucketMatcher {
     }
   }
 
-  async #delete(bucket: Bucket, path: Path): Promise<void> {
+  async #delete(bucket: Bucket, path: RestorePath): Promise<void> {
     this.run.checkLive();
     await this.run.dependencies.buckets.delete(bucket, true).catch(forPath);
     this.run.counts.removed++;
@@ -119,7 +120,7 @@ export class BucketMatcher {
   }
 
   /** Removes the bucket of a directory, if it is one. */
-  async remove(directory: Ino, path: Path): Promise<void> {
+  async remove(directory: Ino, path: RestorePath): Promise<void> {
     const live = this.run.dependencies.metadataStore.buckets.get(directory);
     if (live?.versioning !== undefined) await this.histories.unwind({ live, saved: undefined, path }, '');
     if (live !== undefined) await this.#delete(live, path);
@@ -137,7 +138,7 @@ export class BucketMatcher {
   }
 
   /** Makes a live directory the bucket that `source` was, or no bucket. */
-  async match(source: InodeRow, directory: Ino, path: Path): Promise<void> {
+  async match(source: InodeRow, directory: Ino, path: RestorePath): Promise<void> {
     const { run } = this;
     const saved = this.#saved.get(source.ino);
     let live = run.dependencies.metadataStore.buckets.get(directory);
@@ -150,7 +151,8 @@ export class BucketMatcher {
       live = undefined;
     }
     if (saved === undefined) return;
-    const isInForce = live !== undefined && live.settings.get(LIFECYCLE_SETTING) === lifecycleOf(saved.settings);
+    const isInForce =
+      live !== undefined && live.settings.get(LIFECYCLE_SETTING) === storedLifecycleJson(saved.settings);
     const settings = isInForce ? saved.settings : withHeldLifecycle(saved.settings);
     await this.#configure({ ...saved, settings }, live, source, directory).catch(forPath);
     if (isLifecycleHeld(settings) && settings.get(LIFECYCLE_SETTING) !== live?.settings.get(LIFECYCLE_SETTING)) {
@@ -169,7 +171,7 @@ export class BucketMatcher {
     const { dependencies, snapshot } = this.run;
     const { buckets } = dependencies;
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
-    const settings = withRulesOf(found, withAclId(saved).settings);
+    const settings = keepOutboxRules(found, withAclId(saved).settings);
     if (found?.settings.get(PRIVATE_FILES_SETTING) === 'refuse') settings.set(PRIVATE_FILES_SETTING, 'refuse');
     // The name of a deleted user may belong to a new one by now.
     const wasDeleted =

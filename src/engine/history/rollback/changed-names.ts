@@ -14,7 +14,7 @@ import { DIFF_SEARCHED_FILES_MAX, ROLLBACK_NAMES_MAX } from '../limits.js';
 import { changedKeys } from '../snapshots/changed-keys.js';
 import { hasChanged, type Seen } from '../snapshots/comparison.js';
 import { hintedName } from '../snapshots/moves.js';
-import { PRESENT, SavedState, type Source, type StateChoice } from '../snapshots/saved-state.js';
+import { PRESENT, SavedState, type RowSource, type StateChoice } from '../snapshots/saved-state.js';
 import { nameInKey, StatePaths, type Name } from '../snapshots/state-paths.js';
 
 export const ALL = 'all';
@@ -76,7 +76,7 @@ async function differs(old: Seen, now: Seen): Promise<boolean> {
 }
 
 export interface ChangeSource {
-  readonly view: Source;
+  readonly view: RowSource;
   readonly clock: Pick<Clock, 'yield'>;
   readonly snapshot: StateChoice;
   /** Is called for each change, and may throw to end the work. */

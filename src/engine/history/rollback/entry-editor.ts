@@ -10,18 +10,18 @@ import { checkRemovable } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { LINKS_MAX } from '../../namespace/limits.js';
-import { keyAt } from '../../objects/key-places.js';
+import { pathToObjectKey } from '../../objects/key-places.js';
 import { withBindingRetention } from '../../objects/versioning-rules.js';
 import { ancestors } from '../snapshots/ancestors.js';
-import { LACKS_DATA, type Path } from '../snapshots/restore-run.js';
+import { LACKS_DATA, type RestorePath } from '../snapshots/restore-run.js';
 import type { Name } from '../snapshots/state-paths.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { checkNoNesting } from '../../namespace/tree/bucket-directories.js';
 import { directory, entry, changedDirectory, target } from '../../namespace/tree/directories.js';
 import { addEntry } from '../../namespace/tree/entries.js';
 import { moveToQuota } from '../../namespace/tree/quota-moves.js';
-import { withIdentity, type Publication } from './inode-matcher.js';
+import { withIdentity, type DirectoryKeyState } from './inode-matcher.js';
 import type { Key, KeyHistories, Versioned } from './key-histories.js';
 import type { RollbackRun } from './rollback-run.js';
 
@@ -29,20 +29,23 @@ import type { RollbackRun } from './rollback-run.js';
 const ASIDE_PREFIX = '.ostraka-rollback-';
 
 /** What holds for all entries of a live directory. */
-export interface Surroundings extends Publication {
+export interface DirectoryContext extends DirectoryKeyState {
   readonly bucket: Versioned | undefined;
 }
 
 /** A name in the live tree. */
-export interface Place extends Name, Surroundings {
-  readonly path: Path;
+export interface RollbackEntry extends Name, DirectoryContext {
+  readonly path: RestorePath;
   /** The snapshot's directory that `parent` stands for, or the nearest one above. */
   readonly oldParent: InodeRow;
 }
 
-export function keyOf({ bucket, path }: Pick<Place, 'bucket' | 'path'>, { mode }: InodeRow): Key | undefined {
+export function rollbackEntryKey(
+  { bucket, path }: Pick<RollbackEntry, 'bucket' | 'path'>,
+  { mode }: InodeRow,
+): Key | undefined {
   if (bucket === undefined || !(isRegular(mode) || isDirectory(mode))) return undefined;
-  const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.path.length) }, isDirectory(mode));
+  const key = pathToObjectKey({ bucket: bucket.live, names: path.slice(bucket.path.length) }, isDirectory(mode));
   return key === undefined ? undefined : { ...bucket, key };
 }
 
@@ -58,24 +61,24 @@ export class EntryEditor {
     private readonly run: RollbackRun,
     private readonly histories: KeyHistories,
     private readonly top: Ino,
-    private readonly onAside: (place: Place, name: string) => Promise<void>,
+    private readonly onAside: (place: RollbackEntry, name: string) => Promise<void>,
   ) {}
 
   /** Returns true if removing this name would destroy an inode that can still be moved back. */
-  async isSpared(row: InodeRow, { bucket }: Place): Promise<boolean> {
+  async isSpared(row: InodeRow, { bucket }: RollbackEntry): Promise<boolean> {
     if (!this.spares || bucket !== undefined || (!isDirectory(row.mode) && row.links > 1)) return false;
     return row.ino < this.run.snapshot.id && (await this.run.state.inode(row.ino)) !== undefined;
   }
 
   /** Removes a file, or an empty directory. */
-  remove(place: Place, ino: Ino): Promise<void> {
+  remove(place: RollbackEntry, ino: Ino): Promise<void> {
     const { run } = this;
     return run.step(async (change, now) => {
       const found = await change.dirent(place.parent, place.name);
       if (found === undefined) return;
       if (found.ino !== ino) refuse('EPERM', 'the file was replaced during the rollback');
       const row = await target(change, found);
-      const key = keyOf(place, row);
+      const key = rollbackEntryKey(place, row);
       if (key !== undefined && isDirectory(row.mode) && row.etag !== '') await this.histories.openKey(change, key);
       if (isDirectory(row.mode)) {
         await run.dependencies.directories.rmdirIn(change, await directory(change, place.parent), place.name, now);
@@ -92,8 +95,8 @@ export class EntryEditor {
     change.putInode(changedDirectory(await directory(change, parent), -1, isDirectory(row.mode) ? -1 : 0, now));
   }
 
-  async #unlink(change: MetadataTransaction, place: Place, row: InodeRow, now: Time): Promise<void> {
-    const key = keyOf(place, row);
+  async #unlink(change: MetadataTransaction, place: RollbackEntry, row: InodeRow, now: Time): Promise<void> {
+    const key = rollbackEntryKey(place, row);
     if (row.links === 1) await this.run.checkSaved(row);
     if (key !== undefined) await this.histories.openKey(change, key);
     await this.#unname(change, place, row, now);
@@ -104,15 +107,15 @@ export class EntryEditor {
   }
 
   /** Frees a name for `source`, in the transaction that fills it again. */
-  async #vacate(change: MetadataTransaction, place: Place, source: InodeRow, now: Time): Promise<void> {
-    const key = isDirectory(source.mode) ? undefined : keyOf(place, source);
+  async #vacate(change: MetadataTransaction, place: RollbackEntry, source: InodeRow, now: Time): Promise<void> {
+    const key = isDirectory(source.mode) ? undefined : rollbackEntryKey(place, source);
     if (key !== undefined) await this.histories.openKey(change, key);
     const found = await change.dirent(place.parent, place.name);
     if (found === undefined) return;
     const row = await target(change, found);
     if (!isDirectory(row.mode) && (row.ino === source.ino || !(await this.isSpared(row, place)))) {
       await this.#unlink(change, place, row, now);
-      const left = keyOf(place, row);
+      const left = rollbackEntryKey(place, row);
       if (left !== undefined && key === undefined) await this.histories.closeKey(change, left, now);
       return;
     }
@@ -139,12 +142,12 @@ export class EntryEditor {
    * Moves the source's own inode back from its present name. Returns false if that is not possible, so that a copy is
    * needed.
    */
-  async moveBack(source: InodeRow, place: Place): Promise<boolean> {
+  async moveBack(source: InodeRow, place: RollbackEntry): Promise<boolean> {
     const { run } = this;
     const { buckets, mirrors } = run.dependencies.metadataStore;
     const moving = run.step(async (change, now) => {
       const row = await change.inode(source.ino);
-      const name = row && hasName(row) ? await nameOf(change, row) : undefined;
+      const name = row && hasName(row) ? await findEntryName(change, row) : undefined;
       if (row === undefined || name === undefined || place.bucket !== undefined || mirrors.get(row.ino) !== undefined) {
         return false;
       }
@@ -174,11 +177,11 @@ export class EntryEditor {
   }
 
   /** Gives a file one more name. Returns false if it cannot have one, so that a copy is needed. */
-  link(source: InodeRow, ino: Ino, place: Place): Promise<boolean> {
+  link(source: InodeRow, ino: Ino, place: RollbackEntry): Promise<boolean> {
     return this.run.step(async (change, now) => {
       const row = await change.inode(ino);
       if (row === undefined || !hasName(row) || row.links >= LINKS_MAX) return false;
-      const above = (await nameOf(change, row)) === undefined ? [] : await ancestors(change, row.parent);
+      const above = (await findEntryName(change, row)) === undefined ? [] : await ancestors(change, row.parent);
       // A version has one key.
       if (isRegular(row.mode) && (place.bucket !== undefined || this.#isEnclosed(above))) return false;
       await this.#vacate(change, place, source, now);
@@ -190,12 +193,12 @@ export class EntryEditor {
   }
 
   /** Replaces what is at the place by a copy that shares the source's blobs (I3). */
-  async copy(source: InodeRow, place: Place): Promise<Ino> {
+  async copy(source: InodeRow, place: RollbackEntry): Promise<Ino> {
     const { run } = this;
     const { ino } = await run.copy(source, async (change, copy, now) => {
       await this.#vacate(change, place, source, now);
       const above = await directory(change, place.parent);
-      const key = keyOf(place, source);
+      const key = rollbackEntryKey(place, source);
       const same = withIdentity(copy, source, place);
       const current = key === undefined ? same : await this.histories.asCurrent(change, key, same, now);
       const named = changedInode(current, { links: 1, quota: change.quotas.effective(above.quota) });
@@ -214,7 +217,7 @@ export class EntryEditor {
   }
 
   /** The directory is private until it gets its attributes. */
-  makeDirectory(source: InodeRow, place: Place): Promise<Ino> {
+  makeDirectory(source: InodeRow, place: RollbackEntry): Promise<Ino> {
     const { run } = this;
     return run.step(async (change, now) => {
       await this.#vacate(change, place, source, now);

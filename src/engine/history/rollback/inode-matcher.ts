@@ -12,17 +12,17 @@ import {
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { symlinkKey } from '../../../metadata/index/schema/tables.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
-import { hasLock, lockOf } from '../../namespace/api/locks.js';
+import { hasLock, inodeLock } from '../../namespace/api/locks.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { summaryOf } from '../../objects/key-lookup.js';
-import { haveOtherXattrs, isCopyOf } from '../snapshots/comparison.js';
-import type { Path } from '../snapshots/restore-run.js';
+import { summariseObject } from '../../objects/key-lookup.js';
+import { haveOtherXattrs, equalsSnapshotFile } from '../snapshots/comparison.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { RollbackRun } from './rollback-run.js';
 
 /** What S3 knows of the files in a directory. */
-export interface Publication {
+export interface DirectoryKeyState {
   /** True if the snapshot has a bucket above them. */
   readonly hadKeys: boolean;
   /** Whether their live bucket has versioning, and whether the snapshot's had it too. */
@@ -30,8 +30,8 @@ export interface Publication {
 }
 
 /** Returns the row with the ETag, the version and the default retention of the source. */
-export function withIdentity(row: InodeRow, source: InodeRow, { hadKeys, versions }: Publication): InodeRow {
-  const etagOf = (each: InodeRow): string => each.etag || summaryOf('', each).etag;
+export function withIdentity(row: InodeRow, source: InodeRow, { hadKeys, versions }: DirectoryKeyState): InodeRow {
+  const etagOf = (each: InodeRow): string => each.etag || summariseObject('', each).etag;
   // The ETag of a file that the mount wrote follows from its inode, so another inode must store it.
   const shown = hadKeys && isRegular(source.mode) ? etagOf(source) : source.etag;
   const named = changedInode(row, {
@@ -47,7 +47,7 @@ export function withIdentity(row: InodeRow, source: InodeRow, { hadKeys, version
  * Returns the row with the source's attributes, except its permissions and locks. A directory's times follow after its
  * entries.
  */
-function withAttributes(row: InodeRow, source: InodeRow, publication: Publication): InodeRow {
+function withAttributes(row: InodeRow, source: InodeRow, publication: DirectoryKeyState): InodeRow {
   const named = withIdentity(row, source, publication);
   if (!isDirectory(source.mode)) return changedInode(named, { atime: source.atime, mtime: source.mtime });
   return changedInode(
@@ -80,7 +80,7 @@ export class InodeMatcher {
       return isDeepStrictEqual(await state.get(symlinkKey(source.ino)), await live.get(symlinkKey(row.ino)));
     }
     if (row.lockedUntilMs !== 0 || hasLock(row)) {
-      return isCopyOf(dependencies, snapshot, source, row).catch(orElse(false));
+      return equalsSnapshotFile(dependencies, snapshot, source, row).catch(orElse(false));
     }
     return row.ino !== source.ino && row.allocatedBytes === source.allocatedBytes && this.#hasExtents(source, row);
   }
@@ -112,8 +112,8 @@ export class InodeMatcher {
   async setAttributes(
     source: InodeRow,
     ino: Ino,
-    path: Path,
-    publication: Publication,
+    path: RestorePath,
+    publication: DirectoryKeyState,
     last?: (change: MetadataTransaction, now: Time) => Promise<void>,
   ): Promise<boolean> {
     const { run } = this;
@@ -179,11 +179,11 @@ export class InodeMatcher {
   }
 
   /** Brings a lifted lock back, and reports a newer one, which stays. */
-  async setLock(source: InodeRow, ino: Ino, path: Path, obstacle?: string): Promise<void> {
+  async setLock(source: InodeRow, ino: Ino, path: RestorePath, obstacle?: string): Promise<void> {
     const { run } = this;
     await run.settings.lock(source, ino, path, obstacle);
     const row = await run.dependencies.metadataStore.inode(ino);
-    if (row !== undefined && hasLock(row) && !isDeepStrictEqual(lockOf(row), lockOf(source))) {
+    if (row !== undefined && hasLock(row) && !isDeepStrictEqual(inodeLock(row), inodeLock(source))) {
       run.omit(path, 'lock', 'its present lock stays, because a rollback never weakens a lock');
     }
   }

@@ -10,20 +10,20 @@ import { tableRows } from '../../../metadata/index/schema/table-rows.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { Purges } from '../../namespace/api/path-history.js';
-import type { Exclusions } from '../../namespace/api/snapshots.js';
+import type { SnapshotExclusions } from '../../namespace/api/snapshots.js';
 import { CONTINUED, ESCAPED_KEYS_DIRECTORY, unescapeKey } from '../../objects/keys.js';
-import { type Path, type RestoreRun, startsWith } from '../snapshots/restore-run.js';
+import { type RestorePath, type RestoreRun, hasPathPrefix } from '../snapshots/restore-run.js';
 
 export interface KeptPathsDependencies {
   readonly purges: Pick<Purges, 'holders'>;
-  readonly snapshots: { readonly exclusions: Pick<Exclusions, 'list' | 'of'> };
+  readonly snapshots: { readonly exclusions: Pick<SnapshotExclusions, 'list' | 'of'> };
 }
 
 export const BUCKET_IS_KEPT =
   'the bucket is not rolled back, because it has an excluded or purged path, and other settings than in the snapshot; "ostraka snapshot restore" brings its files back';
 
 /** Returns the path that a file in `.s3-keys` would have by its key, and any other path as it is. */
-function pathByKey(path: Path): Path {
+function pathByKey(path: RestorePath): RestorePath {
   const at = path.indexOf(ESCAPED_KEYS_DIRECTORY);
   if (at < 0 || at === path.length - 1) return path;
   const parts = path.slice(at + 1, -1).map((name) => name.slice(0, -CONTINUED.length));
@@ -32,11 +32,11 @@ function pathByKey(path: Path): Path {
 }
 
 export class KeptPaths {
-  #paths: readonly Path[] = [];
+  #paths: readonly RestorePath[] = [];
   readonly #buckets = new Set<Ino>();
 
   /** @throws OperatingError EINVAL if the directory to roll back is itself a bucket that is kept */
-  async load(run: RestoreRun, { purges, snapshots }: KeptPathsDependencies, top: Path): Promise<void> {
+  async load(run: RestoreRun, { purges, snapshots }: KeptPathsDependencies, top: RestorePath): Promise<void> {
     const marked = await snapshots.exclusions.list();
     const lacking = await snapshots.exclusions.of(run.snapshot);
     this.#paths = [...marked.map(({ path }) => path), ...lacking, ...run.purgedPaths()];
@@ -54,13 +54,13 @@ export class KeptPaths {
       const { isPresent } = await purges.holders(path);
       if (!isPresent) continue;
       for (const ino of changed) this.#buckets.add(ino);
-      if (startsWith(path, top) && changed.includes(above[top.length] ?? 0)) refuse('EINVAL', BUCKET_IS_KEPT);
+      if (hasPathPrefix(path, top) && changed.includes(above[top.length] ?? 0)) refuse('EINVAL', BUCKET_IS_KEPT);
     }
   }
 
   /** Returns true if a path, or the key of a file, lies in one that is kept. */
-  has(path: Path): boolean {
-    return this.#paths.some((kept) => startsWith(path, kept) || startsWith(pathByKey(path), kept));
+  has(path: RestorePath): boolean {
+    return this.#paths.some((kept) => hasPathPrefix(path, kept) || hasPathPrefix(pathByKey(path), kept));
   }
 
   hasBucket(directory: Ino): boolean {
@@ -69,7 +69,7 @@ export class KeptPaths {
 }
 
 /** Returns the live inodes that lead to a path, as far as they exist. */
-async function directoriesAbove({ dependencies }: RestoreRun, path: Path): Promise<Ino[]> {
+async function directoriesAbove({ dependencies }: RestoreRun, path: RestorePath): Promise<Ino[]> {
   const found = [ROOT_INO];
   for (const name of path.slice(0, -1)) {
     const entry = await dependencies.metadataStore.dirent(found.at(-1) ?? ROOT_INO, name);

@@ -6,7 +6,7 @@
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { Range } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import {
   changedInode,
@@ -22,16 +22,16 @@ import {
   versionRange,
   type VersionRow,
 } from '../../../metadata/index/schema/version-rows.js';
-import { checkRemovable, LockError, protectionOf } from '../../namespace/api/locks.js';
+import { checkRemovable, LockError, explainProtection } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { deleteVersion, markerTime, newestOlder, olderVersion, putVersion } from '../../objects/history.js';
 import { findObject } from '../../objects/key-lookup.js';
 import { pastPrefix } from '../../objects/keys.js';
 import { withBindingRetention, withSoftRetention } from '../../objects/versioning-rules.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import { RestoredVersions } from '../snapshots/restored-versions.js';
-import type { Source } from '../snapshots/saved-state.js';
+import type { RowSource } from '../snapshots/saved-state.js';
 import { allowDespiteLock } from '../../namespace/transactions/lock-changes.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { isOrdinaryPath } from '../../namespace/tree/private-paths.js';
@@ -44,14 +44,14 @@ export interface Versioned {
   readonly live: Bucket;
   readonly saved: Bucket | undefined;
   /** The path of the bucket's directory. */
-  readonly path: Path;
+  readonly path: RestorePath;
 }
 
 export interface Key extends Versioned {
   readonly key: string;
 }
 
-const pathOf = ({ path, key }: Key): Path => [...path, ...key.split('/').filter((name) => name !== '')];
+const pathOf = ({ path, key }: Key): RestorePath => [...path, ...key.split('/').filter((name) => name !== '')];
 
 /** A newer bucket would have to be deleted, which its locked versions prevent. */
 const keepsLocked = ({ live, saved, key }: Key): boolean =>
@@ -72,7 +72,7 @@ export class KeyHistories {
    * Yields the keys with a prefix that may differ from the snapshot's. If that is not known, they are all that have
    * rows in `source`.
    */
-  async *#keys(bucket: Versioned, source: Source, { directory }: Bucket, prefix: string): AsyncGenerator<Key, void> {
+  async *#keys(bucket: Versioned, source: RowSource, { directory }: Bucket, prefix: string): AsyncGenerator<Key, void> {
     const changed = bucket.saved?.directory === bucket.live.directory ? (this.changed.of(directory) ?? []) : ALL;
     if (changed !== ALL) {
       for (const key of changed) {
@@ -91,7 +91,7 @@ export class KeyHistories {
     }
   }
 
-  async *#rows(source: Source, range: Range): AsyncGenerator<VersionRow, void> {
+  async *#rows(source: RowSource, range: IndexRange): AsyncGenerator<VersionRow, void> {
     for await (const rows of pages(source, range, this.run.dependencies.clock)) yield* rows.map(decodeVersion);
   }
 
@@ -218,7 +218,7 @@ export class KeyHistories {
     const isSaved = saved !== undefined && saved.ino !== 0 && (row.version !== 0 || saved.ino === row.ino);
     if (!isSaved) {
       if (!keepsLocked(at) || (row.flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0) return false;
-      const protection = protectionOf(withBindingRetention(row), change.clockWatch.trustedMs);
+      const protection = explainProtection(withBindingRetention(row), change.clockWatch.trustedMs);
       if (protection === undefined && !(await this.hasNewer(change, at))) return false;
       // `unwind` has reported the keys that have older versions.
       if ((await newestOlder(change, at.live.directory, at.key)) === undefined) {

@@ -10,19 +10,26 @@ import type { RollbackOptions, RollbackProgress, Rollbacks } from '../../namespa
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
 import { ancestors } from '../snapshots/ancestors.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { watchSnapshot } from '../snapshots/snapshot-watch.js';
-import { checkName } from '../../namespace/tree/directories.js';
-import { checkWritablePath, descend } from '../../namespace/tree/mirror-directories.js';
+import { checkFileName } from '../../namespace/tree/directories.js';
+import { checkWritablePath, followDirectories } from '../../namespace/tree/mirror-directories.js';
 import { BucketMatcher } from './bucket-matcher.js';
 import { changedHistories, markChanges, MarkedNames } from './changed-names.js';
-import { EntryEditor, type Surroundings } from './entry-editor.js';
+import { EntryEditor, type DirectoryContext } from './entry-editor.js';
 import { InodeMatcher } from './inode-matcher.js';
 import type { KeptPathsDependencies } from './kept-paths.js';
 import { KeyHistories } from './key-histories.js';
 import { RollbackRun, type RollbackDependencies } from './rollback-run.js';
-import { NOT_ROLLED_BACK, OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
+import {
+  NOT_ROLLED_BACK,
+  OUTSIDE_BUCKETS,
+  TreeMatcher,
+  enterDirectory,
+  type Matchers,
+  type Pair,
+} from './tree-matcher.js';
 
 type PoolRollbacksOptions = RollbackDependencies &
   KeptPathsDependencies & {
@@ -34,9 +41,9 @@ export class PoolRollbacks implements Rollbacks {
 
   constructor(private readonly parts: PoolRollbacksOptions) {}
 
-  async check(snapshot: Snapshot, path: Path): Promise<void> {
+  async check(snapshot: Snapshot, path: RestorePath): Promise<void> {
     const { metadataStore, changes, clock } = this.parts;
-    for (const name of path) checkName(name);
+    for (const name of path) checkFileName(name);
     const checkSnapshot = watchSnapshot(metadataStore, snapshot);
     checkSnapshot();
     if (changes.isMountedExclusively === true) {
@@ -54,7 +61,7 @@ export class PoolRollbacks implements Rollbacks {
       );
     }
     await checkWritablePath(metadataStore, path);
-    const { directory: deepest } = await descend(metadataStore, ROOT_INO, path);
+    const { directory: deepest } = await followDirectories(metadataStore, ROOT_INO, path);
     const above = await ancestors(metadataStore, deepest);
     if (above.some((ino) => metadataStore.isExcluded(ino, snapshot))) {
       refuse(
@@ -93,11 +100,11 @@ export class PoolRollbacks implements Rollbacks {
     }
   }
 
-  run(snapshot: Snapshot, path: Path, options: RollbackOptions): Promise<RollbackProgress> {
+  run(snapshot: Snapshot, path: RestorePath, options: RollbackOptions): Promise<RollbackProgress> {
     return this.parts.snapshots.whileRestoring(snapshot, () => this.#run(snapshot, path, options));
   }
 
-  async #run(snapshot: Snapshot, path: Path, options: RollbackOptions): Promise<RollbackProgress> {
+  async #run(snapshot: Snapshot, path: RestorePath, options: RollbackOptions): Promise<RollbackProgress> {
     if (this.#isRunning) refuse('EBUSY', 'another rollback is running');
     this.#isRunning = true;
     try {
@@ -118,7 +125,7 @@ export class PoolRollbacks implements Rollbacks {
   }
 }
 
-async function rollBack(run: RollbackRun, path: Path): Promise<RollbackProgress> {
+async function rollBack(run: RollbackRun, path: RestorePath): Promise<RollbackProgress> {
   await run.settings.load();
   const inodes = new InodeMatcher(run);
   const histories = new KeyHistories(run, inodes, await run.withChanges(changedHistories));
@@ -142,13 +149,13 @@ async function rollBack(run: RollbackRun, path: Path): Promise<RollbackProgress>
 async function findTop(
   run: RollbackRun,
   { inodes, histories, buckets }: Matchers,
-  top: Path,
-): Promise<[Pair, Surroundings]> {
+  top: RestorePath,
+): Promise<[Pair, DirectoryContext]> {
   const editor = new EntryEditor(run, histories, ROOT_INO, () => Promise.resolve());
   let pair: Pair = { source: await run.source(ROOT_INO), ino: ROOT_INO, path: [] };
   let outer = OUTSIDE_BUCKETS;
   for (const name of top) {
-    outer = within(run, buckets, pair, outer);
+    outer = enterDirectory(run, buckets, pair, outer);
     const path = [...pair.path, name];
     const source = await run.source(must(await run.state.dirent(pair.source.ino, name), 'the path was checked').ino);
     if (buckets.away.has(source.ino)) refuse('EINVAL', NOT_ROLLED_BACK);

@@ -10,7 +10,13 @@ import type { RollbackOptions, RollbackProgress } from '../../namespace/api/roll
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { ROLLBACK_NAMES_MAX } from '../limits.js';
 import { findObject } from '../../objects/key-lookup.js';
-import { PATH_ERRORS, RestoreRun, startsWith, type Path, type RestoreDependencies } from '../snapshots/restore-run.js';
+import {
+  PATH_ERRORS,
+  RestoreRun,
+  hasPathPrefix,
+  type RestorePath,
+  type RestoreDependencies,
+} from '../snapshots/restore-run.js';
 import { RestoredSettings } from '../snapshots/restored-settings.js';
 import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import { watchSnapshot } from '../snapshots/snapshot-watch.js';
@@ -30,7 +36,7 @@ export class RollbackRun extends RestoreRun {
   readonly kept = new KeptPaths();
   readonly #saved: SavedState;
   readonly #checkPresent: () => void;
-  readonly #purged: readonly Path[];
+  readonly #purged: readonly RestorePath[];
   /** The tree and the versions can both fail at one path, which is reported once. */
   readonly #failed = new Set<string>();
 
@@ -76,8 +82,8 @@ export class RollbackRun extends RestoreRun {
   }
 
   /** Returns true if a path lies in one that was purged, so that the snapshot says nothing about it. */
-  isPurged(path: Path): boolean {
-    return this.#purged.some((purged) => startsWith(path, purged));
+  isPurged(path: RestorePath): boolean {
+    return this.#purged.some((purged) => hasPathPrefix(path, purged));
   }
 
   /**
@@ -115,7 +121,7 @@ export class RollbackRun extends RestoreRun {
     }
   }
 
-  fail(path: Path, reason: string): void {
+  fail(path: RestorePath, reason: string): void {
     if (this.#failed.has(path.join('/'))) return;
     if (this.#failed.size < ROLLBACK_NAMES_MAX) this.#failed.add(path.join('/'));
     this.progress.failed++;

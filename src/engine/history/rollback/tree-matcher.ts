@@ -12,12 +12,12 @@ import { hasLock } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { RESTORED_LINKS_MAX } from '../limits.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import type { StatePaths } from '../snapshots/state-paths.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { BucketMatcher } from './bucket-matcher.js';
 import { ALL, MarkedNames } from './changed-names.js';
-import { EntryEditor, keyOf, type Place, type Surroundings } from './entry-editor.js';
+import { EntryEditor, rollbackEntryKey, type RollbackEntry, type DirectoryContext } from './entry-editor.js';
 import type { InodeMatcher } from './inode-matcher.js';
 import { BUCKET_IS_KEPT } from './kept-paths.js';
 import type { KeyHistories } from './key-histories.js';
@@ -33,7 +33,7 @@ export interface Matchers {
 export interface Pair {
   readonly source: InodeRow;
   readonly ino: Ino;
-  readonly path: Path;
+  readonly path: RestorePath;
 }
 
 export const NOT_ROLLED_BACK =
@@ -41,15 +41,15 @@ export const NOT_ROLLED_BACK =
 
 const EXCLUDED = 'the directory is excluded from snapshots, so its files stay as they are';
 
-export const OUTSIDE_BUCKETS: Surroundings = { hadKeys: false, versions: 'none', bucket: undefined };
+export const OUTSIDE_BUCKETS: DirectoryContext = { hadKeys: false, versions: 'none', bucket: undefined };
 
 /** Returns what holds for the entries of a directory. */
-export function within(
+export function enterDirectory(
   run: RollbackRun,
   buckets: BucketMatcher,
   { source, ino, path }: Pair,
-  outer: Surroundings,
-): Surroundings {
+  outer: DirectoryContext,
+): DirectoryContext {
   const live = run.dependencies.metadataStore.buckets.get(ino);
   const saved = buckets.savedAt(source.ino);
   const hadKeys = outer.hadKeys || saved !== undefined;
@@ -81,7 +81,7 @@ export class TreeMatcher {
     return this.#editor.spares;
   }
 
-  async match(outer: Surroundings): Promise<void> {
+  async match(outer: DirectoryContext): Promise<void> {
     await this.#directory(this.top, outer, false);
     this.#editor.spares = false;
     this.marks = this.#later;
@@ -89,7 +89,7 @@ export class TreeMatcher {
   }
 
   /** @param again marks what the second pass must try again */
-  async #trying(path: Path, again: () => Promise<void> | void, action: () => Promise<void>): Promise<void> {
+  async #trying(path: RestorePath, again: () => Promise<void> | void, action: () => Promise<void>): Promise<void> {
     const reason = await this.run.attempt(action);
     if (reason === undefined) return;
     this.#failures++;
@@ -98,7 +98,7 @@ export class TreeMatcher {
   }
 
   /** @param isWhole true if all below must be examined, although it may not have changed */
-  async #directory(pair: Pair, outer: Surroundings, isWhole: boolean): Promise<void> {
+  async #directory(pair: Pair, outer: DirectoryContext, isWhole: boolean): Promise<void> {
     const { run, matchers } = this;
     const { source, ino, path } = pair;
     const failures = this.#failures;
@@ -107,15 +107,15 @@ export class TreeMatcher {
     const keepsEntries = await this.#keepsEntries(pair);
     // The snapshot's permissions were not meant for the files that stay.
     if (keepsEntries && (await run.live.inode(ino))?.size !== 0) return;
-    const before = within(run, matchers.buckets, pair, outer);
+    const before = enterDirectory(run, matchers.buckets, pair, outer);
     await trying(() => this.#directoryAttributes(pair, outer));
     await trying(() => matchers.buckets.match(source, ino, path));
-    const inner = within(run, matchers.buckets, pair, outer);
+    const inner = enterDirectory(run, matchers.buckets, pair, outer);
     // Files that get versioning, or lose it, change their ids and may get hard links.
     const isAll = isWhole || inner.versions !== before.versions;
     const changed = isAll || (ino !== source.ino && this.#isFirstPass) ? ALL : (this.marks.of(source.ino) ?? []);
     const marked = keepsEntries ? [] : changed;
-    const each = async (paths: StatePaths, of: Ino, action: (place: Place) => Promise<void>): Promise<void> => {
+    const each = async (paths: StatePaths, of: Ino, action: (place: RollbackEntry) => Promise<void>): Promise<void> => {
       const entries = marked === ALL ? paths.entries(of) : [...marked].map((name) => ({ name }));
       for await (const { name } of entries) {
         const place = { ...inner, parent: ino, name, path: [...path, name], oldParent: source };
@@ -161,10 +161,10 @@ export class TreeMatcher {
     return true;
   }
 
-  async #directoryAttributes({ source, ino, path }: Pair, outer: Surroundings): Promise<void> {
+  async #directoryAttributes({ source, ino, path }: Pair, outer: DirectoryContext): Promise<void> {
     const { run } = this;
     const { histories, inodes } = this.matchers;
-    const key = keyOf({ bucket: outer.bucket, path }, source);
+    const key = rollbackEntryKey({ bucket: outer.bucket, path }, source);
     const keepValid = async (change: MetadataTransaction, now: Time): Promise<void> => {
       if (key === undefined) return;
       await histories.openKey(change, key);
@@ -173,14 +173,14 @@ export class TreeMatcher {
     if (await inodes.setAttributes(source, ino, path, outer, keepValid)) run.counts.restored++;
   }
 
-  async #row({ parent, name }: Place): Promise<InodeRow | undefined> {
+  async #row({ parent, name }: RollbackEntry): Promise<InodeRow | undefined> {
     const { metadataStore } = this.run.dependencies;
     const entry = await metadataStore.dirent(parent, name);
     return entry && metadataStore.inode(entry.ino);
   }
 
   /** Returns true if the rollback must leave an entry alone. The second pass reaches it once, and reports it. */
-  async #spares({ path }: Place, row: InodeRow | undefined, source?: InodeRow): Promise<boolean> {
+  async #spares({ path }: RollbackEntry, row: InodeRow | undefined, source?: InodeRow): Promise<boolean> {
     const { run } = this;
     const reason = row && (await this.#whyOmitted(path, row));
     const isSpared = row !== undefined && run.dependencies.metadataStore.isSparedByRollback(row.ino, run.snapshot);
@@ -194,7 +194,7 @@ export class TreeMatcher {
     return true;
   }
 
-  async #whyOmitted(path: Path, { ino }: InodeRow): Promise<string | undefined> {
+  async #whyOmitted(path: RestorePath, { ino }: InodeRow): Promise<string | undefined> {
     const { run } = this;
     const { metadataStore } = run.dependencies;
     if (metadataStore.mirrors.get(ino) !== undefined) return 'the directory is a mirror, which only its sender changes';
@@ -207,7 +207,7 @@ export class TreeMatcher {
   }
 
   /** Removes an entry with all below it. Returns false if something stays. */
-  async #remove(place: Place): Promise<boolean> {
+  async #remove(place: RollbackEntry): Promise<boolean> {
     const { run } = this;
     const row = await this.#row(place);
     if (row === undefined) return true;
@@ -242,14 +242,14 @@ export class TreeMatcher {
    * Empties the place of a directory. One that holds only inodes of the snapshot stays, and is put aside by the next
    * change.
    */
-  async #clear(place: Place, row: InodeRow | undefined): Promise<void> {
+  async #clear(place: RollbackEntry, row: InodeRow | undefined): Promise<void> {
     const failures = this.#failures;
     if (row !== undefined && isDirectory(row.mode) && !(await this.#remove(place)) && this.#failures > failures) {
       refuse('ENOTEMPTY', 'a directory that cannot be removed is in its place');
     }
   }
 
-  async #entry(source: InodeRow, place: Place, isWhole: boolean): Promise<void> {
+  async #entry(source: InodeRow, place: RollbackEntry, isWhole: boolean): Promise<void> {
     const row = await this.#row(place);
     if (await this.#spares(place, row, source)) {
       if (this.#isFirstPass) await this.#later.mark(place.oldParent.ino, place.name);
@@ -262,7 +262,11 @@ export class TreeMatcher {
   }
 
   /** @returns `isNew` unless the first pass has already compared that directory with the source */
-  async #directoryAt(source: InodeRow, place: Place, row: InodeRow | undefined): Promise<{ ino: Ino; isNew: boolean }> {
+  async #directoryAt(
+    source: InodeRow,
+    place: RollbackEntry,
+    row: InodeRow | undefined,
+  ): Promise<{ ino: Ino; isNew: boolean }> {
     const { run } = this;
     if (row?.ino === source.ino) return { ino: source.ino, isNew: false };
     const original = await run.live.inode(source.ino);
@@ -277,7 +281,7 @@ export class TreeMatcher {
     return { ino: await this.#editor.makeDirectory(source, place), isNew: true };
   }
 
-  async #file(source: InodeRow, place: Place, row: InodeRow | undefined): Promise<void> {
+  async #file(source: InodeRow, place: RollbackEntry, row: InodeRow | undefined): Promise<void> {
     const { run } = this;
     const { inodes } = this.matchers;
     const isInPlace = row !== undefined && (await this.#standsFor(await this.#wanted(source, place), row, place));
@@ -299,8 +303,8 @@ export class TreeMatcher {
   }
 
   /** Returns the source, with the id of the present file if the key keeps newer versions. */
-  async #wanted(source: InodeRow, place: Place): Promise<InodeRow> {
-    const key = keyOf(place, source);
+  async #wanted(source: InodeRow, place: RollbackEntry): Promise<InodeRow> {
+    const key = rollbackEntryKey(place, source);
     const row =
       key !== undefined && (await this.matchers.histories.hasNewer(this.run.live, key))
         ? await this.#row(place)
@@ -310,7 +314,7 @@ export class TreeMatcher {
       : changedInode(source, { version: row.version });
   }
 
-  async #standsFor(source: InodeRow, row: InodeRow, { versions }: Place): Promise<boolean> {
+  async #standsFor(source: InodeRow, row: InodeRow, { versions }: RollbackEntry): Promise<boolean> {
     if (row.ino === this.#copies.get(source.ino)) return true;
     // An id must not come to denote another version.
     if (versions !== 'none' && row.version !== 0 && row.version !== source.version) return false;
@@ -321,7 +325,7 @@ export class TreeMatcher {
     return this.matchers.inodes.hasContent(source, row);
   }
 
-  async #bringBack(source: InodeRow, place: Place): Promise<Ino> {
+  async #bringBack(source: InodeRow, place: RollbackEntry): Promise<Ino> {
     const editor = this.#editor;
     const copy = this.#copies.get(source.ino);
     if (copy !== undefined && (await editor.link(source, copy, place))) return copy;

@@ -7,23 +7,23 @@ import { sameTime } from '../../namespace/api/file-clock.js';
 import { fileType, S_IFDIR } from '../../namespace/api/modes.js';
 import type { FileVersion } from '../../namespace/api/path-history.js';
 import type { States } from '../../namespace/transactions/timeline.js';
-import { summaryOf } from '../../objects/key-lookup.js';
-import { mayDiffer, type SavedFile } from '../mirrors/content-pieces.js';
-import type { Path } from '../snapshots/restore-run.js';
+import { summariseObject } from '../../objects/key-lookup.js';
+import { mayDiffer, type SentFile } from '../mirrors/content-pieces.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import type { UnreadableFiles } from '../snapshots/unreadable-files.js';
 import type { TreeHistory } from './tree-history.js';
 
 interface Version {
   /** The last state that has it. */
-  file: SavedFile;
+  file: SentFile;
   states: States;
 }
 
 /** A restored file is a new inode with the extents of the old one. One with very many counts as different. */
-async function isSharedCopy(a: SavedFile, b: SavedFile): Promise<boolean> {
+async function isSharedCopy(a: SentFile, b: SentFile): Promise<boolean> {
   const { size } = a.row;
-  const contentOf = async ({ state, row }: SavedFile): Promise<unknown> => {
+  const contentOf = async ({ state, row }: SentFile): Promise<unknown> => {
     const { extents, end } = await state.extents(row, { start: 0, end: size });
     const target = await state.get(symlinkKey(row.ino));
     return end < size ? undefined : { extents, target, type: fileType(row.mode), rdev: row.rdev };
@@ -32,7 +32,7 @@ async function isSharedCopy(a: SavedFile, b: SavedFile): Promise<boolean> {
   return content !== undefined && isDeepStrictEqual(content, await contentOf(b));
 }
 
-async function isSameVersion(a: SavedFile, b: SavedFile): Promise<boolean> {
+async function isSameVersion(a: SentFile, b: SentFile): Promise<boolean> {
   if (a.row.size !== b.row.size) return false;
   if (a.row.ino === b.row.ino) return !(await mayDiffer(a, b));
   return sameTime(a.row.mtime, b.row.mtime) && isSharedCopy(a, b);
@@ -42,7 +42,11 @@ async function isSameVersion(a: SavedFile, b: SavedFile): Promise<boolean> {
 const COMPARED_VERSIONS_MAX = 64;
 
 /** @param tree its source must not change meanwhile */
-export async function fileVersions(tree: TreeHistory, path: Path, unreadable: UnreadableFiles): Promise<FileVersion[]> {
+export async function fileVersions(
+  tree: TreeHistory,
+  path: RestorePath,
+  unreadable: UnreadableFiles,
+): Promise<FileVersion[]> {
   const { timeline, clock } = tree;
   const { links } = await tree.resolve(path);
   const files = links.filter(({ type }) => type !== S_IFDIR);
@@ -60,7 +64,7 @@ export async function fileVersions(tree: TreeHistory, path: Path, unreadable: Un
   seen.sort((a, b) => (a.states < b.states ? -1 : 1));
 
   const versions: Version[] = [];
-  const findEqual = async (file: SavedFile): Promise<Version | undefined> => {
+  const findEqual = async (file: SentFile): Promise<Version | undefined> => {
     for (const version of versions.slice(-COMPARED_VERSIONS_MAX).reverse()) {
       await tree.pause();
       if (await isSameVersion(version.file, file)) return version;
@@ -78,7 +82,7 @@ export async function fileVersions(tree: TreeHistory, path: Path, unreadable: Un
   for (const { file, states } of versions) {
     found.push({
       type: fileType(file.row.mode),
-      size: summaryOf('', file.row).size,
+      size: summariseObject('', file.row).size,
       mtime: file.row.mtime,
       snapshots: timeline.snapshotsIn(states),
       isPresent: (states & timeline.live) !== 0n,

@@ -8,7 +8,7 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { EntrySpace, PathSpace, SpaceSums } from '../../namespace/api/path-history.js';
 import type { States } from '../../namespace/transactions/timeline.js';
 import { SPACE_ENTRIES_MAX, SURVEYED_LINKS_MAX } from '../limits.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import type { HistoryLink, InodeInStates, TreeHistory, VersionLink } from './tree-history.js';
 
 const noSpace = (): SpaceSums => ({ files: 0, liveBytes: 0, snapshotBytes: 0, versionBytes: 0 });
@@ -38,7 +38,7 @@ export class SpaceCount {
   ) {}
 
   /** @throws OperatingError ENOENT */
-  async run(path: Path, entriesMax: number): Promise<Omit<PathSpace, 'unnamed'>> {
+  async run(path: RestorePath, entriesMax: number): Promise<Omit<PathSpace, 'unnamed'>> {
     const { tree } = this;
     const resolved = await tree.resolve(path);
     let versions = 0;
@@ -72,7 +72,7 @@ export class SpaceCount {
   }
 
   /** @param below the rest of its key, from the directory that is listed */
-  #countVersion(link: VersionLink, [name = '', ...deeper]: Path): Promise<void> {
+  #countVersion(link: VersionLink, [name = '', ...deeper]: RestorePath): Promise<void> {
     if (name === '') return this.#count(link, this.#own);
     const entry = this.#entry(name);
     entry.isDirectory ||= deeper.length > 0;

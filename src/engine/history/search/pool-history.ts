@@ -3,11 +3,11 @@ import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { FileVersion, FoundPath, OnExamined, PathHistory, PathSpace } from '../../namespace/api/path-history.js';
-import { checkName } from '../../namespace/tree/directories.js';
+import { checkFileName } from '../../namespace/tree/directories.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { type States, Timeline } from '../../namespace/transactions/timeline.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import { UnreadableFiles, type UnreadableFilesDependencies } from '../snapshots/unreadable-files.js';
 import { fileVersions } from './file-versions.js';
 import { SpaceCount } from './path-space.js';
@@ -31,11 +31,11 @@ interface Totals {
  */
 export async function withHistory<T>(
   { metadataStore, clock, stopped }: HistoryDependencies,
-  path: Path,
+  path: RestorePath,
   { hidesExcluded, onExamined }: Omit<TreeHistoryOptions, 'clock'>,
   use: (tree: TreeHistory, totals: Totals) => Promise<T>,
 ): Promise<T> {
-  for (const name of path) checkName(name);
+  for (const name of path) checkFileName(name);
   const { snapshots, counters } = metadataStore;
   const view = metadataStore.index.view();
   try {
@@ -59,7 +59,7 @@ interface PoolHistoryDependencies extends HistoryDependencies, UnreadableFilesDe
 export class PoolHistory implements PathHistory {
   constructor(private readonly dependencies: PoolHistoryDependencies) {}
 
-  async space(path: Path, entriesMax: number, onExamined?: OnExamined): Promise<PathSpace> {
+  async space(path: RestorePath, entriesMax: number, onExamined?: OnExamined): Promise<PathSpace> {
     const { metadataStore, snapshots } = this.dependencies;
     const marked = new Set(await snapshots.exclusions.inEffect(metadataStore));
     return withHistory(this.dependencies, path, { onExamined }, async (tree, { usedBytes, savedBytes }) => {
@@ -73,14 +73,19 @@ export class PoolHistory implements PathHistory {
     });
   }
 
-  versions(path: Path): Promise<FileVersion[]> {
+  versions(path: RestorePath): Promise<FileVersion[]> {
     const unreadable = new UnreadableFiles(this.dependencies);
     return withHistory(this.dependencies, path, { hidesExcluded: true }, (tree) =>
       fileVersions(tree, path, unreadable),
     );
   }
 
-  find(top: Path, matches: (name: string) => boolean, limit: number, onExamined?: OnExamined): Promise<FoundPath[]> {
+  find(
+    top: RestorePath,
+    matches: (name: string) => boolean,
+    limit: number,
+    onExamined?: OnExamined,
+  ): Promise<FoundPath[]> {
     return withHistory(this.dependencies, top, { hidesExcluded: true, onExamined }, async (tree) => {
       const { links } = await tree.resolve(top);
       const directories = top.length === 0 ? [tree.root()] : links.filter(({ type }) => type === S_IFDIR);
@@ -93,13 +98,13 @@ export class PoolHistory implements PathHistory {
 /** The search goes on at the limit, because a path that it has found may come again below a replaced directory. */
 async function findNames(
   tree: TreeHistory,
-  top: Path,
+  top: RestorePath,
   tops: readonly InodeInStates[],
   matches: (name: string) => boolean,
   limit: number,
 ): Promise<FoundPath[]> {
-  const found = new Map<string, { path: Path; type: number; states: States }>();
-  const note = (path: Path, { type, states }: InodeInStates): void => {
+  const found = new Map<string, { path: RestorePath; type: number; states: States }>();
+  const note = (path: RestorePath, { type, states }: InodeInStates): void => {
     if (!matches(path.at(-1) ?? '')) return;
     const key = path.join('/') + (type === S_IFDIR ? '/' : '');
     const known = found.get(key);
@@ -107,10 +112,10 @@ async function findNames(
     else if (found.size < limit) found.set(key, { path, type, states });
   };
   // An older version makes no key present.
-  const noteVersion = async (path: Path, link: VersionLink): Promise<void> => {
+  const noteVersion = async (path: RestorePath, link: VersionLink): Promise<void> => {
     if (link.ino !== 0) note(path, { ...link, states: link.states & ~tree.timeline.live });
   };
-  const search = async (directory: InodeInStates, above: Path): Promise<void> => {
+  const search = async (directory: InodeInStates, above: RestorePath): Promise<void> => {
     await tree.eachName(directory, async (link) => {
       const path = [...above, link.name];
       note(path, link);

@@ -4,7 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { CHANGE_STEP_ROWS, KEY_BYTES_MAX } from '../../../base/limits.js';
-import type { Range } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { decodeBucket } from '../../../metadata/index/schema/bucket-rows.js';
 import { decodeDirent } from '../../../metadata/index/schema/dirent-row.js';
@@ -28,7 +28,7 @@ import { extentOfRow } from '../../namespace/content/content.js';
 import type { RowHistory, States, Timeline } from '../../namespace/transactions/timeline.js';
 import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapeKey, pastPrefix } from '../../objects/keys.js';
 import type { Clock } from '../../../base/async/clock.js';
-import type { Path } from '../snapshots/restore-run.js';
+import type { RestorePath } from '../snapshots/restore-run.js';
 import { nameInKey } from '../snapshots/state-paths.js';
 
 /** The rows that are examined between two yields. Each takes a few reads. */
@@ -127,7 +127,7 @@ export class TreeHistory {
     return { ino: ROOT_INO, type: S_IFDIR, states };
   }
 
-  async resolve(path: Path, states = this.timeline.all): Promise<ResolvedPath> {
+  async resolve(path: RestorePath, states = this.timeline.all): Promise<ResolvedPath> {
     const above: ResolvedPath['above'][number][] = [];
     let directories = [this.root(states)];
     let links: NameLink[] = [];
@@ -174,7 +174,11 @@ export class TreeHistory {
    * Visits the older versions of a bucket, if the directory is one.
    * @param names limits them to the key with this path, and the keys below it
    */
-  async eachVersion(bucket: InodeInStates, names: Path, visit: (link: VersionLink) => Promise<void>): Promise<void> {
+  async eachVersion(
+    bucket: InodeInStates,
+    names: RestorePath,
+    visit: (link: VersionLink) => Promise<void>,
+  ): Promise<void> {
     if (!this.#buckets.has(bucket.ino)) return;
     for (const range of versionRanges(bucket.ino, names)) {
       for await (const { key: rowKey, versions } of this.timeline.histories(range)) {
@@ -191,9 +195,9 @@ export class TreeHistory {
 
   /** Visits the older versions that the buckets above a path have of its keys. */
   async eachVersionAt(
-    path: Path,
+    path: RestorePath,
     { above }: ResolvedPath,
-    visit: (link: VersionLink, below: Path) => Promise<void>,
+    visit: (link: VersionLink, below: RestorePath) => Promise<void>,
   ): Promise<void> {
     for (const directory of above) {
       const names = path.slice(directory.depth);
@@ -203,9 +207,9 @@ export class TreeHistory {
 
   /** Visits what the buckets above a path keep of its keys outside it: older versions, then the files in `.s3-keys`. */
   async eachKeyAt(
-    path: Path,
+    path: RestorePath,
     resolved: ResolvedPath,
-    visit: (link: HistoryLink, below: Path) => Promise<void>,
+    visit: (link: HistoryLink, below: RestorePath) => Promise<void>,
   ): Promise<void> {
     await this.eachVersionAt(path, resolved, visit);
     for (const bucket of resolved.above) {
@@ -237,7 +241,11 @@ export class TreeHistory {
   }
 
   /** Visits all that lies below a link, and then the link itself. The versions of a bucket precede its files. */
-  async walk(link: NameLink, path: Path, visit: (link: HistoryLink, path: Path) => Promise<void>): Promise<void> {
+  async walk(
+    link: NameLink,
+    path: RestorePath,
+    visit: (link: HistoryLink, path: RestorePath) => Promise<void>,
+  ): Promise<void> {
     if (link.type === S_IFDIR) {
       await this.eachVersion(link, [], (version) => visit(version, [...path, ...version.key.split('/')]));
       await this.eachName(link, (entry) => this.walk(entry, [...path, entry.name], visit));
@@ -262,10 +270,10 @@ export class TreeHistory {
   }
 }
 
-function versionRanges(bucket: Ino, names: Path): Range[] {
+function versionRanges(bucket: Ino, names: RestorePath): IndexRange[] {
   if (names.length === 0) return [bucketVersionRange(bucket, CHANGE_STEP_ROWS)];
   const key = names.join('/');
-  const between = (first: string, past: string): Range => ({
+  const between = (first: string, past: string): IndexRange => ({
     start: versionKey(bucket, first, 0),
     end: versionKey(bucket, past, 0),
     limit: CHANGE_STEP_ROWS,

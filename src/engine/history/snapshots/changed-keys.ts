@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { changeKey, changeRange, parseChangeKey, savedRowKey } from '../../../metadata/index/schema/snapshot-rows.js';
-import type { Source } from './saved-state.js';
+import type { RowSource } from './saved-state.js';
 
 /** The keys between two yields. A caller needs about ten reads for each. */
 const PAGE_ROWS = 32;
@@ -14,7 +14,7 @@ const PAGE_ROWS = 32;
  * @param last a later snapshot, or Infinity for the live rows
  */
 export async function* changedKeys(
-  source: Source,
+  source: RowSource,
   clock: Pick<Clock, 'yield'>,
   first: number,
   last: number,

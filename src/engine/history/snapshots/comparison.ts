@@ -12,7 +12,7 @@ import { parseXattrKey, xattrRange } from '../../../metadata/index/schema/tables
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from '../../namespace/api/modes.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
-import { summaryOf } from '../../objects/key-lookup.js';
+import { summariseObject } from '../../objects/key-lookup.js';
 import { ACCESS_XATTRS } from '../../namespace/tree/restored-access.js';
 import type { SavedState } from './saved-state.js';
 import { SnapshotFiles, type SnapshotFilesOptions } from './snapshot-tree.js';
@@ -42,7 +42,7 @@ export async function hasChanged(before: Seen, after: Seen): Promise<boolean> {
 /**
  * Returns true if a live file that cannot change has the content and the time of a file in a snapshot. It reads both.
  */
-export async function isCopyOf(
+export async function equalsSnapshotFile(
   options: SnapshotFilesOptions,
   snapshot: Snapshot,
   source: InodeRow,
@@ -88,8 +88,8 @@ export async function isSameObject(
   }
   if (await haveOtherXattrs(saved, live, ACCESS_XATTRS)) return false;
   // Any write clears a stored ETag, so an equal one saves reading the content.
-  if (source.etag !== '' || row.etag !== '') return row.etag === (source.etag || summaryOf('', source).etag);
-  return isCopyOf(options, snapshot, source, row).catch(orElse(false));
+  if (source.etag !== '' || row.etag !== '') return row.etag === (source.etag || summariseObject('', source).etag);
+  return equalsSnapshotFile(options, snapshot, source, row).catch(orElse(false));
 }
 
 async function* xattrsOf(

@@ -14,9 +14,9 @@ import { DIFF_SEARCHED_FILES_MAX } from '../limits.js';
 import { changedKeys } from './changed-keys.js';
 import { hasChanged } from './comparison.js';
 import { lostPath, MoveOrder, type Lines } from './move-order.js';
-import { hintedName, Moves } from './moves.js';
-import { SavedState, type Source, type StateChoice } from './saved-state.js';
-import { nameInKey, StatePaths, type Entry, type Name } from './state-paths.js';
+import { hintedName, RenamedEntries } from './moves.js';
+import { SavedState, type RowSource, type StateChoice } from './saved-state.js';
+import { nameInKey, StatePaths, type NamedDirent, type Name } from './state-paths.js';
 
 /** The changes that are examined between two yields. Each takes about ten reads. */
 const STEP_ROWS = 32;
@@ -24,8 +24,8 @@ const STEP_ROWS = 32;
 /** A name that leads to different inodes in the two states. */
 interface Changed {
   readonly parent: Ino;
-  readonly old: Entry | undefined;
-  readonly now: Entry | undefined;
+  readonly old: NamedDirent | undefined;
+  readonly now: NamedDirent | undefined;
 }
 
 /**
@@ -33,7 +33,7 @@ interface Changed {
  * @param to the later snapshot, or the live tree; `view` must not change meanwhile
  */
 export function differences(
-  view: Source,
+  view: RowSource,
   clock: Pick<Clock, 'yield'>,
   from: StateChoice,
   to: StateChoice,
@@ -43,7 +43,7 @@ export function differences(
   const excluded = ofEither.length > 0 ? ofEither : undefined;
   const side = ({ id }: StateChoice): StatePaths =>
     new StatePaths(new SavedState(view, { id, excluded }, clock), clock);
-  return new Differences(view, clock, new Moves(side(from), side(to), movesMax)).all();
+  return new Differences(view, clock, new RenamedEntries(side(from), side(to), movesMax)).all();
 }
 
 async function line(change: Difference['change'], side: StatePaths, name: Name, type: number): Promise<Difference> {
@@ -57,9 +57,9 @@ class Differences {
   #steps = 0;
 
   constructor(
-    private readonly view: Source,
+    private readonly view: RowSource,
     private readonly clock: Pick<Clock, 'yield'>,
-    private readonly moves: Moves,
+    private readonly moves: RenamedEntries,
   ) {
     this.#order = new MoveOrder(moves);
   }
@@ -126,11 +126,11 @@ class Differences {
    */
   async *#walk(
     end: 'from' | 'to',
-    first: Entry,
-  ): AsyncGenerator<{ entry: Entry; isFirst: boolean; isLast: boolean }, void, undefined> {
+    first: NamedDirent,
+  ): AsyncGenerator<{ entry: NamedDirent; isFirst: boolean; isLast: boolean }, void, undefined> {
     const side = end === 'from' ? this.moves.before : this.moves.after;
-    const walks: { directory: Entry; entries: AsyncGenerator<Entry, void, undefined> }[] = [];
-    let entry: Entry | undefined = first;
+    const walks: { directory: NamedDirent; entries: AsyncGenerator<NamedDirent, void, undefined> }[] = [];
+    let entry: NamedDirent | undefined = first;
     while (entry !== undefined || walks.length > 0) {
       if (entry !== undefined && this.moves.at(end, entry) === undefined) {
         yield { entry, isFirst: true, isLast: entry.type !== S_IFDIR };
@@ -143,13 +143,13 @@ class Differences {
     }
   }
 
-  async *#removed(first: Entry): Lines {
+  async *#removed(first: NamedDirent): Lines {
     for await (const { entry, isLast } of this.#walk('from', first)) {
       if (isLast && !this.#order.remains.has(entry.ino)) yield line('removed', this.moves.before, entry, entry.type);
     }
   }
 
-  async *#added(first: Entry): Lines {
+  async *#added(first: NamedDirent): Lines {
     for await (const { entry, isFirst } of this.#walk('to', first)) {
       if (isFirst && !this.#order.hasAdded(entry.ino)) yield line('added', this.moves.after, entry, entry.type);
     }

@@ -9,7 +9,7 @@ import { encodeSetting } from '../../../metadata/index/schema/pool-rows.js';
 import { excludedDirectoriesKey } from '../../../metadata/index/schema/purge-rows.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import type { ExcludedDirectory, Exclusions, Snapshot } from '../../namespace/api/snapshots.js';
+import type { ExcludedDirectory, SnapshotExclusions, Snapshot } from '../../namespace/api/snapshots.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
@@ -28,7 +28,7 @@ interface ExclusionDependencies {
 
 type InodeReader = Pick<MetadataTransaction, 'inode'>;
 
-export class ExcludedDirectories implements Exclusions {
+export class ExcludedDirectories implements SnapshotExclusions {
   constructor(private readonly dependencies: ExclusionDependencies) {}
 
   async set(path: readonly string[], isExcluded: boolean): Promise<boolean> {

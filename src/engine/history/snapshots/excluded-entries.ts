@@ -11,7 +11,7 @@ import { inodeKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { PATH_DIRECTORIES_MAX } from '../limits.js';
 
 export class ExcludedEntries {
@@ -36,7 +36,7 @@ export class ExcludedEntries {
       return this.excluded.includes(row.ino) ? changedInode(row, { size: 0, links: 2 }) : row;
     }
     if (row.links > 1 || !(await this.#isEmptied(row.parent))) return row;
-    const name = await nameOf(this.stored, row);
+    const name = await findEntryName(this.stored, row);
     return name === undefined ? row : undefined;
   }
 

@@ -7,23 +7,23 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { referencesOf } from '../../../metadata/index/schema/blob-rows.js';
+import { referenceCount } from '../../../metadata/index/schema/blob-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { changeKey, parseChangeKey, parseContentKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { extentRange, referencesKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { extentOfRow, type ContentId } from '../../namespace/content/content.js';
-import { bytesOfSpans, savedContent, unsavedIn } from '../../namespace/content/saved-ranges.js';
+import { bytesOfSpans, savedContent, findUnsavedRanges } from '../../namespace/content/saved-ranges.js';
 import { FREED_EXTENTS_MAX } from '../limits.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { coveredBytes, type WeightedRange } from '../../namespace/transactions/blob-usage.js';
-import { usageOf } from '../../namespace/transactions/usage-change.js';
-import { backReferencesOf, rangeOf } from '../../namespace/usage/back-references.js';
-import type { Source } from './saved-state.js';
+import { readBlobUsage } from '../../namespace/transactions/usage-change.js';
+import { readBackReferences, coveredBlobRange } from '../../namespace/usage/back-references.js';
+import type { RowSource } from './saved-state.js';
 
 /** The extents that are examined under the lock at a time. */
 const STEP_ROWS = 32;
 
-type Keepers = Parameters<typeof unsavedIn>[1];
+type Keepers = Parameters<typeof findUnsavedRanges>[1];
 
 export class FreedSpace {
   #bytes = 0;
@@ -32,7 +32,7 @@ export class FreedSpace {
   #droppedCount = 0;
 
   constructor(
-    private readonly source: Source,
+    private readonly source: RowSource,
     private readonly clock: Pick<Clock, 'yield'>,
   ) {}
 
@@ -47,7 +47,7 @@ export class FreedSpace {
       return;
     }
     const { blob, blobOffset, bytes } = extent;
-    const usage = await usageOf(this.source, blob);
+    const usage = await readBlobUsage(this.source, blob);
     if (usage?.state === 'plain') {
       this.#bytes += Math.round((unneededBytes * usage.storedBytes) / usage.contentBytes);
     } else if (unneededBytes === bytes && this.#droppedCount < FREED_EXTENTS_MAX) {
@@ -62,7 +62,7 @@ export class FreedSpace {
     const end = offset + bytes;
     let sum = 0;
     for (let start = offset; start < end;) {
-      const { spans, reached } = await unsavedIn(this.source, keepers, content, { start, end }, id);
+      const { spans, reached } = await findUnsavedRanges(this.source, keepers, content, { start, end }, id);
       sum += bytesOfSpans(spans);
       start = reached;
     }
@@ -85,24 +85,24 @@ export class FreedSpace {
 
   async #freedIn(blob: BlobId, dropped: readonly WeightedRange[]): Promise<number> {
     const { source } = this;
-    const usage = await usageOf(source, blob);
-    const references = referencesOf(await source.get(referencesKey(blob)));
+    const usage = await readBlobUsage(source, blob);
+    const references = referenceCount(await source.get(referencesKey(blob)));
     if (usage === undefined) return 0;
     const { storedBytes, contentBytes } = usage;
     if (references === dropped.length) return Math.round((coveredBytes(dropped).once * storedBytes) / contentBytes);
     // The parts of a compressed blob differ widely in their stored size.
     if (storedBytes !== contentBytes) return 0;
-    const all = await backReferencesOf(source, blob, this.clock);
+    const all = await readBackReferences(source, blob, this.clock);
     // A loan or a write-back keeps the whole blob.
     if (all.length !== references) return 0;
-    const before = all.map(rangeOf);
+    const before = all.map(coveredBlobRange);
     const after = [...before, ...dropped.map((range) => ({ ...range, weight: -1 }) as const)];
     return Math.max(0, coveredBytes(before).once - coveredBytes(after).once);
   }
 }
 
 /** Returns what deleting one snapshot would free. */
-export async function freedBytesOf(
+export async function countFreedBytes(
   metadataStore: MetadataStore,
   clock: Pick<Clock, 'yield'>,
   id: number,

@@ -5,7 +5,7 @@
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { Range } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import {
   changedInode,
@@ -43,11 +43,11 @@ export interface CopierDependencies {
 }
 
 /** Where the copying of a file continues. */
-export interface Cursor {
+export interface CopyCursor {
   /** The copy, which is an orphan. */
   readonly ino: Ino;
   /** The extended attributes that are left. */
-  readonly xattrs: Range | undefined;
+  readonly xattrs: IndexRange | undefined;
   readonly offset: number;
 }
 
@@ -73,9 +73,9 @@ export class InodeCopier {
   async copyStep(
     change: MetadataTransaction,
     source: InodeRow,
-    from: Cursor | undefined,
+    from: CopyCursor | undefined,
     now: Time,
-  ): Promise<{ row: InodeRow; next: Cursor | undefined }> {
+  ): Promise<{ row: InodeRow; next: CopyCursor | undefined }> {
     let row = from
       ? changedInode((await change.inode(from.ino)) ?? refuse('EIO', 'the copy of a file is missing'), {
           writer: source.writer,
@@ -116,7 +116,11 @@ export class InodeCopier {
   }
 
   /** Returns the range that is left. */
-  async #copyXattrs(change: MetadataTransaction, range: Range | undefined, ino: Ino): Promise<Range | undefined> {
+  async #copyXattrs(
+    change: MetadataTransaction,
+    range: IndexRange | undefined,
+    ino: Ino,
+  ): Promise<IndexRange | undefined> {
     if (range === undefined) return undefined;
     const rows = await this.state.scan(range);
     for (const [at, { key, value }] of rows.entries()) {

@@ -12,7 +12,7 @@ import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Difference } from '../../namespace/api/snapshots.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
-import type { Move, Moves } from './moves.js';
+import type { RenamedEntry, RenamedEntries } from './moves.js';
 import type { Name, StatePaths } from './state-paths.js';
 
 export type Lines = AsyncGenerator<Difference, void, undefined>;
@@ -22,7 +22,7 @@ const CHAIN_MAX = 128;
 
 /** A removed directory that must stay until its moved contents have left. */
 interface Remains {
-  readonly moves: Move[];
+  readonly moves: RenamedEntry[];
   readonly directories: Ino[];
 }
 
@@ -45,7 +45,7 @@ export class MoveOrder {
   /** The moves that wait for their targets to become free. */
   readonly #waiting = new Set<Ino>();
 
-  constructor(private readonly moves: Moves) {}
+  constructor(private readonly moves: RenamedEntries) {}
 
   /** Finds the removed directories that have moved contents. */
   async prepare(pause: () => Promise<void>): Promise<void> {
@@ -124,7 +124,7 @@ export class MoveOrder {
     yield { change: 'added', type: S_IFDIR, path: await this.#pathOf(name) };
   }
 
-  async *#place(move: Move): Lines {
+  async *#place(move: RenamedEntry): Lines {
     if (this.#placed.has(move.ino)) return;
     const to = this.#current(move.to);
     this.#waiting.add(move.ino);
@@ -134,7 +134,7 @@ export class MoveOrder {
     this.#placed.add(move.ino);
   }
 
-  async #renamed({ ino, type, from }: Move, to: Name): Promise<Difference> {
+  async #renamed({ ino, type, from }: RenamedEntry, to: Name): Promise<Difference> {
     const line = {
       change: 'renamed',
       type,
@@ -153,7 +153,7 @@ export class MoveOrder {
   }
 
   /** Takes a file or a directory away from its earlier name. */
-  async *#evict(move: Move): Lines {
+  async *#evict(move: RenamedEntry): Lines {
     if (this.#names.has(move.ino)) return;
     const mayPlace =
       !this.#waiting.has(move.ino) &&
@@ -173,7 +173,7 @@ export class MoveOrder {
   /** Removes a directory of `remains`, if it is still there, with those below it. */
   async *#remove(top: Ino): Lines {
     const directories = this.remains.has(top) ? [top] : [];
-    const moves: Move[][] = [];
+    const moves: RenamedEntry[][] = [];
     // The loop also visits the directories that it adds.
     for (const directory of directories) {
       const left = this.remains.get(directory);

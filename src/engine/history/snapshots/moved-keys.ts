@@ -4,7 +4,7 @@
  */
 import { must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { INODE_IMPLICIT, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeObject, objectKey, parseEtag } from '../../../metadata/index/schema/object-rows.js';
@@ -12,11 +12,11 @@ import { hasLock } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import { ACL_ENTRY, type Bucket } from '../../namespace/api/object-store.js';
 import { admitsEveryone } from '../../namespace/tree/private-paths.js';
-import { summaryOf } from '../../objects/key-lookup.js';
-import { keyAt } from '../../objects/key-places.js';
+import { summariseObject } from '../../objects/key-lookup.js';
+import { pathToObjectKey } from '../../objects/key-places.js';
 import { toText } from '../../objects/keys.js';
 import { readMetadata } from '../../objects/metadata.js';
-import type { Path, RestoreRun } from './restore-run.js';
+import type { RestorePath, RestoreRun } from './restore-run.js';
 import type { StatePaths } from './state-paths.js';
 
 export class MovedKeys {
@@ -29,7 +29,7 @@ export class MovedKeys {
   ) {}
 
   /** @param rows the inodes from the directory of the snapshot's bucket down to the source */
-  async restore(rows: readonly InodeRow[], path: Path): Promise<void> {
+  async restore(rows: readonly InodeRow[], path: RestorePath): Promise<void> {
     const { run, bucket } = this;
     if (run.inPlace && bucket.versioning !== undefined) {
       run.omit(path, 'version', `the bucket "${bucket.name}" has moved, so its deleted older versions are left out`);
@@ -39,10 +39,10 @@ export class MovedKeys {
     await this.#below(must(rows.at(-1), 'the bucket has a directory'), path, isPrivate);
   }
 
-  async #below(row: InodeRow, path: Path, isInPrivate: boolean): Promise<void> {
+  async #below(row: InodeRow, path: RestorePath, isInPrivate: boolean): Promise<void> {
     const { run, bucket, depth } = this;
     const isFolder = isDirectory(row.mode);
-    const key = keyAt({ bucket, names: path.slice(depth) }, isFolder);
+    const key = pathToObjectKey({ bucket, names: path.slice(depth) }, isFolder);
     const isPrivate =
       isInPrivate ||
       (path.length > depth && (isFolder ? !(await admitsEveryone(run.state, row)) : (row.mode & 0o004) === 0));
@@ -65,7 +65,7 @@ export class MovedKeys {
     run.checkLive();
   }
 
-  async #put(row: InodeRow, path: Path, key: string, isPrivate: boolean): Promise<void> {
+  async #put(row: InodeRow, path: RestorePath, key: string, isPrivate: boolean): Promise<void> {
     const { run, bucket } = this;
     const { state, options, progress } = run;
     const size = isRegular(row.mode) ? row.size : 0;
@@ -76,10 +76,10 @@ export class MovedKeys {
       size,
       isPrivate: isPrivate && options.oldPermissions !== true,
       extents: () => this.#extents(row, size),
-      storageClass: classOf(row),
+      storageClass: inodeStorageClass(row),
       options: {
         owner: { uid: row.uid, gid: row.gid },
-        etag: summaryOf(key, row).etag,
+        etag: summariseObject(key, row).etag,
         metadata,
         encryption: parseEtag(row.etag).encryption,
         checksum: stored && decodeObject(stored).checksum,

@@ -8,11 +8,11 @@ import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-ro
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { DIFF_MOVES_MAX, PATH_DIRECTORIES_MAX } from '../limits.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
-import type { Entry, Name, StatePaths } from './state-paths.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
+import type { NamedDirent, Name, StatePaths } from './state-paths.js';
 
 /** A file or directory that has moved between two states of the tree. */
-export interface Move {
+export interface RenamedEntry {
   readonly ino: Ino;
   readonly type: number;
   readonly from: Name;
@@ -22,13 +22,13 @@ export interface Move {
 const isSameName = (a: Name, b: Name): boolean => a.parent === b.parent && a.name === b.name;
 
 export async function hintedName({ state }: StatePaths, row: InodeRow): Promise<Name | undefined> {
-  const name = await nameOf(state, row);
+  const name = await findEntryName(state, row);
   return name === undefined ? undefined : { parent: row.parent, name };
 }
 
-export class Moves {
+export class RenamedEntries {
   /** An inode has at most one move. Its other names count as removed and added. */
-  readonly byInode = new Map<Ino, Move>();
+  readonly byInode = new Map<Ino, RenamedEntry>();
   readonly #survivors = new LRUCache<Ino, boolean>({ max: PATH_DIRECTORIES_MAX });
 
   constructor(
@@ -41,7 +41,7 @@ export class Moves {
    * Examines an entry that the later state lacks. All such entries must be examined before the other methods are
    * called.
    */
-  async examine(gone: Entry): Promise<void> {
+  async examine(gone: NamedDirent): Promise<void> {
     const { before, after, byInode } = this;
     const { ino, type, parent, name } = gone;
     if (byInode.size >= this.movesMax || byInode.has(ino)) return;
@@ -57,7 +57,7 @@ export class Moves {
   }
 
   /** Returns the move that begins or ends at this entry. */
-  at(end: 'from' | 'to', entry: Name & { readonly ino: Ino }): Move | undefined {
+  at(end: 'from' | 'to', entry: Name & { readonly ino: Ino }): RenamedEntry | undefined {
     const move = this.byInode.get(entry.ino);
     return move !== undefined && isSameName(move[end], entry) ? move : undefined;
   }

@@ -27,7 +27,7 @@ import {
 } from '../../../metadata/index/schema/snapshot-rows.js';
 import { inodeKey, parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
-import type { Attributes, DirectoryEntry, Handle, Ino } from '../../namespace/api/namespace.js';
+import type { Attributes, DirectoryEntry, OpenHandle, Ino } from '../../namespace/api/namespace.js';
 import { needsCustomerKey } from '../../namespace/api/object-store.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { Files, TakenOverFile } from '../../namespace/files/files.js';
@@ -113,7 +113,7 @@ const provisional = (attributes: Attributes): Attributes => ({ ...attributes, pr
 export class OldState {
   #tree: OldTree | undefined;
   /** The open files that only a snapshot has. The limit of open files bounds them. */
-  readonly #open = new Map<Ino, { readonly files: SnapshotFiles; readonly handles: Set<Handle> }>();
+  readonly #open = new Map<Ino, { readonly files: SnapshotFiles; readonly handles: Set<OpenHandle> }>();
   /** False if the kernel has got nothing from an old state since the last `outdate`. */
   #wasShown: boolean;
 
@@ -161,17 +161,17 @@ export class OldState {
   }
 
   /** Opens a file whose live inode is gone. @throws OperatingError ENFILE, and as `OldTree.checkOpen` does */
-  async open(tree: OldTree, ino: Ino): Promise<Handle> {
+  async open(tree: OldTree, ino: Ino): Promise<OpenHandle> {
     await tree.checkOpen(ino);
     return this.#opened(ino, tree.files, this.options.files.reserveHandle());
   }
 
-  #opened(ino: Ino, files: SnapshotFiles, handle: Handle): Handle {
-    this.#open.set(ino, { files, handles: (this.#open.get(ino)?.handles ?? new Set<Handle>()).add(handle) });
+  #opened(ino: Ino, files: SnapshotFiles, handle: OpenHandle): OpenHandle {
+    this.#open.set(ino, { files, handles: (this.#open.get(ino)?.handles ?? new Set<OpenHandle>()).add(handle) });
     return handle;
   }
 
-  release(ino: Ino, handle: Handle): void {
+  release(ino: Ino, handle: OpenHandle): void {
     const handles = this.#open.get(ino)?.handles;
     if (handles?.has(handle) !== true) refuse('EBADF', `handle ${handle} is not open on inode ${ino}`);
     handles.delete(handle);

@@ -15,7 +15,7 @@ import { parseReceivedKey } from '../../../metadata/index/schema/mirror-rows.js'
 import { changeRange, encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type * as api from '../../namespace/api/snapshots.js';
-import type { Space } from '../../namespace/content/space.js';
+import type { PoolSpace } from '../../namespace/content/space.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import { SNAPSHOT_RETRY_MS } from '../limits.js';
 import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
@@ -26,7 +26,7 @@ import type { CommitScheduler } from '../../namespace/write/scheduler.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
 import { differences } from './differences.js';
 import { ExcludedDirectories } from './excluded-directories.js';
-import { freedBytesOf } from './freed-space.js';
+import { countFreedBytes } from './freed-space.js';
 import { SnapshotRelease } from './release.js';
 import { Restore } from './restore.js';
 import type { RestoreDependencies } from './restore-run.js';
@@ -40,7 +40,7 @@ export type PoolSnapshotsOptions = RestoreDependencies & {
   readonly activeInodes: ActiveInodes;
   readonly scheduler: CommitScheduler;
   readonly writeBack: Pick<WriteBack, 'room'>;
-  readonly space: Pick<Space, 'indexHasRoom' | 'makeIndexRoom'>;
+  readonly space: Pick<PoolSpace, 'indexHasRoom' | 'makeIndexRoom'>;
   readonly tasks: Supervisor;
   /** See `NamespaceOptions`. */
   readonly nodesKnow?: ((feature: OptionalFeature) => Promise<boolean>) | undefined;
@@ -348,7 +348,7 @@ export class PoolSnapshots implements api.SnapshotStore {
   }
 
   async freedBytes(snapshot: api.Snapshot): Promise<number> {
-    return freedBytesOf(this.#options.metadataStore, this.#options.clock, snapshot.id);
+    return countFreedBytes(this.#options.metadataStore, this.#options.clock, snapshot.id);
   }
 
   async *diff(from: api.Snapshot, to: api.Snapshot | undefined): AsyncGenerator<api.Difference, void, undefined> {
@@ -369,7 +369,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     snapshot: api.Snapshot,
     path: readonly string[],
     to: readonly string[],
-    options: api.RestoreOptions = {},
+    options: api.SnapshotRestoreOptions = {},
   ): Promise<api.RestoreProgress> {
     return this.whileRestoring(snapshot, () => new Restore(this.#options, snapshot, { from: path, to }, options).run());
   }

@@ -30,7 +30,7 @@ import {
   savedContent,
   saveRanges,
   slices,
-  unsavedIn,
+  findUnsavedRanges,
 } from '../../namespace/content/saved-ranges.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -125,7 +125,7 @@ export async function releaseRanges(
 async function releaseRange(change: MetadataTransaction, range: SavedRange): Promise<void> {
   const { ino, id, start } = range;
   const holder = savedContent(ino, id);
-  const needed = await unsavedIn(change, change.snapshots, range, range, id);
+  const needed = await findUnsavedRanges(change, change.snapshots, range, range, id);
   const { extents, all } = withinBudget(change, await overlapping(change, holder, start, needed.reached));
   const last = extents.at(-1);
   const end = all || last === undefined ? needed.reached : Math.min(needed.reached, last.offset + last.bytes);

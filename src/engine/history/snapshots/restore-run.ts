@@ -8,7 +8,7 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Buckets } from '../../namespace/api/object-store.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
-import type { Omission, RestoreOptions, Snapshot } from '../../namespace/api/snapshots.js';
+import type { Omission, SnapshotRestoreOptions, Snapshot } from '../../namespace/api/snapshots.js';
 import type { LockedFiles } from '../../namespace/files/locked-files.js';
 import type { Locker } from '../../objects/locks/locker.js';
 import type { KeyTree } from '../../objects/key-tree.js';
@@ -16,8 +16,8 @@ import type { ObjectChanges } from '../../objects/object-changes.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { QuotaKeeper } from '../../namespace/tree/quota-keeper.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
-import { InodeCopier, type CopierDependencies, type Cursor } from './inode-copier.js';
-import { restoreAccess, type Limits } from '../../namespace/tree/restored-access.js';
+import { InodeCopier, type CopierDependencies, type CopyCursor } from './inode-copier.js';
+import { restoreAccess, type RestoreAccessLimits } from '../../namespace/tree/restored-access.js';
 import { SavedState } from './saved-state.js';
 import { type SnapshotFilesOptions } from './snapshot-tree.js';
 import { watchSnapshot } from './snapshot-watch.js';
@@ -39,7 +39,7 @@ export interface RestoreDependencies
   readonly clock: Pick<Clock, 'yield'>;
 }
 
-export type Path = readonly string[];
+export type RestorePath = readonly string[];
 
 /** The errors that concern only one path, so the restore continues with the next. */
 export const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
@@ -58,7 +58,8 @@ export const LACKS_DATA = "some of the snapshot's data of this file cannot be re
 /** The steps between two yields. */
 const YIELD_STEPS = 8;
 
-export const startsWith = (path: Path, start: Path): boolean => start.every((name, depth) => path[depth] === name);
+export const hasPathPrefix = (path: RestorePath, start: RestorePath): boolean =>
+  start.every((name, depth) => path[depth] === name);
 
 export class RestoreRun {
   readonly state: SavedState;
@@ -72,7 +73,7 @@ export class RestoreRun {
   constructor(
     readonly dependencies: RestoreDependencies,
     readonly snapshot: Snapshot,
-    readonly options: RestoreOptions,
+    readonly options: SnapshotRestoreOptions,
     readonly inPlace: boolean,
   ) {
     this.state = new SavedState(dependencies.metadataStore.index, snapshot, dependencies.clock, snapshot.full);
@@ -90,7 +91,7 @@ export class RestoreRun {
   }
 
   /** Returns the paths that were purged from the snapshot. */
-  purgedPaths(): Path[] {
+  purgedPaths(): RestorePath[] {
     const purges = this.dependencies.metadataStore.snapshots.purgesOf(this.snapshot.id);
     return purges.map(({ path }) => path).filter((path) => path.length > 0);
   }
@@ -123,7 +124,7 @@ export class RestoreRun {
   }
 
   /** Reports the failure of `action` if it concerns only this path. */
-  async trying(path: Path, action: () => Promise<void>): Promise<void> {
+  async trying(path: RestorePath, action: () => Promise<void>): Promise<void> {
     try {
       await action();
     } catch (thrown) {
@@ -133,12 +134,12 @@ export class RestoreRun {
     }
   }
 
-  reportFailure(path: Path, reason: string): void {
+  reportFailure(path: RestorePath, reason: string): void {
     this.progress.failed++;
     this.options.onFailure?.(path, reason);
   }
 
-  omit(path: Path, kind: Omission['kind'], reason: string): void {
+  omit(path: RestorePath, kind: Omission['kind'], reason: string): void {
     this.progress.omitted++;
     this.options.onOmission?.({ path, kind, reason });
   }
@@ -148,8 +149,8 @@ export class RestoreRun {
     change: MetadataTransaction,
     source: InodeRow,
     row: InodeRow,
-    path: Path,
-    limits: Limits,
+    path: RestorePath,
+    limits: RestoreAccessLimits,
   ): Promise<InodeRow> {
     const made = await restoreAccess(
       change,
@@ -172,7 +173,7 @@ export class RestoreRun {
     source: InodeRow,
     link: (change: MetadataTransaction, row: InodeRow, now: Time) => Promise<void>,
   ): Promise<InodeRow> {
-    let cursor: Cursor | undefined;
+    let cursor: CopyCursor | undefined;
     try {
       for (;;) {
         const from = cursor;

@@ -22,22 +22,22 @@ import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
 import { checkWritablePath } from '../../namespace/tree/mirror-directories.js';
 import { ACL_ENTRY, type Bucket } from '../../namespace/api/object-store.js';
-import type { RestoreOptions, RestoreProgress, Snapshot } from '../../namespace/api/snapshots.js';
+import type { SnapshotRestoreOptions, RestoreProgress, Snapshot } from '../../namespace/api/snapshots.js';
 import { LINKS_MAX } from '../../namespace/limits.js';
 import { RESTORED_LINKS_MAX } from '../limits.js';
 import { fileOfDirectory } from '../../objects/history.js';
-import { keyAt, placeOf } from '../../objects/key-places.js';
+import { pathToObjectKey, findBucketPath } from '../../objects/key-places.js';
 import { writeMetadata } from '../../objects/metadata.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { checkName, directory, target } from '../../namespace/tree/directories.js';
+import { checkFileName, directory, target } from '../../namespace/tree/directories.js';
 import { addEntry, makeDirectory, publishFile } from '../../namespace/tree/entries.js';
 import { admitsEveryone, admitsOnly, madePrivate } from '../../namespace/tree/private-paths.js';
-import { hasChanged, haveOtherXattrs, isCopyOf, isSameObject } from './comparison.js';
+import { hasChanged, haveOtherXattrs, equalsSnapshotFile, isSameObject } from './comparison.js';
 import { MovedKeys } from './moved-keys.js';
-import { LACKS_DATA, RestoreRun, startsWith, type Path, type RestoreDependencies } from './restore-run.js';
+import { LACKS_DATA, RestoreRun, hasPathPrefix, type RestorePath, type RestoreDependencies } from './restore-run.js';
 import { ACCESS_XATTRS, isSameFile } from '../../namespace/tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
-import { moveKeyBack, placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
+import { moveKeyBack, placeOfKey, refuseMovedKey, type RestoreEntry } from './restored-keys.js';
 import { RestoredSettings } from './restored-settings.js';
 import { RestoredVersions } from './restored-versions.js';
 import { PRESENT, SavedState } from './saved-state.js';
@@ -64,8 +64,8 @@ export class Restore {
   constructor(
     private readonly dependencies: RestoreDependencies,
     snapshot: Snapshot,
-    private readonly paths: { readonly from: Path; readonly to: Path },
-    options: RestoreOptions,
+    private readonly paths: { readonly from: RestorePath; readonly to: RestorePath },
+    options: SnapshotRestoreOptions,
   ) {
     const run = new RestoreRun(dependencies, snapshot, options, paths.from.join('/') === paths.to.join('/'));
     this.#run = run;
@@ -79,7 +79,7 @@ export class Restore {
   async run(): Promise<RestoreProgress> {
     const { from, to } = this.paths;
     const run = this.#run;
-    for (const name of [...from, ...to]) checkName(name);
+    for (const name of [...from, ...to]) checkFileName(name);
     if (to[0] === CONTROL_NAME && from[0] !== CONTROL_NAME) {
       refuse('EINVAL', `nothing can be restored into /${CONTROL_NAME}`);
     }
@@ -112,7 +112,7 @@ export class Restore {
         'an earlier release took the snapshot, so it holds no S3 checksums, parts, older versions or buckets',
       );
     }
-    for (const purged of run.purgedPaths().filter((path) => startsWith(path, from))) {
+    for (const purged of run.purgedPaths().filter((path) => hasPathPrefix(path, from))) {
       run.omit([...to, ...purged.slice(from.length)], 'not-in-snapshot', 'the path was purged from the snapshot');
     }
     const place = await this.#topPlace(sources);
@@ -134,7 +134,7 @@ export class Restore {
   }
 
   /** Returns false unless the files return into a bucket that has moved. */
-  async #restoreMoved(rows: readonly InodeRow[], path: Path): Promise<boolean> {
+  async #restoreMoved(rows: readonly InodeRow[], path: RestorePath): Promise<boolean> {
     const run = this.#run;
     const found = this.#savedBucket(rows);
     const live = found && (await run.options.moved?.find(found.saved.name));
@@ -188,7 +188,7 @@ export class Restore {
   }
 
   /** Returns the inodes on a path in the snapshot, beginning with the root. */
-  async #walk(path: Path): Promise<InodeRow[]> {
+  async #walk(path: RestorePath): Promise<InodeRow[]> {
     const rows = [await this.#source(ROOT_INO)];
     for (const name of path) {
       const entry = await this.#run.state.dirent(rows.at(-1)?.ino ?? ROOT_INO, name);
@@ -203,10 +203,10 @@ export class Restore {
     return rows;
   }
 
-  #whyAbsent(path: Path, above: readonly InodeRow[]): string {
+  #whyAbsent(path: RestorePath, above: readonly InodeRow[]): string {
     const run = this.#run;
     if (above.some(({ ino }) => run.snapshot.excluded?.includes(ino))) return ', because its directory was excluded';
-    return run.purgedPaths().some((purged) => startsWith(path, purged)) ? ', because the path was purged' : '';
+    return run.purgedPaths().some((purged) => hasPathPrefix(path, purged)) ? ', because the path was purged' : '';
   }
 
   async #source(ino: Ino): Promise<InodeRow> {
@@ -225,7 +225,7 @@ export class Restore {
    * Returns the place that the caller has named. Missing parents are made: as they were, or else for the owner of the
    * restored file.
    */
-  async #topPlace(sources: readonly InodeRow[]): Promise<Place> {
+  async #topPlace(sources: readonly InodeRow[]): Promise<RestoreEntry> {
     const { to } = this.paths;
     const source = must(sources.at(-1), 'a walk begins at the root');
     const olds = sources.slice(0, -1);
@@ -300,7 +300,7 @@ export class Restore {
     return { saved, depth, live: row !== undefined && live?.directory === row.ino ? live : undefined };
   }
 
-  async #oldParent(old: InodeRow, place: Place): Promise<{ ino: Ino; isNew: boolean }> {
+  async #oldParent(old: InodeRow, place: RestoreEntry): Promise<{ ino: Ino; isNew: boolean }> {
     const { ino, isNew } = await this.#directoryAt(place, old);
     if (!isNew) return { ino, isNew };
     await this.#copyAttributes(old, ino, place);
@@ -310,7 +310,7 @@ export class Restore {
     return { ino, isNew };
   }
 
-  async #plainParent(place: Place, owner: InodeRow, isPrivate: boolean): Promise<{ ino: Ino; isNew: boolean }> {
+  async #plainParent(place: RestoreEntry, owner: InodeRow, isPrivate: boolean): Promise<{ ino: Ino; isNew: boolean }> {
     return this.#makeDirectory(place, async (change, now) => {
       const row = await makeDirectory(change, place, owner, now);
       if (isPrivate) change.putInode(await madePrivate(change, row));
@@ -319,7 +319,7 @@ export class Restore {
   }
 
   /** A new directory is private until it gets its attributes. */
-  async #directoryAt(place: Place, source: InodeRow): Promise<{ ino: Ino; isNew: boolean }> {
+  async #directoryAt(place: RestoreEntry, source: InodeRow): Promise<{ ino: Ino; isNew: boolean }> {
     const { copier } = this.#run;
     return this.#makeDirectory(place, async (change, now) => {
       const above = await directory(change, place.parent);
@@ -336,7 +336,7 @@ export class Restore {
   }
 
   async #makeDirectory(
-    place: Place,
+    place: RestoreEntry,
     make: (change: MetadataTransaction, now: Time) => Promise<InodeRow>,
   ): Promise<{ ino: Ino; isNew: boolean }> {
     return this.#run.step(async (change, now) => {
@@ -350,7 +350,7 @@ export class Restore {
     });
   }
 
-  async #restore(source: InodeRow, place: Place): Promise<void> {
+  async #restore(source: InodeRow, place: RestoreEntry): Promise<void> {
     if (!isDirectory(source.mode)) return this.#file(source, await placeOfKey(this.#run, source, place));
     const { ino, isNew } =
       place.path.length === 0 ? { ino: ROOT_INO, isNew: false } : await this.#directoryAt(place, source);
@@ -377,7 +377,7 @@ export class Restore {
     }
   }
 
-  async #fill(source: InodeRow, ino: Ino, own: Place): Promise<void> {
+  async #fill(source: InodeRow, ino: Ino, own: RestoreEntry): Promise<void> {
     const run = this.#run;
     const { path } = own;
     const { failed } = run.progress;
@@ -418,7 +418,7 @@ export class Restore {
     );
   }
 
-  async #compareClass(source: InodeRow, ino: Ino, { path, oldParent, parent, isTop }: Place): Promise<void> {
+  async #compareClass(source: InodeRow, ino: Ino, { path, oldParent, parent, isTop }: RestoreEntry): Promise<void> {
     if (this.#settings.classOf(source) === 0 && !this.dependencies.metadataStore.classes.areUsed) return;
     this.#settings.compareClass(
       source,
@@ -429,7 +429,7 @@ export class Restore {
   }
 
   /** Makes an existing directory the S3 object that it was. */
-  async #copyObject(source: InodeRow, ino: Ino, { parent, name, path }: Place): Promise<void> {
+  async #copyObject(source: InodeRow, ino: Ino, { parent, name, path }: RestoreEntry): Promise<void> {
     if (source.etag === '' || path.length === 0) return;
     // All such objects are empty, so only their metadata tells two versions apart.
     const live = { state: this.#live, row: await this.#row(ino) };
@@ -441,8 +441,8 @@ export class Restore {
     }
     const { metadataStore, keyTree } = this.dependencies;
     await this.#run.step(async (change, now) => {
-      const place = await placeOf(change, (at) => metadataStore.buckets.get(at), parent, name);
-      const key = place && keyAt(place, true);
+      const place = await findBucketPath(change, (at) => metadataStore.buckets.get(at), parent, name);
+      const key = place && pathToObjectKey(place, true);
       if (place === undefined || key === undefined) return;
       const file = await fileOfDirectory(change, this.#run.state, source);
       // The S3 ACL follows with the directory's other permissions.
@@ -451,7 +451,7 @@ export class Restore {
     });
   }
 
-  async #copyAttributes(source: InodeRow, ino: Ino, { path, isExposed }: Place): Promise<void> {
+  async #copyAttributes(source: InodeRow, ino: Ino, { path, isExposed }: RestoreEntry): Promise<void> {
     if (ino === source.ino && (await this.#isUnchanged(source))) return;
     const run = this.#run;
     for (let from: string | undefined = ''; from !== undefined;) {
@@ -483,12 +483,12 @@ export class Restore {
    * Returns true if the inode needs no replacing. An earlier restore may have left a locked copy, which could not be
    * replaced, or a version, which would be doubled. Such a version only gets the permissions that a new copy would get.
    */
-  async #isRestored(source: InodeRow, ino: Ino, { path, bucket, isExposed }: Place): Promise<boolean> {
+  async #isRestored(source: InodeRow, ino: Ino, { path, bucket, isExposed }: RestoreEntry): Promise<boolean> {
     if (ino === source.ino) return this.#isUnchanged(source);
     const run = this.#run;
     const row = await this.#live.inode(ino);
     if (row === undefined) return false;
-    if (hasLock(source) && hasLock(row)) return isCopyOf(this.dependencies, run.snapshot, source, row);
+    if (hasLock(source) && hasLock(row)) return equalsSnapshotFile(this.dependencies, run.snapshot, source, row);
     if ((row.version === 0 && bucket?.live?.versioning === undefined) || row.links > 1) return false;
     if (
       !(await isSameObject(
@@ -518,7 +518,7 @@ export class Restore {
     });
   }
 
-  async #file(source: InodeRow, place: Place): Promise<void> {
+  async #file(source: InodeRow, place: RestoreEntry): Promise<void> {
     const run = this.#run;
     const there = (await this.#live.dirent(place.parent, place.name))?.ino;
     const copy = this.#copies.get(source.ino);
@@ -554,7 +554,7 @@ export class Restore {
   }
 
   /** Gives a file one more name. Returns false if it cannot have this one, so that a copy is needed. */
-  async #linked(ino: Ino, place: Place): Promise<boolean> {
+  async #linked(ino: Ino, place: RestoreEntry): Promise<boolean> {
     const linking = this.#run.step((change, now) => this.#link(change, ino, place, now));
     return linking.catch((error: unknown) => {
       // Locked files and those in versioned buckets take no further names.
@@ -563,7 +563,7 @@ export class Restore {
     });
   }
 
-  async #link(change: MetadataTransaction, ino: Ino, place: Place, now: Time): Promise<boolean> {
+  async #link(change: MetadataTransaction, ino: Ino, place: RestoreEntry, now: Time): Promise<boolean> {
     const row = await change.inode(ino);
     const quota = change.quotas.effective((await directory(change, place.parent)).quota);
     if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) {
@@ -577,7 +577,7 @@ export class Restore {
     return true;
   }
 
-  async #copy(source: InodeRow, place: Place): Promise<Ino> {
+  async #copy(source: InodeRow, place: RestoreEntry): Promise<Ino> {
     const run = this.#run;
     const { parent, name, path, isExposed } = place;
     const lacksData = await run.lacksData(source);

@@ -16,8 +16,8 @@ import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import { heldText, isLifecycleHeld, withHeldLifecycle } from '../../namespace/api/lifecycle.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { hasRules, withRulesOf } from '../../namespace/api/outbox.js';
-import type { Path, RestoreRun } from './restore-run.js';
+import { hasRules, keepOutboxRules } from '../../namespace/api/outbox.js';
+import type { RestorePath, RestoreRun } from './restore-run.js';
 
 /** A bucket of the snapshot at or above the files that are being restored. */
 export interface BucketAbove {
@@ -94,7 +94,7 @@ export class RestoredBuckets {
   }
 
   /** Makes `row` the bucket that `saved` was, if that is possible. Returns the bucket. */
-  async restore(saved: Bucket, row: InodeRow, path: Path): Promise<Bucket | undefined> {
+  async restore(saved: Bucket, row: InodeRow, path: RestorePath): Promise<Bucket | undefined> {
     const { run } = this;
     const { name } = saved;
     const live = run.dependencies.buckets.get(name);
@@ -120,7 +120,7 @@ export class RestoredBuckets {
   }
 
   /** Reports the differences, after it has restored the grants if the caller wants the old permissions. */
-  async #compare(saved: Bucket, live: Bucket, path: Path): Promise<Bucket> {
+  async #compare(saved: Bucket, live: Bucket, path: RestorePath): Promise<Bucket> {
     const { run } = this;
     const { buckets } = run.dependencies;
     run.checkLive();
@@ -142,10 +142,10 @@ export class RestoredBuckets {
     return bucket;
   }
 
-  async #create(saved: Bucket, row: InodeRow, path: Path): Promise<Bucket> {
+  async #create(saved: Bucket, row: InodeRow, path: RestorePath): Promise<Bucket> {
     const { run } = this;
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
-    const settings = withHeldLifecycle(withRulesOf(undefined, saved.settings));
+    const settings = withHeldLifecycle(keepOutboxRules(undefined, saved.settings));
     const leftOut = hasRules(saved) ? ['its rules for notifications and replication'] : [];
     if (run.options.oldPermissions !== true) {
       leftOut.push(...removeGrants(settings).map((what) => `${what}, which may have been withdrawn since`));

@@ -5,24 +5,24 @@ import { refuse } from '../../../base/errors.js';
 import { INODE_IMPLICIT, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { isRegular, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import { findAtPath, findEscaped, takes, walk } from '../../objects/key-lookup.js';
-import { keyAt } from '../../objects/key-places.js';
+import { pathToObjectKey } from '../../objects/key-places.js';
 import { makeDirectories } from '../../objects/key-tree.js';
-import { ESCAPED_KEYS_DIRECTORY, escapedPathOf } from '../../objects/keys.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedKeyPath } from '../../objects/keys.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { isOrdinaryPath } from '../../namespace/tree/private-paths.js';
-import type { Path, RestoreRun } from './restore-run.js';
+import type { RestorePath, RestoreRun } from './restore-run.js';
 import type { BucketAbove } from './restored-buckets.js';
 import type { Name } from './state-paths.js';
 
 /** A name in the live tree. */
-export interface Place extends Name {
-  readonly path: Path;
+export interface RestoreEntry extends Name {
+  readonly path: RestorePath;
   /** The directory that held the source. */
   readonly oldParent: InodeRow;
   readonly bucket: BucketAbove | undefined;
   /** True for the path that the caller has named. */
   readonly isTop: boolean;
-  /** See `Limits`. */
+  /** See `RestoreAccessLimits`. */
   readonly isExposed: boolean;
 }
 
@@ -30,16 +30,16 @@ export interface Place extends Name {
  * A file goes into `.s3-keys`, as a PUT would, if other keys have made a directory at its path. One that has left
  * `.s3-keys` is restored where it is now. Every other file keeps its place.
  */
-export async function placeOfKey(run: RestoreRun, source: InodeRow, place: Place): Promise<Place> {
+export async function placeOfKey(run: RestoreRun, source: InodeRow, place: RestoreEntry): Promise<RestoreEntry> {
   const { bucket: { live: bucket, depth = 0 } = {}, path } = place;
   if (bucket === undefined || !isRegular(source.mode)) return place;
   const there = await run.dependencies.metadataStore.dirent(place.parent, place.name);
   const isEscaped = path[depth] === ESCAPED_KEYS_DIRECTORY;
   const key = (isEscaped ? there === undefined : there?.type === S_IFDIR)
-    ? keyAt({ bucket, names: path.slice(depth) })
+    ? pathToObjectKey({ bucket, names: path.slice(depth) })
     : undefined;
   if (key === undefined) return place;
-  const at = (parent: number | undefined, names: readonly string[]): Place => ({
+  const at = (parent: number | undefined, names: readonly string[]): RestoreEntry => ({
     ...place,
     parent: must(parent, 'a walk begins at the bucket'),
     name: must(names.at(-1), 'a path has a name'),
@@ -51,7 +51,7 @@ export async function placeOfKey(run: RestoreRun, source: InodeRow, place: Place
       return moved?.row.ino === source.ino ? at(moved.parents.at(-1), moved.names) : place;
     }
     const { flags = 0 } = (await change.inode(there?.ino ?? 0)) ?? {};
-    const escaped = await walk(change, bucket.directory, escapedPathOf(key));
+    const escaped = await walk(change, bucket.directory, escapedKeyPath(key));
     if ((flags & INODE_IMPLICIT) === 0 || !takes(escaped, S_IFREG)) return place;
     const parent = await makeDirectories(
       { change, now, bucket, key },
@@ -72,10 +72,10 @@ export async function moveKeyBack(
   run: RestoreRun,
   change: MetadataTransaction,
   now: Time,
-  { bucket, path }: Place,
+  { bucket, path }: RestoreEntry,
 ): Promise<boolean> {
   if (bucket?.live === undefined) return false;
-  const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.depth) });
+  const key = pathToObjectKey({ bucket: bucket.live, names: path.slice(bucket.depth) });
   if (key === undefined) return false;
   const saved = await findEscaped(run.state, bucket.saved.directory, key);
   return (
@@ -85,9 +85,9 @@ export async function moveKeyBack(
 }
 
 /** A second file in `.s3-keys` would be hidden by the one at the key's path, and appear when the key is removed. */
-export async function refuseMovedKey(change: MetadataTransaction, { bucket, path }: Place): Promise<void> {
+export async function refuseMovedKey(change: MetadataTransaction, { bucket, path }: RestoreEntry): Promise<void> {
   if (bucket?.live === undefined || path[bucket.depth] !== ESCAPED_KEYS_DIRECTORY) return;
-  const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.depth) });
+  const key = pathToObjectKey({ bucket: bucket.live, names: path.slice(bucket.depth) });
   if (key !== undefined && (await findAtPath(change, bucket.live.directory, key)) !== undefined) {
     refuse('EEXIST', 'its key has moved to an ordinary path; restore the file to another place');
   }

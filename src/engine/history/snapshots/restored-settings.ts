@@ -3,7 +3,7 @@
  * quota or a class that the operator has chosen since the snapshot stays, and the difference is reported.
  */
 import { asOperatingError } from '../../../base/errors.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeQuota } from '../../../metadata/index/schema/quota-row.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
@@ -12,20 +12,20 @@ import {
   addsLock,
   fileLockedUntilMs,
   hasLock,
-  lockOf,
-  protectionOf,
+  inodeLock,
+  explainProtection,
   type LockChange,
   type TrustedMs,
 } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { changeLock } from '../../namespace/transactions/lock-changes.js';
-import type { Path, RestoreRun } from './restore-run.js';
+import type { RestorePath, RestoreRun } from './restore-run.js';
 
 /** Returns the parts of the lock of `source` that `row` lacks. */
 function missingLock(source: InodeRow, row: InodeRow, nowMs: TrustedMs): LockChange {
-  const old = lockOf(source);
-  const present = lockOf(row);
+  const old = inodeLock(source);
+  const present = inodeLock(row);
   const part = (name: 'legalHold' | 'immutable' | 'appendOnly'): true | undefined =>
     old[name] && !present[name] ? true : undefined;
   const isComplying = present.retention?.mode === 'compliance' && present.retention.untilMs > nowMs;
@@ -58,15 +58,18 @@ export class RestoredSettings {
    * to another.
    */
   classOf(source: InodeRow): number | undefined {
-    return classOf(source) === 0
+    return inodeStorageClass(source) === 0
       ? 0
-      : this.run.dependencies.metadataStore.classes.numberOf(this.#classNames.get(classOf(source)) ?? '');
+      : this.run.dependencies.metadataStore.classes.numberOf(this.#classNames.get(inodeStorageClass(source)) ?? '');
   }
 
   /** Returns the class for a copy. If the original had the class of its directory, so has the copy. */
   classOfCopy(source: InodeRow, oldParent: InodeRow, parent: InodeRow): number {
     if (!isDirectory(source.mode) && !isRegular(source.mode)) return 0;
-    return (classOf(source) === classOf(oldParent) ? undefined : this.classOf(source)) ?? classOf(parent);
+    return (
+      (inodeStorageClass(source) === inodeStorageClass(oldParent) ? undefined : this.classOf(source)) ??
+      inodeStorageClass(parent)
+    );
   }
 
   /**
@@ -76,28 +79,38 @@ export class RestoredSettings {
   compareClass(
     source: InodeRow,
     row: InodeRow,
-    path: Path,
+    path: RestorePath,
     parents: readonly [old: InodeRow, present: InodeRow] | undefined,
   ): void {
-    if (this.classOf(source) === classOf(row) || (!isDirectory(source.mode) && !isRegular(source.mode))) return;
-    if (parents !== undefined && classOf(parents[0]) === classOf(source) && classOf(parents[1]) === classOf(row)) {
+    if (this.classOf(source) === inodeStorageClass(row) || (!isDirectory(source.mode) && !isRegular(source.mode))) {
+      return;
+    }
+    if (
+      parents !== undefined &&
+      inodeStorageClass(parents[0]) === inodeStorageClass(source) &&
+      inodeStorageClass(parents[1]) === inodeStorageClass(row)
+    ) {
       return;
     }
     const { classes } = this.run.dependencies.metadataStore;
-    const old = classOf(source) === 0 ? classes.nameOf(0) : this.#classNames.get(classOf(source));
+    const old = inodeStorageClass(source) === 0 ? classes.nameOf(0) : this.#classNames.get(inodeStorageClass(source));
     const why =
       this.classOf(source) === undefined
         ? 'no longer exists'
         : 'was changed since, or is not that of the new directory';
     const reason = old === undefined ? 'the snapshot does not hold the names of classes' : `${old} ${why}`;
-    this.run.omit(path, 'storage-class', `the storage class is ${classes.nameOf(classOf(row))}, because ${reason}`);
+    this.run.omit(
+      path,
+      'storage-class',
+      `the storage class is ${classes.nameOf(inodeStorageClass(row))}, because ${reason}`,
+    );
   }
 
   /**
    * Restores a directory's quota. It runs after the directory's contents are restored, which may have been over the
    * limit.
    */
-  async quota(source: InodeRow, ino: Ino, path: Path): Promise<void> {
+  async quota(source: InodeRow, ino: Ino, path: RestorePath): Promise<void> {
     if (source.quota !== source.ino) return;
     const { run } = this;
     const { metadataStore, quotas } = run.dependencies;
@@ -137,7 +150,7 @@ export class RestoredSettings {
    * lock would refuse.
    * @param obstacle why the inode must not be locked
    */
-  async lock(source: InodeRow, ino: Ino, path: Path, obstacle?: string): Promise<void> {
+  async lock(source: InodeRow, ino: Ino, path: RestorePath, obstacle?: string): Promise<void> {
     if (!hasLock(source)) return;
     const { run } = this;
     const why = run.inPlace ? obstacle : 'a copy at another path is not locked';
@@ -146,7 +159,7 @@ export class RestoredSettings {
       const lock = row && missingLock(source, row, change.clockWatch.trustedMs);
       if (row === undefined || lock === undefined || !addsLock(lock)) return undefined;
       if (why === undefined && run.dependencies.lockedFiles.needsFlush(ino)) return lock;
-      const protection = protectionOf(source, change.clockWatch.trustedMs);
+      const protection = explainProtection(source, change.clockWatch.trustedMs);
       if (why === undefined) {
         change.skipVersioning();
         changeLock(change, row, lock, now);

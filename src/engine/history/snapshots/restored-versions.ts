@@ -5,7 +5,7 @@
  */
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { Range } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { withClass } from '../../../metadata/index/schema/class-rows.js';
 import {
@@ -29,11 +29,11 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { versionIdText } from '../../namespace/api/version-ids.js';
 import { newestOlder, olderVersion, putVersion } from '../../objects/history.js';
-import { classOfKey, findObject, quotaOfKey, summaryOf } from '../../objects/key-lookup.js';
-import { keyAt } from '../../objects/key-places.js';
+import { classOfKey, findObject, quotaOfKey, summariseObject } from '../../objects/key-lookup.js';
+import { pathToObjectKey } from '../../objects/key-places.js';
 import { pastPrefix, toText } from '../../objects/keys.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import type { Path, RestoreRun } from './restore-run.js';
+import type { RestorePath, RestoreRun } from './restore-run.js';
 import type { BucketAbove } from './restored-buckets.js';
 import type { RestoredSettings } from './restored-settings.js';
 
@@ -45,7 +45,7 @@ type Standing = { readonly ino: Ino } | { readonly obstacle: string } | undefine
  * the inode.
  */
 function asVersion(copy: InodeRow, source: InodeRow, flags: number): InodeRow {
-  const etag = source.etag || summaryOf('', source).etag;
+  const etag = source.etag || summariseObject('', source).etag;
   const lockedUntilMs = flags === 0 ? 0 : source.lockedUntilMs;
   return changedInode(copy, {
     version: source.version,
@@ -87,7 +87,7 @@ export class RestoredVersions {
   async withOwnId(
     change: MetadataTransaction,
     above: BucketAbove | undefined,
-    path: Path,
+    path: RestorePath,
     source: InodeRow,
     copy: InodeRow,
   ): Promise<InodeRow> {
@@ -95,7 +95,7 @@ export class RestoredVersions {
       return copy;
     }
     const { directory } = this.run.dependencies.changes.checkBucket(above.live);
-    const key = keyAt({ bucket: above.live, names: path.slice(above.depth) });
+    const key = pathToObjectKey({ bucket: above.live, names: path.slice(above.depth) });
     if (key !== undefined) {
       const isTaken =
         (await findObject(change, directory, key)) ?? (await olderVersion(change, directory, key, source.version));
@@ -117,7 +117,12 @@ export class RestoredVersions {
    * @param from its path in the snapshot
    * @param path the path that it has now
    */
-  async restore({ saved, live, depth }: BucketAbove, source: InodeRow, from: Path, path: Path): Promise<void> {
+  async restore(
+    { saved, live, depth }: BucketAbove,
+    source: InodeRow,
+    from: RestorePath,
+    path: RestorePath,
+  ): Promise<void> {
     const { run } = this;
     const range = rangeOf(saved, from.slice(depth), isDirectory(source.mode));
     if (range === undefined || (await run.state.scan({ ...range, limit: 1 })).length === 0) return;
@@ -131,7 +136,7 @@ export class RestoredVersions {
   }
 
   /** Restores a range of the snapshot's version rows into the bucket whose directory is at `path`. */
-  async restoreRange(live: Bucket, range: Range, path: Path): Promise<void> {
+  async restoreRange(live: Bucket, range: IndexRange, path: RestorePath): Promise<void> {
     const { run } = this;
     const one = (row: VersionRow): Promise<void> => {
       const shown = [...path, ...row.key.split('/')];
@@ -153,7 +158,7 @@ export class RestoredVersions {
     run.checkLive();
   }
 
-  async #restoreOne(bucket: Bucket, saved: VersionRow, path: Path): Promise<void> {
+  async #restoreOne(bucket: Bucket, saved: VersionRow, path: RestorePath): Promise<void> {
     const { run, settings } = this;
     const { key, version } = saved;
     const name = `${saved.ino === 0 ? 'the delete marker' : 'version'} ${versionIdText(version)}`;
@@ -196,10 +201,10 @@ export class RestoredVersions {
 }
 
 /** Returns the range of the version rows of the key at a path in a bucket, or of all keys below it. */
-function rangeOf(bucket: Bucket, names: Path, isDir: boolean): Range | undefined {
+function rangeOf(bucket: Bucket, names: RestorePath, isDir: boolean): IndexRange | undefined {
   const { directory } = bucket;
   if (names.length === 0) return bucketVersionRange(directory, CHANGE_STEP_ROWS);
-  const key = keyAt({ bucket, names }, isDir);
+  const key = pathToObjectKey({ bucket, names }, isDir);
   if (key === undefined || !isDir) {
     return key === undefined ? undefined : versionRange(directory, key, CHANGE_STEP_ROWS);
   }

@@ -10,7 +10,7 @@ import { OperatingError, refuse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { SNAPSHOT_CACHE_BYTES_MAX } from '../limits.js';
 import { BlobGone, type Fetched } from '../../namespace/read/fetcher.js';
 import { KnownExtents } from '../../namespace/read/manifest.js';
@@ -18,8 +18,8 @@ import {
   extentPiece,
   noteRead,
   zeros,
-  type Pattern,
-  type Piece,
+  type ReadPattern,
+  type ReadPiece,
   type PieceFetcher,
   type ReadHistory,
 } from '../../namespace/read/pieces.js';
@@ -36,7 +36,7 @@ export interface SavedFileSource {
   /** See `SavedState.wholeExtent`. */
   wholeExtent(row: InodeRow): Awaitable<Extent | undefined>;
   /** Returns the first extents in a range. */
-  extents(row: InodeRow, range: Span): Promise<Extents>;
+  extents(row: InodeRow, range: OffsetSpan): Promise<Extents>;
   /** Is called when `SavedFile.bytes` has changed. */
   resized(file: SavedFile): void;
 }
@@ -82,7 +82,7 @@ export class SavedFile {
   }
 
   /** Returns the extents that overlap a range, in order. */
-  #find({ start, end }: Span, onwards: boolean): Awaitable<Extent[]> {
+  #find({ start, end }: OffsetSpan, onwards: boolean): Awaitable<Extent[]> {
     const found: Extent[] = [];
     // A small file that is read whole stays in the kernel's cache, so nothing is remembered of it.
     if (start === 0 && end === this.row.size && end > 0 && this.#known === undefined) {
@@ -95,7 +95,7 @@ export class SavedFile {
   }
 
   /** @param found the extents before the range */
-  async #lookUp({ start, end }: Span, onwards: boolean, found: Extent[]): Promise<Extent[]> {
+  async #lookUp({ start, end }: OffsetSpan, onwards: boolean, found: Extent[]): Promise<Extent[]> {
     const { source, row } = this;
     let at = start;
     for (;;) {
@@ -115,16 +115,16 @@ export class SavedFile {
     }
   }
 
-  #rangeAround(range: Span, onwards: boolean): Span {
+  #rangeAround(range: OffsetSpan, onwards: boolean): OffsetSpan {
     const { size } = this.row;
     if (onwards) return { start: range.start, end: size };
     const start = range.start - (range.start % WINDOW_BYTES);
     return this.#isFragmented ? range : { start, end: Math.min(size, start + WINDOW_BYTES) };
   }
 
-  #fetch(extents: readonly Extent[], { start, end }: Span, { access, steady }: Pattern): Awaitable<Fetched> {
+  #fetch(extents: readonly Extent[], { start, end }: OffsetSpan, { access, steady }: ReadPattern): Awaitable<Fetched> {
     const fetcher = this.source.pieces;
-    const pieces: Piece[] = [];
+    const pieces: ReadPiece[] = [];
     let at = start;
     for (const extent of extents) {
       // Extents from different lookups may overlap, and then hold the same bytes.

@@ -5,8 +5,8 @@
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_BYTES, NAME_BYTES_MAX } from '../../../base/limits.js';
-import type { IndexStore, Range, Row } from '../../../metadata/index/api/index-store.js';
-import { compareKeys, keyAfter, keyOf, KeyReader, prefixEnd } from '../../../metadata/index/kv/keys.js';
+import type { IndexStore, IndexRange, Row } from '../../../metadata/index/api/index-store.js';
+import { compareKeys, keyAfter, startKey, KeyReader, prefixEnd } from '../../../metadata/index/kv/keys.js';
 import { decodeDirent, type DirentRow } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../../metadata/index/schema/extent-row.js';
 import { decodeInode, type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
@@ -21,14 +21,21 @@ import {
   type SnapshotRow,
 } from '../../../metadata/index/schema/snapshot-rows.js';
 import { direntKey, extentKey, extentRange, inodeKey } from '../../../metadata/index/schema/tables.js';
-import { holdsRow, traitsOf } from '../../../metadata/index/schema/traits.js';
+import { holdsRow, findTableTraits } from '../../../metadata/index/schema/traits.js';
 import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
 import { extentOfRow, type ContentId } from '../../namespace/content/content.js';
-import { clipped, savedContent, savedIn, slices, without, type Span } from '../../namespace/content/saved-ranges.js';
+import {
+  clipped,
+  savedContent,
+  findSavedSpans,
+  slices,
+  subtractSpans,
+  type OffsetSpan,
+} from '../../namespace/content/saved-ranges.js';
 import { ExcludedEntries } from './excluded-entries.js';
 
 /** The part of the index's interface that reads rows. */
-export type Source = Pick<IndexStore, 'get' | 'scan'>;
+export type RowSource = Pick<IndexStore, 'get' | 'scan'>;
 
 /** The least number of saved rows that a scan reads at a time. */
 const SAVED_ROWS_MIN = 32;
@@ -49,7 +56,11 @@ export interface Extents {
 }
 
 /** Returns the first extents in a range of a content. */
-async function extentsIn(from: Source, { ino, generation }: ContentId, { start, end }: Span): Promise<Extents> {
+async function extentsIn(
+  from: RowSource,
+  { ino, generation }: ContentId,
+  { start, end }: OffsetSpan,
+): Promise<Extents> {
   const before = start === 0 ? [] : await from.scan(extentRange(ino, generation, 0, start, 1, true));
   const rows = await from.scan(extentRange(ino, generation, start, end, EXTENT_ROWS));
   return limited(
@@ -73,7 +84,7 @@ function limited(all: readonly Extent[], end: number | undefined): Extents {
 /** Returns the key that follows all entries of the directory to which an entry belongs. */
 function keyAfterDirectory(key: Buffer): Buffer {
   const directory = new KeyReader(key).number();
-  return keyOf(key.readUInt8(0))
+  return startKey(key.readUInt8(0))
     .number(directory + 1)
     .end();
 }
@@ -94,7 +105,7 @@ export class SavedState {
    * @param full see `SnapshotRow`; a table that the snapshot does not hold appears empty
    */
   constructor(
-    private readonly source: Source,
+    private readonly source: RowSource,
     { id, excluded }: StateChoice,
     private readonly clock: Pick<Clock, 'yield'>,
     readonly full = false,
@@ -128,11 +139,11 @@ export class SavedState {
   }
 
   /** Scans forward, in a range of one of the saved tables. */
-  scan(range: Range): Promise<Row[]> {
+  scan(range: IndexRange): Promise<Row[]> {
     return this.#excluded === undefined ? this.#scanStored(range) : this.#scanShown(range, this.#excluded);
   }
 
-  async #scanShown({ start, end, limit }: Range, excluded: ExcludedEntries): Promise<Row[]> {
+  async #scanShown({ start, end, limit }: IndexRange, excluded: ExcludedEntries): Promise<Row[]> {
     const found: Row[] = [];
     let from = start;
     for (;;) {
@@ -148,9 +159,9 @@ export class SavedState {
     }
   }
 
-  async #scanStored({ start, end, limit }: Range): Promise<Row[]> {
+  async #scanStored({ start, end, limit }: IndexRange): Promise<Row[]> {
     if (this.id === Infinity) return this.source.scan({ start, end, limit });
-    if (!this.full && traitsOf(start)?.saved !== 'always') return [];
+    if (!this.full && findTableTraits(start)?.saved !== 'always') return [];
     const found: Row[] = [];
     let from = start;
     for (;;) {
@@ -165,7 +176,7 @@ export class SavedState {
   }
 
   /** Returns the rows up to `next`, or to the end of the range. */
-  async #page(range: Range): Promise<{ rows: Row[]; next: Buffer | undefined }> {
+  async #page(range: IndexRange): Promise<{ rows: Row[]; next: Buffer | undefined }> {
     const live = await this.source.scan(range);
     const lastLive = live.length < range.limit ? undefined : live.at(-1);
     const liveEnd = lastLive && keyAfter(lastLive.key);
@@ -250,10 +261,10 @@ export class SavedState {
    * from the live content. The source must not change meanwhile: it is a view, or the caller holds the lock of the
    * `MetadataStore`.
    */
-  async extents(content: ContentId, range: Span): Promise<Extents> {
+  async extents(content: ContentId, range: OffsetSpan): Promise<Extents> {
     const { source } = this;
     let { end } = range;
-    let left: Span[] = [range];
+    let left: OffsetSpan[] = [range];
     const found: Extent[] = [];
     for (let id = this.id, examined = 1; ; id++, examined++) {
       const first = left[0];
@@ -263,10 +274,10 @@ export class SavedState {
       const wanted = { start: first.start, end: last.end };
       if (id < Infinity) id = await this.firstSaving(content, id);
       const saved =
-        id === Infinity ? { spans: [wanted], reached: wanted.end } : await savedIn(source, content, id, wanted);
+        id === Infinity ? { spans: [wanted], reached: wanted.end } : await findSavedSpans(source, content, id, wanted);
       if (saved.reached < wanted.end) end = saved.reached;
-      const rest = without(left, saved.spans);
-      const taken = clipped(without(left, rest), range.start, end);
+      const rest = subtractSpans(left, saved.spans);
+      const taken = clipped(subtractSpans(left, rest), range.start, end);
       const span = { start: taken[0]?.start ?? 0, end: taken.at(-1)?.end ?? 0 };
       if (taken.length > 0) {
         const run = await extentsIn(source, id === Infinity ? content : savedContent(content.ino, id), span);

@@ -28,8 +28,8 @@ import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Attributes, DirectoryEntry, Ino } from '../../namespace/api/namespace.js';
 import type { Activity } from '../../namespace/api/activity.js';
 import type { Snapshot, SnapshotTree } from '../../namespace/api/snapshots.js';
-import { attributesOf } from '../../namespace/inodes/active-inode.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import { statAttributes } from '../../namespace/inodes/active-inode.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { SNAPSHOT_CACHE_BYTES_MAX } from '../limits.js';
 import type { Fetched } from '../../namespace/read/fetcher.js';
 import { PieceFetcher } from '../../namespace/read/pieces.js';
@@ -117,7 +117,7 @@ export class SnapshotFiles implements SnapshotTree {
   }
 
   async getattr(ino: Ino): Promise<Attributes> {
-    return when(this.#row(ino), attributesOf);
+    return when(this.#row(ino), statAttributes);
   }
 
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
@@ -127,7 +127,7 @@ export class SnapshotFiles implements SnapshotTree {
       if (name === '..') return parentRow.parent;
       return when(this.#checked(this.#state.dirent(parent, name)), (row) => row?.ino);
     });
-    return when(found, (ino) => (ino === undefined ? undefined : when(this.#row(ino), attributesOf)));
+    return when(found, (ino) => (ino === undefined ? undefined : when(this.#row(ino), statAttributes)));
   }
 
   async readlink(ino: Ino): Promise<Buffer> {
@@ -146,12 +146,12 @@ export class SnapshotFiles implements SnapshotTree {
       for (const { key, value } of rows) {
         const entry = decodeOrder(value);
         const row = plus ? (await this.#find(entry.ino))?.row : undefined;
-        if (!room({ ...entry, nextOffset: parseOrderKey(key).cookie, attributes: row && attributesOf(row) })) return;
+        if (!room({ ...entry, nextOffset: parseOrderKey(key).cookie, attributes: row && statAttributes(row) })) return;
       }
     }
   }
 
-  async #extents(row: InodeRow, range: Span): Promise<Extents> {
+  async #extents(row: InodeRow, range: OffsetSpan): Promise<Extents> {
     return this.options.metadataStore.exclusively(() => this.#unlessPurged(row, this.#state.extents(row, range)));
   }
 

@@ -2,7 +2,7 @@
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { Range } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange } from '../../../metadata/index/api/index-store.js';
 import { KeyReader } from '../../../metadata/index/kv/keys.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { decodeDirent, type DirentRow } from '../../../metadata/index/schema/dirent-row.js';
@@ -11,7 +11,7 @@ import { direntRange, tableRange, TABLES } from '../../../metadata/index/schema/
 import type { Ino } from '../../namespace/api/namespace.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import { PATH_DIRECTORIES_MAX } from '../limits.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { SavedState } from './saved-state.js';
 
 /** A name in a directory. */
@@ -21,7 +21,7 @@ export interface Name {
 }
 
 /** A directory entry with its name and its directory. */
-export type Entry = Name & DirentRow;
+export type NamedDirent = Name & DirentRow;
 
 export function nameInKey(key: Uint8Array): Name {
   const reader = new KeyReader(key);
@@ -37,8 +37,8 @@ export class StatePaths {
   ) {}
 
   /** Yields the entries of a directory in order of their names, or those of all directories. */
-  async *entries(directory: Ino | undefined): AsyncGenerator<Entry, void, undefined> {
-    const range: Range =
+  async *entries(directory: Ino | undefined): AsyncGenerator<NamedDirent, void, undefined> {
+    const range: IndexRange =
       directory === undefined ? tableRange(TABLES.dirent, CHANGE_STEP_ROWS) : direntRange(directory, CHANGE_STEP_ROWS);
     for await (const rows of pages(this.state, range, this.clock)) {
       for (const { key, value } of rows) yield { ...nameInKey(key), ...decodeDirent(value) };
@@ -62,7 +62,7 @@ export class StatePaths {
     const known = this.#directories.get(ino);
     const row = known === undefined ? await this.state.inode(ino) : undefined;
     if (row === undefined) return known;
-    let name = await nameOf(this.state, row);
+    let name = await findEntryName(this.state, row);
     if (name === undefined) {
       for await (const entry of this.entries(row.parent)) {
         if (entry.ino === ino) ({ name } = entry);

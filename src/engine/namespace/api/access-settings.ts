@@ -12,12 +12,12 @@ export const ACCESS_SETTINGS = {
   publicBlocks: 'public-access-block',
   /**
    * Marks a bucket whose objects may have ACLs. It is set before the first object of the bucket gets an ACL. It is
-   * empty, or holds what `aclIdOf` returns.
+   * empty, or holds what `bucketAclId` returns.
    */
   objectAcls: 'object-acls',
   /**
-   * The id that ties ACLs to the bucket. It holds what `aclIdOf` returned before the bucket first moved, because the
-   * bucket has another directory in each partition.
+   * The id that ties ACLs to the bucket. It holds what `bucketAclId` returned before the bucket first moved, because
+   * the bucket has another directory in each partition.
    */
   aclId: 'acl-id',
 } as const;
@@ -33,7 +33,7 @@ export const PRIVATE_FILES_SETTING = 'private-files';
  * An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published
  * again.
  */
-export function aclIdOf({ name, directory, createdSeconds, settings }: BucketRow): string {
+export function bucketAclId({ name, directory, createdSeconds, settings }: BucketRow): string {
   const stored = settings.get(ACCESS_SETTINGS.objectAcls) ?? '';
   return stored === '' ? (settings.get(ACCESS_SETTINGS.aclId) ?? `${name}/${directory}/${createdSeconds}`) : stored;
 }
@@ -41,5 +41,5 @@ export function aclIdOf({ name, directory, createdSeconds, settings }: BucketRow
 /** Returns a bucket whose settings keep the ACLs of its objects valid in a copy, which has another directory. */
 export function withAclId(bucket: BucketRow): BucketRow {
   if (bucket.settings.get(ACCESS_SETTINGS.objectAcls) !== '') return bucket;
-  return { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.objectAcls, aclIdOf(bucket)) };
+  return { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.objectAcls, bucketAclId(bucket)) };
 }

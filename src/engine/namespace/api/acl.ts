@@ -25,14 +25,14 @@ interface AclEntry {
   readonly id: number;
 }
 
-export type Acl = readonly AclEntry[];
+export type PosixAcl = readonly AclEntry[];
 
 export function isAcl(name: string): boolean {
   return name === ACCESS_ACL || name === DEFAULT_ACL;
 }
 
 /** @throws OperatingError EINVAL if the bytes are not a valid ACL, EOPNOTSUPP if its version is unknown */
-export function decodeAcl(value: Uint8Array): Acl {
+export function decodePosixAcl(value: Uint8Array): PosixAcl {
   const entries: AclEntry[] = [];
   try {
     const reader = new ByteReader(value);
@@ -52,7 +52,7 @@ export function decodeAcl(value: Uint8Array): Acl {
   return entries;
 }
 
-export function encodeAcl(acl: Acl): Buffer {
+export function encodePosixAcl(acl: PosixAcl): Buffer {
   const writer = new ByteWriter(4 + acl.length * 8).u32(VERSION);
   for (const { tag, permissions, id } of acl) {
     writer
@@ -63,22 +63,22 @@ export function encodeAcl(acl: Acl): Buffer {
   return writer.copy();
 }
 
-function find(acl: Acl, tag: number): number | undefined {
+function find(acl: PosixAcl, tag: number): number | undefined {
   return acl.find((entry) => entry.tag === tag)?.permissions;
 }
 
 /** Returns true if the nine permission bits of a mode can express the ACL. */
-export function isPlain(acl: Acl): boolean {
+export function isPlain(acl: PosixAcl): boolean {
   return acl.length === 3;
 }
 
 /** Returns `mode` with the permissions of the ACL. The group bits show the mask, if the ACL has one. */
-export function modeWithAcl(mode: number, acl: Acl): number {
+export function modeWithAcl(mode: number, acl: PosixAcl): number {
   const group = find(acl, Tag.MASK) ?? find(acl, Tag.GROUP_OBJ) ?? 0;
   return (mode & ~0o777) | ((find(acl, Tag.USER_OBJ) ?? 0) << 6) | (group << 3) | (find(acl, Tag.OTHER) ?? 0);
 }
 
-function changed(acl: Acl, change: (entry: AclEntry, groupTag: number) => number): Acl {
+function changed(acl: PosixAcl, change: (entry: AclEntry, groupTag: number) => number): PosixAcl {
   const groupTag = find(acl, Tag.MASK) === undefined ? Tag.GROUP_OBJ : Tag.MASK;
   return acl.map((entry) => ({ ...entry, permissions: change(entry, groupTag) }));
 }
@@ -94,10 +94,10 @@ function modeShift(tag: number, groupTag: number): number | undefined {
 export interface Grants {
   readonly mode: number;
   readonly gid: number;
-  readonly acl: Acl | undefined;
+  readonly acl: PosixAcl | undefined;
 }
 
-function entriesOf({ mode, acl }: Grants): Acl {
+function entriesOf({ mode, acl }: Grants): PosixAcl {
   const plain = (tag: number, shift: number): AclEntry => ({ tag, permissions: (mode >> shift) & 7, id: NO_ID });
   return acl ?? [plain(Tag.USER_OBJ, 6), plain(Tag.GROUP_OBJ, 3), plain(Tag.OTHER, 0)];
 }
@@ -114,7 +114,7 @@ function granteeOf({ tag, id }: AclEntry, { gid }: Grants): string | undefined {
  * Returns the entries of `wanted`, reduced so that no user gets a permission that `limit` denies. The members of groups
  * are unknown here, so an entry that `limit` lacks keeps only what `limit` grants to all who might match it.
  */
-export function aclWithin(wanted: Grants, limit: Grants): Acl {
+export function aclWithin(wanted: Grants, limit: Grants): PosixAcl {
   const entries = entriesOf(wanted);
   const limits = entriesOf(limit);
   const mask = find(limits, Tag.MASK) ?? 7;
@@ -145,7 +145,7 @@ export function aclWithin(wanted: Grants, limit: Grants): Acl {
 }
 
 /** Returns the ACL as it is after a chmod to `mode`. */
-export function aclWithMode(acl: Acl, mode: number): Acl {
+export function aclWithMode(acl: PosixAcl, mode: number): PosixAcl {
   return changed(acl, ({ tag, permissions }, groupTag) => {
     const shift = modeShift(tag, groupTag);
     return shift === undefined ? permissions : (mode >> shift) & 7;
@@ -156,7 +156,7 @@ export function aclWithMode(acl: Acl, mode: number): Acl {
  * Returns the access ACL and the mode of an inode created with `mode` under this default ACL. The umask does not apply
  * then.
  */
-export function inheritedAcl(defaultAcl: Acl, mode: number): { readonly acl: Acl; readonly mode: number } {
+export function inheritedAcl(defaultAcl: PosixAcl, mode: number): { readonly acl: PosixAcl; readonly mode: number } {
   const acl = changed(defaultAcl, ({ tag, permissions }, groupTag) => {
     const shift = modeShift(tag, groupTag);
     return shift === undefined ? permissions : permissions & (mode >> shift) & 7;

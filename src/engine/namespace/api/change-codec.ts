@@ -23,7 +23,7 @@ import {
   CHANGE_DATA_BYTES_MAX,
   type NamePlace,
   type NodeAttributes,
-  type Place,
+  type NodeLink,
   SHARE_PATH_BYTES_MAX,
   type ShareChange,
   type StructureChange,
@@ -168,13 +168,13 @@ export function getAttributes(reader: ByteReader): NodeAttributes {
   };
 }
 
-function putPlace(to: ByteWriter, place: Place): void {
+function putPlace(to: ByteWriter, place: NodeLink): void {
   to.u8(PLACE_KINDS.indexOf(place.kind));
   if (place.kind === 'name') putName(to.varint(place.parent), place.name);
   if (place.kind === 'version') putName(to.varint(place.bucket), place.key).varint(place.version).varint(place.order);
 }
 
-function getPlace(reader: ByteReader): Place {
+function getPlace(reader: ByteReader): NodeLink {
   const kind = PLACE_KINDS[upTo(reader, PLACE_KINDS.length - 1, 'place')];
   if (kind === 'name') {
     const parent = reader.varint();

@@ -4,11 +4,11 @@ import * as v from 'valibot';
 import { flag, type Infer, texts } from '../../../base/data/schemas.js';
 import { refuse } from '../../../base/errors.js';
 import { nameFromStored } from '../../../base/printable.js';
-import type { Path } from './path-store.js';
+import type { PoolPath } from './path-store.js';
 
 /** The patterns are the lines of a .gitignore file at the root of the pool, from which `top` leads to the tree. */
 export const exclusionsSchema = v.object({ top: texts, patterns: texts, caches: flag });
-export type Exclusions = Infer<typeof exclusionsSchema>;
+export type BackupExclusions = Infer<typeof exclusionsSchema>;
 
 /**
  * The name of the file that marks a cache directory. It and the signature below come from the Cache Directory Tagging
@@ -56,7 +56,7 @@ export class PathMatcher {
    * Whether a path, or a directory above it, is excluded.
    * @param path from the root, with one character for each byte
    */
-  excludes(path: Path, isDirectory: boolean): boolean {
+  excludes(path: PoolPath, isDirectory: boolean): boolean {
     if (path.length === 0) return false;
     const text = nameFromStored(path.join('/')).normalize('NFC');
     if (this.#matcher === undefined || this.#characters > REMEMBERED_CHARACTERS_MAX) {

@@ -23,7 +23,7 @@ export const isLifecycleHeld = (settings: Settings): boolean =>
   settings.get(LIFECYCLE_SETTING)?.startsWith(HELD) === true;
 
 /** Returns the JSON of the rules, whether they are held or not. */
-export function lifecycleOf(settings: Settings): string | undefined {
+export function storedLifecycleJson(settings: Settings): string | undefined {
   return settings.get(LIFECYCLE_SETTING)?.slice(isLifecycleHeld(settings) ? HELD.length : 0);
 }
 
@@ -34,7 +34,7 @@ export function changedLifecycle(settings: Settings, rules: object): string {
 
 /** Rules that come back from an earlier state may be what deleted the files, so they wait for the operator (I17). */
 export function withHeldLifecycle(settings: Settings): Map<string, string> {
-  const rules = lifecycleOf(settings);
+  const rules = storedLifecycleJson(settings);
   return rules === undefined ? new Map(settings) : new Map(settings).set(LIFECYCLE_SETTING, HELD + rules);
 }
 

@@ -57,7 +57,7 @@ export interface LoanRequest {
 }
 
 /** A page of all that a partition borrows from one lender. */
-export interface Statement extends LoanRequest {
+export interface LoanStatement extends LoanRequest {
   /** The next page begins after this id, if there is one. */
   readonly last: BlobId | undefined;
 }
@@ -69,7 +69,7 @@ export interface LentData {
 }
 
 /** After a `partial` loss, too few shards are intact, but some ranges may be readable. */
-export type Loss = 'none' | 'partial' | 'total';
+export type BlobLoss = 'none' | 'partial' | 'total';
 
 export interface BlobUses {
   readonly extents: number;
@@ -83,7 +83,7 @@ export interface LoanService {
   origins(blobs: readonly BlobId[]): Promise<BlobOrigin[]>;
   /** Resolves when the change is durable, with the claimed blobs that the lender does not have. */
   update(request: LoanRequest): Promise<BlobId[]>;
-  statement(page: { readonly lender: number; readonly after: BlobId }): Promise<Statement>;
+  statement(page: { readonly lender: number; readonly after: BlobId }): Promise<LoanStatement>;
   isUndecided(nothing: undefined): Promise<boolean>;
   read(range: { readonly blob: BlobId; readonly offset: number; readonly bytes: number }): Promise<LentData>;
   /** Returns the blobs of a borrower that the lender knows to be lost. */
@@ -96,7 +96,7 @@ export interface LoanService {
     readonly depth: 'headers' | 'frames' | undefined;
   }): Promise<BlobId[]>;
   /** Decides whether data may be given up. @throws OperatingError EBUSY if it may still come back */
-  prove(blob: BlobId): Promise<Loss>;
+  prove(blob: BlobId): Promise<BlobLoss>;
   /**
    * Counts the called partition's extents in a blob, and the bytes that they cover. Only the lender names borrowers.
    */
@@ -135,5 +135,5 @@ export interface LoanPeers {
    * Implements `LoanService.prove` for a blob of this partition. That takes the state of the disks, which a namespace
    * does not know.
    */
-  readonly proveLoss: (location: Location) => Promise<Loss>;
+  readonly proveLoss: (location: Location) => Promise<BlobLoss>;
 }

@@ -75,7 +75,7 @@ export function addsLock({ retention, legalHold, immutable, appendOnly }: LockCh
   return Boolean(retention) || legalHold === true || immutable === true || appendOnly === true;
 }
 
-export function lockOf({ flags, lockedUntilMs: untilMs }: InodeRow): Lock {
+export function inodeLock({ flags, lockedUntilMs: untilMs }: InodeRow): Lock {
   return {
     retention:
       untilMs === 0 ? undefined : { mode: (flags & INODE_COMPLIANCE) === 0 ? 'governance' : 'compliance', untilMs },
@@ -90,9 +90,9 @@ function retained({ mode, untilMs }: Retention): string {
 }
 
 /** Returns what keeps the inode from being removed, such as "is under a legal hold", or undefined if nothing does. */
-export function protectionOf(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): string | undefined {
+export function explainProtection(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): string | undefined {
   if (!hasLock(row) || row.links === 0) return undefined;
-  const { retention, legalHold, immutable, appendOnly } = lockOf(row);
+  const { retention, legalHold, immutable, appendOnly } = inodeLock(row);
   if (
     retention !== undefined &&
     fileLockedUntilMs(row) > nowMs &&
@@ -116,7 +116,7 @@ export const onlyLosesSetIds = (old: number, mode: number): boolean =>
 
 /** @throws LockError unless the inode may be removed or replaced */
 export function checkRemovable(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): void {
-  const protection = protectionOf(row, nowMs, bypassGovernance);
+  const protection = explainProtection(row, nowMs, bypassGovernance);
   if (protection !== undefined) throw new LockError(`the file ${protection}`);
 }
 
@@ -140,7 +140,7 @@ export function checkRetention(
  * @throws LockError
  */
 export function withLock(row: InodeRow, change: LockChange, nowMs: TrustedMs): InodeRow {
-  const old = lockOf(row);
+  const old = inodeLock(row);
   const retention = change.retention === undefined ? old.retention : (change.retention ?? undefined);
   checkRetention(old.retention, retention, nowMs, change.bypassGovernance === true);
   const flags =

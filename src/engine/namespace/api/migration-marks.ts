@@ -13,7 +13,7 @@ export const MIGRATION_SETTING = 'migration';
 export const MARK_ENTRY = 'migrated';
 
 /** The digests of what the source had when the version was last copied or updated. */
-export interface Mark {
+export interface MigrationMark {
   /** The version's id at the source, percent-encoded. */
   readonly id: string;
   readonly tags: string;
@@ -23,17 +23,17 @@ export interface Mark {
 }
 
 /** Returns a short digest of a text, or "-" for an empty one. */
-export const digestOf = (text: string): string =>
+export const shortDigest = (text: string): string =>
   text === '' ? '-' : sha256Of(text).toString('base64url').slice(0, 12);
 
 /** Decodes the id with which a mark begins. */
-export const sourceIdOf = (mark: string): string => unescape(mark.split(' ')[0] ?? '');
+export const parseSourceId = (mark: string): string => unescape(mark.split(' ')[0] ?? '');
 
 type Content = Pick<ObjectInfo, 'key' | 'modified' | 'etag'>;
 
-const contentDigest = ({ key, modified, etag }: Content): string => digestOf(`${toMs(modified)} ${etag} ${key}`);
+const contentDigest = ({ key, modified, etag }: Content): string => shortDigest(`${toMs(modified)} ${etag} ${key}`);
 
-export function markText(content: Content, { id, tags, lock, isSuspect }: Mark): string {
+export function markText(content: Content, { id, tags, lock, isSuspect }: MigrationMark): string {
   return `${id} ${contentDigest(content)} ${tags} ${lock}${isSuspect ? ' suspect' : ''}`;
 }
 
@@ -41,7 +41,7 @@ export function markText(content: Content, { id, tags, lock, isSuspect }: Mark):
  * A file that was written to, copied or renamed through the mount keeps its attributes, but the mark then does not
  * count.
  */
-export function markOf(info: Content & Pick<ObjectInfo, 'metadata'>): Mark | undefined {
+export function readMigrationMark(info: Content & Pick<ObjectInfo, 'metadata'>): MigrationMark | undefined {
   const [id = '', content, tags = '', lock = '', note] = info.metadata.get(MARK_ENTRY)?.split(' ') ?? [];
   return content === contentDigest(info) ? { id, tags, lock, isSuspect: note === 'suspect' } : undefined;
 }

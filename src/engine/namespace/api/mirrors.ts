@@ -6,17 +6,17 @@
  * Paths are lists of names from the pool's root, with one character for each byte.
  */
 import type { Uuid } from '../../../base/data/ids.js';
-import type { MirrorRow, Transfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
-import type { Exclusions } from './exclusions.js';
+import type { MirrorRow, TreeTransfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
+import type { BackupExclusions } from './exclusions.js';
 import type { Included } from './included-paths.js';
 import type { FileRange, MissingFile, MissingFiles } from './missing-files.js';
 import type { RestorePlan } from './restore-plan.js';
 import type { Snapshot } from './snapshots.js';
-import type { Change, NodeId, Position } from './tree-changes.js';
+import type { Change, NodeId, ChangePosition } from './tree-changes.js';
 
 /** The sending end of a transfer. */
-export interface Outgoing {
-  readonly transfer: Transfer;
+export interface OutgoingTransfer {
+  readonly transfer: TreeTransfer;
   /** The files that the changes so far have not carried whole, if the sender can name them. */
   readonly missing?: MissingFiles | undefined;
   /**
@@ -25,11 +25,15 @@ export interface Outgoing {
    * gets.
    * @param mayShare the caller takes `share` changes
    */
-  changes(from?: Position, mayReuse?: boolean, mayShare?: boolean): AsyncGenerator<readonly Change[], void, undefined>;
+  changes(
+    from?: ChangePosition,
+    mayReuse?: boolean,
+    mayShare?: boolean,
+  ): AsyncGenerator<readonly Change[], void, undefined>;
   /** Returns where the changes end, and the bytes of their data, for an estimate. It reads all their metadata. */
   measure(
     signal: AbortSignal,
-    from?: Position,
+    from?: ChangePosition,
     mayShare?: boolean,
   ): Promise<{ readonly count: number; readonly bytes: number }>;
   /** Tells whether the changes would have a `share`. It reads their metadata up to the first. */
@@ -50,20 +54,20 @@ export interface BrowseScope {
 }
 
 /** Reads a range of a file, which has no hole there. Resolves with undefined if the bytes cannot be read. */
-export type ReadRange = (id: NodeId, offset: number, bytes: number) => Promise<Buffer | undefined>;
+export type FileRangeReader = (id: NodeId, offset: number, bytes: number) => Promise<Buffer | undefined>;
 
 /** The sending end in a pool. A range that cannot be read becomes a `lost` change. */
-export interface PoolOutgoing extends Outgoing {
+export interface PoolOutgoing extends OutgoingTransfer {
   readonly missing: MissingFiles;
-  readonly read: ReadRange;
+  readonly read: FileRangeReader;
   /** Works like `read`, for a file that is given by its name. */
   readFile(file: MissingFile): Promise<FileRange | undefined>;
 }
 
 /** The receiving end of a transfer. Calls must not overlap, and `close` must come last. */
-export interface Incoming<Result> {
+export interface IncomingTransfer<Result> {
   /** Where the changes must begin. It is START unless an interrupted transfer continues. */
-  readonly position: Position;
+  readonly position: ChangePosition;
   /** `add` keeps no reference to the data of the changes once it has resolved. */
   readonly copiesData?: boolean | undefined;
   /** `add` takes `share` changes. */
@@ -89,8 +93,8 @@ export interface SendOptions {
   readonly included?: Included;
   readonly skipsAbsent?: boolean | undefined;
   /** What is left out now, and what was left out of the base. */
-  readonly exclusions?: Exclusions | undefined;
-  readonly baseExclusions?: Exclusions | undefined;
+  readonly exclusions?: BackupExclusions | undefined;
+  readonly baseExclusions?: BackupExclusions | undefined;
 }
 
 export interface ReceiveOptions {
@@ -98,12 +102,12 @@ export interface ReceiveOptions {
   readonly pool: Uuid;
   /** The path of the receiving directory. The directory is made if it is missing, with its parents. */
   readonly path: readonly string[];
-  readonly transfer: Transfer;
+  readonly transfer: TreeTransfer;
   /**
    * Where the sender's changes begin. With `any`, an interrupted transfer continues if there is one; see
-   * `Incoming.position`.
+   * `IncomingTransfer.position`.
    */
-  readonly from: Position | 'any';
+  readonly from: ChangePosition | 'any';
   /** Lets a writable directory that is still in the base state become a mirror, as when changes are sent back. */
   readonly adopt?: boolean | undefined;
   /**
@@ -150,7 +154,7 @@ export interface MirrorStore {
   outgoing(options: SendOptions): Promise<PoolOutgoing>;
   /** Returns the files below a directory whose data was given up or is known to be lost, now or in a snapshot. */
   knownMissing(path: readonly string[], snapshot?: Snapshot): Promise<MissingFiles>;
-  incoming(options: ReceiveOptions): Promise<Incoming<Received>>;
+  incoming(options: ReceiveOptions): Promise<IncomingTransfer<Received>>;
   all(): Promise<Mirror[]>;
   /** Returns undefined unless the directory is a mirror, or has an interrupted restore. */
   at(path: readonly string[]): Promise<Mirror | undefined>;

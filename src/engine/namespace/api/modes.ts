@@ -1,5 +1,5 @@
 /** File mode bits and open flags with their Linux values, and tests on them. */
-import type { Caller } from './namespace.js';
+import type { FileCaller } from './namespace.js';
 
 export const S_IFMT = 0o170000;
 export const S_IFDIR = 0o040000;
@@ -43,7 +43,7 @@ export const truncatesOnOpen = (flags: number): boolean => (flags & O_TRUNC) !==
  */
 export function privilegesLost(
   { mode, gid }: { readonly mode: number; readonly gid: number },
-  caller: Pick<Caller, 'uid' | 'gid' | 'inGroup'>,
+  caller: Pick<FileCaller, 'uid' | 'gid' | 'inGroup'>,
 ): number {
   if (isDirectory(mode) || (mode & (S_ISUID | S_ISGID)) === 0) return 0;
   // Set-group-id without group execute permission marks mandatory locking and grants nothing. A caller outside the

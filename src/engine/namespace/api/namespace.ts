@@ -13,10 +13,10 @@ import type { Time } from '../../../base/async/clock.js';
 export type Ino = number;
 
 /** Identifies one open file or directory. */
-export type Handle = number;
+export type OpenHandle = number;
 
 /** The process that makes a request. */
-export interface Caller {
+export interface FileCaller {
   readonly uid: number;
   readonly gid: number;
   readonly pid: number;
@@ -142,9 +142,9 @@ export interface AllocateMode {
 }
 
 /** An offset in an open file. */
-export interface OpenPlace {
+export interface OpenFileOffset {
   readonly ino: Ino;
-  readonly handle: Handle;
+  readonly handle: OpenHandle;
   readonly offset: number;
 }
 
@@ -168,7 +168,7 @@ export interface StaleFile {
    * of the error for some time, as a logger that carries on has.
    * @throws OperatingError ENOSPC or EDQUOT if that caused the loss, or else EIO
    */
-  checkPadding(handle: Handle): void;
+  checkPadding(handle: OpenHandle): void;
   /** The largest size that the kernel may have. */
   readonly kernelEnd: number;
   /** Returns the names of the file, or none if it is open. That may take a search of all directories. */
@@ -180,15 +180,15 @@ export interface Namespace {
    * Returns undefined if the name does not exist. Half of all lookups find nothing, and an exception would cost more
    * than the lookup.
    */
-  lookup(parent: Ino, name: string, caller: Caller): Awaitable<Attributes | undefined>;
+  lookup(parent: Ino, name: string, caller: FileCaller): Awaitable<Attributes | undefined>;
   /**
    * @param handle the kernel passes it just before a write through that handle, which lets this call report an earlier
    * write error
    * @throws OperatingError ESTALE; once, the error of a failed write-back; ENOSPC if the handle was opened write-only
    * on a pool that is still full
    */
-  getattr(ino: Ino, handle?: Handle): Awaitable<Attributes>;
-  setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes>;
+  getattr(ino: Ino, handle?: OpenHandle): Awaitable<Attributes>;
+  setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes>;
   /**
    * Subtracts `count` lookups that the kernel has dropped. An unlinked inode is forgotten when its count reaches zero.
    * Each result of lookup, symlink, mknod, mkdir, link and create counts as one lookup, and so does each entry with
@@ -203,15 +203,15 @@ export interface Namespace {
    */
   hold(ino: Ino): Promise<() => Promise<void>>;
   readlink(ino: Ino): Awaitable<Buffer>;
-  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes>;
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: FileCaller): Awaitable<Attributes>;
   /**
    * Creates a regular file, FIFO, socket or device. The caller's umask applies to `mode` unless the directory has a
    * default ACL.
    */
-  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes>;
-  mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes>;
-  unlink(parent: Ino, name: string, caller: Caller): Awaitable<void>;
-  rmdir(parent: Ino, name: string, caller: Caller): Awaitable<void>;
+  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: FileCaller): Awaitable<Attributes>;
+  mkdir(parent: Ino, name: string, mode: number, caller: FileCaller): Awaitable<Attributes>;
+  unlink(parent: Ino, name: string, caller: FileCaller): Awaitable<void>;
+  rmdir(parent: Ino, name: string, caller: FileCaller): Awaitable<void>;
   /** Returns the directories, at most two, whose `..` has changed. */
   rename(
     parent: Ino,
@@ -219,19 +219,19 @@ export interface Namespace {
     newParent: Ino,
     newName: string,
     flags: RenameFlags,
-    caller: Caller,
+    caller: FileCaller,
   ): Awaitable<readonly Ino[]>;
-  link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Awaitable<Attributes>;
+  link(ino: Ino, newParent: Ino, newName: string, caller: FileCaller): Awaitable<Attributes>;
 
   /** `flags` are those of open(2). */
-  open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle>;
+  open(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle>;
   create(
     parent: Ino,
     name: string,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Awaitable<{ attributes: Attributes; handle: Handle }>;
+    caller: FileCaller,
+  ): Awaitable<{ attributes: Attributes; handle: OpenHandle }>;
   /**
    * Creates a file without a name (O_TMPFILE). Unless `link` gives it one, it is removed when its last handle is
    * released.
@@ -240,15 +240,15 @@ export interface Namespace {
     parent: Ino,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Awaitable<{ attributes: Attributes; handle: Handle }>;
+    caller: FileCaller,
+  ): Awaitable<{ attributes: Attributes; handle: OpenHandle }>;
   /**
    * Returns verified content as pieces in order. They add up to less than `bytes` only at the end of the file. The
    * pieces belong to the namespace: the caller must not change them, and must not use them after calling `release`.
    */
   read(
     ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
   ): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }>;
@@ -258,17 +258,17 @@ export interface Namespace {
    * uncommitted or lost changes. Errors are left for `read` to report. The pieces are valid until the next call or
    * `await`.
    */
-  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined;
+  contentAtHand(ino: Ino, handle: OpenHandle, bytesMax: number): readonly Uint8Array[] | undefined;
   /** Copies `data` before it returns. It returns a promise if it has to wait for memory or disks. */
-  write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number>;
+  write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number>;
   /**
    * Handles the close of a descriptor: commits the file's changes, and reports a failed write-back once for each
    * handle.
    */
-  flush(ino: Ino, handle: Handle): Awaitable<void>;
+  flush(ino: Ino, handle: OpenHandle): Awaitable<void>;
   /** Commits the file's changes and waits until they are durable. */
-  fsync(ino: Ino, handle: Handle, dataOnly: boolean): Awaitable<void>;
-  release(ino: Ino, handle: Handle): Awaitable<void>;
+  fsync(ino: Ino, handle: OpenHandle, dataOnly: boolean): Awaitable<void>;
+  release(ino: Ino, handle: OpenHandle): Awaitable<void>;
 
   /** Returns true if the file is open for writing, so that the kernel may hold content that it has not sent yet. */
   openForWriting(ino: Ino): boolean;
@@ -282,20 +282,20 @@ export interface Namespace {
   /** True while a mirror is changing. A name that `lookup` does not find may then appear without a notification. */
   readonly showsOldState?: boolean;
   /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */
-  seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Awaitable<number>;
+  seek(ino: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Awaitable<number>;
   /** Implements fallocate(2). */
   allocate(
     ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
     mode: AllocateMode,
-    caller: Caller,
+    caller: FileCaller,
   ): Awaitable<void>;
   /**
    * Implements copy_file_range(2) by sharing blobs. Returns the number of bytes copied, which may be less than `bytes`.
    */
-  copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Awaitable<number>;
+  copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number, caller: FileCaller): Awaitable<number>;
 
   /**
    * Passes the entries after `offset` to `room` until that returns false. Offset 0 starts with . and .. The directory
@@ -305,14 +305,14 @@ export interface Namespace {
   fsyncdir(ino: Ino): Awaitable<void>;
 
   /** `flags` may contain XATTR_CREATE (1) or XATTR_REPLACE (2). */
-  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: Caller): Awaitable<void>;
+  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: FileCaller): Awaitable<void>;
   /**
    * Returns undefined if the attribute does not exist. That case is frequent, because the kernel asks before the first
    * write to a file.
    */
   getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined>;
   listxattr(ino: Ino): Awaitable<string[]>;
-  removexattr(ino: Ino, name: string, caller: Caller): Awaitable<void>;
+  removexattr(ino: Ino, name: string, caller: FileCaller): Awaitable<void>;
 
   /** Describes the quota that contains the inode, or the pool if there is none. */
   statfs(ino?: Ino): Awaitable<FileSystemStatus>;

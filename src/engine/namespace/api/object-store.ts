@@ -18,7 +18,7 @@ import type { DraftSizes } from './draft-sizes.js';
 import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
-import type { Cause, Outbox } from './outbox.js';
+import type { Cause, EventOutbox } from './outbox.js';
 
 export type { Checksum, DefaultRetention, Metadata, ObjectPart };
 export type Bucket = BucketRow;
@@ -106,7 +106,7 @@ export interface ClassNames {
  * The owner of the files that a request creates, unless the bucket names one. They also count in the quota of the user
  * `name`.
  */
-export type Owner = Pick<User, 'uid' | 'gid'> & Partial<Pick<User, 'name'>>;
+export type FileOwner = Pick<User, 'uid' | 'gid'> & Partial<Pick<User, 'name'>>;
 
 /** What lifecycle rules judge. Times are milliseconds since 1970. */
 export interface ObjectAge {
@@ -224,7 +224,7 @@ export interface OwnDraft extends Draft {
 }
 
 export interface PutOptions {
-  readonly owner: Owner;
+  readonly owner: FileOwner;
   readonly etag: string;
   readonly checksum?: Checksum | undefined;
   /** Set if the caller has encrypted the content. The mount cannot open such a file. */
@@ -268,7 +268,7 @@ export interface Deleted {
   readonly marker: VersionId | undefined;
 }
 
-export interface ListOptions {
+export interface ObjectListOptions {
   readonly prefix: string;
   /** An empty string means none. */
   readonly delimiter: string;
@@ -280,7 +280,7 @@ export interface ListOptions {
   readonly span?: KeySpan | undefined;
 }
 
-export interface Listing {
+export interface ObjectListing {
   readonly objects: readonly ObjectSummary[];
   readonly prefixes: readonly string[];
   /** The `after` of the next page, or undefined if nothing follows. */
@@ -295,13 +295,13 @@ export interface VersionListing {
   readonly next: { readonly key: string; readonly version: VersionId | undefined } | undefined;
 }
 
-export interface Versions {
+export interface BucketVersions {
   /**
    * With `afterVersion`, the older versions of the key `after` are listed too, even if that version has been removed.
    */
   list(
     bucket: Bucket,
-    options: ListOptions & { readonly afterVersion?: VersionId | undefined },
+    options: ObjectListOptions & { readonly afterVersion?: VersionId | undefined },
   ): Promise<VersionListing>;
   /**
    * Returns at most `limit` versions of one key, from the newest or from the one that follows `after`. The key may be a
@@ -344,7 +344,7 @@ export interface UploadName {
   readonly id: number;
 }
 
-export interface Upload extends UploadName {
+export interface MultipartUpload extends UploadName {
   readonly initiator: string;
   readonly created: Time;
   readonly metadata: Metadata;
@@ -394,18 +394,18 @@ export interface UploadTotals {
 }
 
 export interface UploadListing {
-  readonly uploads: readonly Upload[];
+  readonly uploads: readonly MultipartUpload[];
   readonly prefixes: readonly string[];
   /** The `after` and `afterId` of the next page, or undefined if nothing follows. */
   readonly next: { readonly key: string; readonly id: number | undefined } | undefined;
 }
 
 export interface MultipartUploads {
-  create(bucket: Bucket, upload: Omit<Upload, 'id' | 'created'>): Promise<Upload>;
+  create(bucket: Bucket, upload: Omit<MultipartUpload, 'id' | 'created'>): Promise<MultipartUpload>;
   /** @throws ObjectError NoSuchUpload, as do the other methods that take an `UploadName` */
-  get(bucket: Bucket, name: UploadName): Promise<Upload>;
+  get(bucket: Bucket, name: UploadName): Promise<MultipartUpload>;
   /** Lists by key, then by id. With `afterId`, later uploads of the key `after` are listed too. */
-  list(bucket: Bucket, options: ListOptions & { readonly afterId?: number | undefined }): Promise<UploadListing>;
+  list(bucket: Bucket, options: ObjectListOptions & { readonly afterId?: number | undefined }): Promise<UploadListing>;
   /** Adds or replaces a part. */
   putPart(
     bucket: Bucket,
@@ -431,7 +431,7 @@ export interface MultipartUploads {
   /** @param check runs inside the transaction, and throws to prevent it */
   abort(bucket: Bucket, name: UploadName, check?: (usage: UploadUsage) => void): Promise<void>;
   /** Reads all parts of an upload. */
-  usage(upload: Upload): Promise<UploadUsage>;
+  usage(upload: MultipartUpload): Promise<UploadUsage>;
   /**
    * Returns the totals by the directories of the buckets that have uploads. With very many parts, the figures may be
    * some minutes old.
@@ -444,13 +444,13 @@ export interface NewBucket {
   /** The name of the user who owns it. */
   readonly owner: string;
   /** The owner of a new directory, unless `files` is given. */
-  readonly creator: Owner;
+  readonly creator: FileOwner;
   /** An existing directory to publish. By default the directory /NAME is made, and must not exist. */
   readonly directory?: Ino | undefined;
   /** True if the existing directory was made for this bucket, and is removed with it. */
   readonly madeDirectory?: boolean | undefined;
   /** The owner of all files made in the bucket. */
-  readonly files?: Owner | undefined;
+  readonly files?: FileOwner | undefined;
   readonly settings?: Bucket['settings'] | undefined;
   readonly versioning?: VersioningChange | undefined;
 }
@@ -498,9 +498,9 @@ export interface ObjectStore extends DraftSizes {
   readonly accounts: Accounts;
   readonly buckets: Buckets;
   readonly uploads: MultipartUploads;
-  readonly versions: Versions;
+  readonly versions: BucketVersions;
   readonly classes: ClassNames;
-  readonly outbox: Outbox;
+  readonly outbox: EventOutbox;
   /** While this is false, so is every result of `isInMirror`. */
   readonly hasMirrors: boolean;
   /**
@@ -520,11 +520,11 @@ export interface ObjectStore extends DraftSizes {
   space(): Promise<StoreSpace>;
   /**
    * Returns a version, by default the current one. The result is undefined for a delete marker too; see
-   * `Versions.marker`.
+   * `BucketVersions.marker`.
    */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;
-  list(bucket: Bucket, options: ListOptions): Promise<Listing>;
+  list(bucket: Bucket, options: ObjectListOptions): Promise<ObjectListing>;
   /**
    * @param bytes the final size if it is known; a lack of space or quota is then reported at once
    * @param storageClass the default is the class of the key's directory
@@ -537,7 +537,7 @@ export interface ObjectStore extends DraftSizes {
     bytes: number | undefined,
     storageClass?: number,
     part?: PartName,
-    owner?: Owner,
+    owner?: FileOwner,
   ): Promise<OwnDraft>;
   /** Makes the draft the key's content with one transaction (I3). */
   put(bucket: Bucket, key: string, draft: Draft, options: PutOptions): Promise<ObjectSummary>;

@@ -18,7 +18,7 @@ export const REPLICATION_SETTING = 'replication';
  * Returns a bucket's settings with the rules of `present` in place of its own. No snapshot or stream holds the targets,
  * and a name may stand for another server by now, so the rules from there are never applied.
  */
-export function withRulesOf(
+export function keepOutboxRules(
   present: BucketRow | undefined,
   settings: ReadonlyMap<string, string>,
 ): Map<string, string> {
@@ -34,7 +34,7 @@ export function hasRules({ settings }: Pick<BucketRow, 'settings'>): boolean {
   return settings.has(NOTIFICATION_SETTING) || settings.has(REPLICATION_SETTING);
 }
 
-export const arnOf = (target: string): string => `arn:ostraka:sqs::${target}`;
+export const targetArn = (target: string): string => `arn:ostraka:sqs::${target}`;
 
 /** The changes that raise an event. */
 const EVENT_NAMES = [
@@ -99,20 +99,20 @@ export const replicationRuleSchema = v.object({
 });
 export type ReplicationRule = Infer<typeof replicationRuleSchema>;
 
-export interface BucketRules {
+export interface OutboxRules {
   readonly notification: readonly NotificationRule[];
   readonly replication: readonly ReplicationRule[];
 }
 
 /** A change of its settings replaces a bucket's object. */
-const parsedRules = new WeakMap<BucketRow, BucketRules>();
+const parsedRules = new WeakMap<BucketRow, OutboxRules>();
 
 function parse<Schema extends v.GenericSchema>(schema: Schema, json = '[]'): v.InferOutput<Schema>[] {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), v.array(schema)), json);
   return parsed.success ? parsed.output : [];
 }
 
-export function rulesOf(bucket: BucketRow): BucketRules {
+export function readOutboxRules(bucket: BucketRow): OutboxRules {
   const rules = parsedRules.get(bucket) ?? {
     notification: parse(notificationRuleSchema, bucket.settings.get(NOTIFICATION_SETTING)),
     replication: parse(replicationRuleSchema, bucket.settings.get(REPLICATION_SETTING)),
@@ -150,7 +150,7 @@ export function selects(
  * Returns the rule by which a version goes to a target, if it does.
  * @param tags they are undefined for a delete marker
  */
-export function replicationRuleFor(
+export function findReplicationRule(
   rules: readonly ReplicationRule[],
   target: string,
   key: string,
@@ -172,7 +172,7 @@ export function replicationRuleFor(
 
 export type ReplicationStatus = 'PENDING' | 'COMPLETED' | 'FAILED' | 'REPLICA';
 
-export interface Outbox {
+export interface EventOutbox {
   targets(): TargetRow[];
   /**
    * Replaces the rules of one kind, or of both.
@@ -180,7 +180,7 @@ export interface Outbox {
    * @throws OperatingError EINVAL if a rule is not valid, or names a target that the bucket may not use; ObjectError
    * InvalidBucketState
    */
-  setRules(bucket: BucketRow, change: (old: BucketRules) => Partial<BucketRules>): Promise<BucketRules>;
+  setRules(bucket: BucketRow, change: (old: OutboxRules) => Partial<OutboxRules>): Promise<OutboxRules>;
   /** Turns on the pool's outbox feature. It must precede a change whose cause has `isReplica`. */
   enable(): Promise<void>;
   replicationStatus(bucket: BucketRow, key: string, version: number): Promise<ReplicationStatus | undefined>;

@@ -11,7 +11,7 @@ import type { Ino } from './namespace.js';
 import type { Bucket, Draft, Metadata, ObjectReader } from './object-store.js';
 import type { Snapshot } from './snapshots.js';
 
-export type Path = readonly string[];
+export type PoolPath = readonly string[];
 
 export interface PathEntry {
   readonly name: string;
@@ -50,44 +50,44 @@ export interface PathListing {
 }
 
 /** One content of a file. The caller must close it. */
-export interface FileReader extends Pick<ObjectReader, 'read' | 'close'> {
+export interface FileContentReader extends Pick<ObjectReader, 'read' | 'close'> {
   readonly size: number;
 }
 
 /** The methods that take a snapshot read the live tree without one. */
 export interface PathStore {
   /** @throws OperatingError ENOENT, ENOTDIR */
-  list(path: Path, options: PathListOptions, snapshot?: Snapshot): Promise<PathListing>;
+  list(path: PoolPath, options: PathListOptions, snapshot?: Snapshot): Promise<PathListing>;
   /** @throws OperatingError ENOENT, EISDIR, EINVAL (not a regular file), ENOKEY */
-  open(path: Path, snapshot?: Snapshot): Promise<FileReader>;
+  open(path: PoolPath, snapshot?: Snapshot): Promise<FileContentReader>;
   /** Returns the S3 metadata of a file. */
-  metadata(path: Path, snapshot?: Snapshot): Promise<Metadata>;
+  metadata(path: PoolPath, snapshot?: Snapshot): Promise<Metadata>;
   /**
    * Returns the bucket that is or contains a directory, and the names below the bucket. The directory need not exist.
    */
-  bucketOf(path: Path): Promise<{ readonly bucket: Bucket; readonly names: Path } | undefined>;
+  bucketOf(path: PoolPath): Promise<{ readonly bucket: Bucket; readonly names: PoolPath } | undefined>;
   /** Begins a file of the given size. It reports now what would most likely make `put` fail. */
-  draft(path: Path, bytes: number, overwrite: boolean): Promise<Draft>;
+  draft(path: PoolPath, bytes: number, overwrite: boolean): Promise<Draft>;
   /**
    * Gives the draft its name with one transaction (I3), and makes missing directories. A new file belongs to the owner
    * of its directory or of its bucket's files. A file that replaces another takes over its owner and permissions.
    * @throws OperatingError EEXIST unless `overwrite` is set, EISDIR, ENOTDIR, EDQUOT, EPERM
    */
-  put(path: Path, draft: Draft, overwrite: boolean): Promise<void>;
+  put(path: PoolPath, draft: Draft, overwrite: boolean): Promise<void>;
   /** Makes a directory and its missing parents. @throws OperatingError EEXIST, ENOTDIR, EDQUOT, EPERM */
-  makeDirectory(path: Path): Promise<void>;
+  makeDirectory(path: PoolPath): Promise<void>;
   /**
    * Gives a file or a directory another path, in a directory that exists. It never replaces anything.
    * @param ino the inode that `from` must lead to
    * @throws OperatingError ENOENT, ESTALE (another inode), EEXIST, EINVAL (into itself), EBUSY (nested buckets), EXDEV,
    * EDQUOT, EPERM
    */
-  rename(from: Path, ino: Ino, to: Path): Promise<void>;
+  rename(from: PoolPath, ino: Ino, to: PoolPath): Promise<void>;
   /**
    * Removes a file, or at most `limit` entries of a tree. The caller repeats the call until the result is `done`.
    * @param ino the inode that the path must lead to
    * @throws OperatingError ENOENT, ESTALE (another inode), EBUSY (the tree contains a bucket), EPERM; earlier removals
    * stay
    */
-  remove(path: Path, ino: Ino, limit: number): Promise<{ readonly removed: number; readonly done: boolean }>;
+  remove(path: PoolPath, ino: Ino, limit: number): Promise<{ readonly removed: number; readonly done: boolean }>;
 }

@@ -22,4 +22,4 @@ export function presentFiles(created: Time): Snapshot {
   };
 }
 
-export const isPresent = ({ id }: Pick<Snapshot, 'id'>): boolean => id === Infinity;
+export const isPresentState = ({ id }: Pick<Snapshot, 'id'>): boolean => id === Infinity;

@@ -8,17 +8,17 @@ import { BUCKETS_MAX, DIRECTORY_DEPTH_MAX, QUOTAS_MAX } from '../limits.js';
 import { notificationRuleSchema } from './outbox.js';
 import type { NodeAttributes } from './tree-changes.js';
 
-/** The directories above a tree that keep some users out, each as `barrierOf` returns it. */
+/** The directories above a tree that keep some users out, each as `barrierIdentity` returns it. */
 export const barriersSchema = v.pipe(v.array(text), v.maxLength(DIRECTORY_DEPTH_MAX));
 export type Barriers = readonly string[];
 
 /** The creation time identifies an inode in every pool that has received it. The text is empty if there is none. */
-export const identityOf = ({ btime }: { readonly btime: Time | undefined }): string =>
+export const inodeIdentity = ({ btime }: { readonly btime: Time | undefined }): string =>
   btime === undefined ? '' : `${btime.seconds}.${btime.nanoseconds}`;
 
 /** Two directories can have the same creation time, so one stands for the other only with the same permissions. */
-export const barrierOf = (row: Pick<NodeAttributes, 'btime' | 'uid' | 'gid' | 'mode'>): string =>
-  [identityOf(row), row.uid, row.gid, row.mode].join(' ');
+export const barrierIdentity = (row: Pick<NodeAttributes, 'btime' | 'uid' | 'gid' | 'mode'>): string =>
+  [inodeIdentity(row), row.uid, row.gid, row.mode].join(' ');
 
 export const ownerOfBarrier = (barrier: string): number => Number(barrier.split(' ')[1]);
 
@@ -47,7 +47,7 @@ export const restorePlanSchema = v.object({
   isExposed: flag,
   /** The users who may own a closed top. It goes to the first, unless it belongs to one of them. */
   keepers: v.array(integer(0)),
-  /** The `accessText` of the private directory that the top replaces. A top with another one is closed. */
+  /** The `accessFingerprint` of the private directory that the top replaces. A top with another one is closed. */
   replaced: v.optional(text),
   /** The Block Public Access settings that each bucket gets, as it stores them. */
   publicBlocks: v.optional(text),

@@ -99,7 +99,7 @@ export interface MovedBuckets {
   put(bucket: Bucket, key: string, object: SavedObject): Promise<boolean>;
 }
 
-export interface RestoreOptions {
+export interface SnapshotRestoreOptions {
   readonly moved?: MovedBuckets | undefined;
   /** Is called after each step. If it throws, the restore ends; what was restored stays. */
   readonly onProgress?: (progress: RestoreProgress) => Promise<void> | void;
@@ -120,7 +120,7 @@ export interface ExcludedDirectory {
 }
 
 /** The directories that snapshots show as empty, and whose contents they do not keep. */
-export interface Exclusions {
+export interface SnapshotExclusions {
   /**
    * Marks a directory for all later snapshots, or removes its mark. Returns false if nothing had to change.
    * @throws OperatingError ENOENT, ENOTDIR, EINVAL, ENOSPC (too many), ENOTSUP (a node is too old), EROFS
@@ -132,7 +132,7 @@ export interface Exclusions {
 }
 
 export interface SnapshotStore {
-  readonly exclusions: Exclusions;
+  readonly exclusions: SnapshotExclusions;
   /** The id of the snapshot of each restore and rollback that is under way. */
   readonly restoring: readonly number[];
   /** In order of creation. */
@@ -198,7 +198,7 @@ export interface SnapshotStore {
     snapshot: Snapshot,
     path: readonly string[],
     to: readonly string[],
-    options?: RestoreOptions,
+    options?: SnapshotRestoreOptions,
   ): Promise<RestoreProgress>;
 }
 

@@ -65,7 +65,7 @@ export interface VersionPlace {
 }
 
 /** One link to a node. */
-export type Place = { readonly kind: 'top' } | NamePlace | VersionPlace;
+export type NodeLink = { readonly kind: 'top' } | NamePlace | VersionPlace;
 
 export type CarriedBucket = Omit<BucketRow, 'directory'>;
 
@@ -107,7 +107,7 @@ export type StructureChange =
    * Says where the base has a node. It precedes every other use of that node, and a receiver that knows the ids can
    * ignore it.
    */
-  | { readonly kind: 'locate'; readonly id: NodeId; readonly place: Place }
+  | { readonly kind: 'locate'; readonly id: NodeId; readonly place: NodeLink }
   /** Removes a link. `isGone` means that the target lacks the node. The id is 0 for a delete marker. */
   | { readonly kind: 'unlink'; readonly id: NodeId; readonly place: NamePlace | VersionPlace; readonly isGone: boolean }
   /**
@@ -117,7 +117,7 @@ export type StructureChange =
   | {
       readonly kind: 'node';
       readonly id: NodeId;
-      readonly place: Place;
+      readonly place: NodeLink;
       readonly attributes: NodeAttributes;
       readonly base: NodeId;
       readonly hasLinks: boolean;
@@ -148,20 +148,20 @@ export function isContent(change: { readonly kind: string }): change is ContentC
  * content in another way. A position therefore counts the former, and gives an offset in the content that follows the
  * last of them.
  */
-export interface Position {
+export interface ChangePosition {
   readonly count: number;
   readonly offset: number;
   /** A hash of the kinds and ids so far, which shows whether a sender has repeated them. */
   readonly hash: number;
 }
 
-export const START: Position = { count: 0, offset: 0, hash: 0 };
+export const START: ChangePosition = { count: 0, offset: 0, hash: 0 };
 
-export function isSamePosition(a: Position, b: Position): boolean {
+export function isSamePosition(a: ChangePosition, b: ChangePosition): boolean {
   return a.count === b.count && a.offset === b.offset && a.hash === b.hash;
 }
 
-export function positionAfter({ count, hash }: Position, change: Change): Position {
+export function positionAfter({ count, hash }: ChangePosition, change: Change): ChangePosition {
   if (isContent(change)) return { count, offset: change.offset + change.bytes, hash };
   const mixed = (hash ^ ('id' in change ? change.id % 2 ** 32 : 0)) + change.kind.charCodeAt(2);
   return { count: count + 1, offset: 0, hash: Math.imul(mixed, 0x01000193) >>> 0 };
@@ -171,7 +171,7 @@ export function positionAfter({ count, hash }: Position, change: Change): Positi
 export class Resumption {
   #reached = START;
 
-  constructor(private readonly from: Position = START) {}
+  constructor(private readonly from: ChangePosition = START) {}
 
   /** Takes each structure change, and returns true if the receiver lacks it. @throws OperatingError ESTALE */
   needs(change: StructureChange): boolean {

@@ -9,17 +9,17 @@ import type { BufferPool } from '../../../base/data/buffers.js';
 import { readOnlyError } from '../../../metadata/index/api/index-store.js';
 import { PACK_EXTENT_BYTES_MIN, UNPACKED_BYTES_MAX } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
-import type { Space } from './space.js';
+import type { PoolSpace } from './space.js';
 
 export class BlobWriter {
   readonly #storage: Storage;
   readonly #metadataStore: MetadataStore;
-  readonly #space: Space;
+  readonly #space: PoolSpace;
   readonly #buffers: BufferPool;
   readonly #slots = new Semaphore(STORES_IN_FLIGHT_MAX);
 
   /** @param buffers buffers of `blobBytesMax` bytes, for `gather` */
-  constructor(storage: Storage, metadataStore: MetadataStore, space: Space, buffers: BufferPool) {
+  constructor(storage: Storage, metadataStore: MetadataStore, space: PoolSpace, buffers: BufferPool) {
     this.#storage = storage;
     this.#metadataStore = metadataStore;
     this.#space = space;

@@ -23,12 +23,12 @@ import { pages } from '../../../metadata/index/kv/pages.js';
 import { XATTRS_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { type ContentId, deleteExtentRow, putExtentRow } from './extent-rows.js';
-import { clipped, saveRanges, unchangedBytes, unsavedIn } from './saved-ranges.js';
+import { clipped, saveRanges, unchangedBytes, findUnsavedRanges } from './saved-ranges.js';
 
 export type { ContentId };
 
 /** The result of one step. */
-export interface Step {
+export interface ContentStep {
   /** The bytes that the dropped extents covered. */
   readonly droppedBytes: number;
   /** The work is complete up to this offset. */
@@ -77,7 +77,7 @@ const PAGE_BYTES = 4 * KiB;
  * Returns undefined if there may be more than `limit`.
  * @param end undefined means the end of the file
  */
-export function extentsBackFrom(
+export function readExtentsBackwards(
   from: Pick<IndexStore, 'scan'>,
   { ino, generation }: ContentId,
   start: number,
@@ -120,10 +120,12 @@ export function overlapping(
   end: number,
 ): Awaitable<Overlapping> {
   const to = end === Infinity ? undefined : end;
-  return when(extentsBackFrom(change, content, start, to, end - start <= PAGE_BYTES ? PAGE_ROWS : NEAR_ROWS), (near) =>
-    near === undefined
-      ? manyOverlapping(change, content, start, to)
-      : { extents: near.filter(({ offset, bytes }) => offset + bytes > start), all: true },
+  return when(
+    readExtentsBackwards(change, content, start, to, end - start <= PAGE_BYTES ? PAGE_ROWS : NEAR_ROWS),
+    (near) =>
+      near === undefined
+        ? manyOverlapping(change, content, start, to)
+        : { extents: near.filter(({ offset, bytes }) => offset + bytes > start), all: true },
   );
 }
 
@@ -152,7 +154,7 @@ export function clearRange(
   start: number,
   end: number,
   inPlace = false,
-): Awaitable<Step> {
+): Awaitable<ContentStep> {
   if (change.isInSnapshot(content.ino)) return clearSaving(change, content, start, end, inPlace);
   return when(extentsToClear(change, content, start, end, inPlace), (old) =>
     dropOverlapping(change, content, start, end, old),
@@ -179,8 +181,8 @@ async function clearSaving(
   start: number,
   end: number,
   inPlace: boolean,
-): Promise<Step> {
-  const { spans, reached } = await unsavedIn(change, change.snapshots, content, { start, end });
+): Promise<ContentStep> {
+  const { spans, reached } = await findUnsavedRanges(change, change.snapshots, content, { start, end });
   const found = await extentsToClear(change, content, start, reached, inPlace);
   const old = spans.length === 0 ? found : withinBudget(change, found);
   const step = dropOverlapping(change, content, start, reached, old);
@@ -201,7 +203,7 @@ function dropOverlapping(
   start: number,
   end: number,
   { extents, all }: Overlapping,
-): Step {
+): ContentStep {
   let droppedBytes = 0;
   let reached = start;
   for (const extent of extents) {
@@ -216,7 +218,7 @@ function dropOverlapping(
 }
 
 /** Drops up to CHANGE_STEP_ROWS extents from offset `from` on. `reached` is Infinity when none is left. */
-function cutContent(change: MetadataTransaction, content: ContentId, from: number): Awaitable<Step> {
+function cutContent(change: MetadataTransaction, content: ContentId, from: number): Awaitable<ContentStep> {
   return clearRange(change, content, from, Infinity);
 }
 
@@ -269,7 +271,7 @@ async function dropInSteps(change: MetadataTransaction, row: InodeRow): Promise<
 }
 
 /** Nothing writes to a dropped content again, so its holes need not be saved. */
-async function dropFirstExtents(change: MetadataTransaction, content: ContentId): Promise<Step> {
+async function dropFirstExtents(change: MetadataTransaction, content: ContentId): Promise<ContentStep> {
   const [first] = await change.scan(extentRange(content.ino, content.generation, 0, undefined, 1));
   if (first === undefined) return { droppedBytes: 0, reached: Infinity, inPlace: false };
   return cutContent(change, content, parseExtentKey(first.key).offset);

@@ -13,7 +13,7 @@ import type { BlobId } from '../../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { IndexStore, IndexView } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { referencesOf, lentRange, parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
+import { referenceCount, lentRange, parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
 import { type BlobExtent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import {
   parseStagedBlobKey,
@@ -35,12 +35,12 @@ export const KEPT_WRITE_BACK = 0;
 export const keptKey = (blob: BlobId): Buffer => stagedBlobKey(KEPT_WRITE_BACK, blob);
 
 /** Returns the number of references to a blob, without the one that keeps it for a backup. @throws DecodeError */
-export async function usesOf(index: Pick<IndexStore, 'get'>, blob: BlobId): Promise<number> {
-  return referencesOf(await index.get(referencesKey(blob))) - Number((await index.get(keptKey(blob))) !== undefined);
+export async function countBlobUses(index: Pick<IndexStore, 'get'>, blob: BlobId): Promise<number> {
+  return referenceCount(await index.get(referencesKey(blob))) - Number((await index.get(keptKey(blob))) !== undefined);
 }
 
-/** Returns the partitions that have borrowed a blob. Each counts in `usesOf`. @throws DecodeError */
-export async function borrowersOf(index: Pick<IndexStore, 'scan'>, blob: BlobId): Promise<number[]> {
+/** Returns the partitions that have borrowed a blob. Each counts in `countBlobUses`. @throws DecodeError */
+export async function listBorrowers(index: Pick<IndexStore, 'scan'>, blob: BlobId): Promise<number[]> {
   const borrowers: number[] = [];
   for await (const rows of pages(index, lentRange(blob, CHANGE_STEP_ROWS))) {
     borrowers.push(...rows.map(({ key }) => parseLoanKey(key)[1]));
@@ -52,8 +52,8 @@ export async function borrowersOf(index: Pick<IndexStore, 'scan'>, blob: BlobId)
  * Returns the number of references that this partition's own extents and write-backs have to a blob.
  * @throws DecodeError
  */
-export async function ownUsesOf({ index, features }: MetadataStore, blob: BlobId): Promise<number> {
-  return (await usesOf(index, blob)) - (features.has('loans') ? (await borrowersOf(index, blob)).length : 0);
+export async function countOwnBlobUses({ index, features }: MetadataStore, blob: BlobId): Promise<number> {
+  return (await countBlobUses(index, blob)) - (features.has('loans') ? (await listBorrowers(index, blob)).length : 0);
 }
 
 export interface KeptBlobsOptions {

@@ -12,10 +12,10 @@ import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { BlobWriter } from './blob-writer.js';
 import { putExtentRow } from './extent-rows.js';
-import { type KeptBlobs, usesOf } from './kept-blobs.js';
+import { type KeptBlobs, countBlobUses } from './kept-blobs.js';
 
 /** A range of an extent. It has no data if it is lost. */
-export interface Piece {
+export interface SalvagedPiece {
   readonly bytes: number;
   readonly data: Buffer | undefined;
 }
@@ -49,7 +49,7 @@ export class LostExtents {
    * @param pieces they cover the extent, in order
    * @throws OperatingError EBUSY if the row has changed; the errors of a write
    */
-  async replace(row: Row, pieces: readonly Piece[], storageClass: number): Promise<BlobId | undefined> {
+  async replace(row: Row, pieces: readonly SalvagedPiece[], storageClass: number): Promise<BlobId | undefined> {
     const { writer, commit } = this.options;
     const known = pieces.map(({ data }) => data).filter((data) => data !== undefined);
     const stored = known.length === 0 ? undefined : await writer.gather(known, storageClass);
@@ -76,7 +76,7 @@ export class LostExtents {
   share(row: Row, pieces: readonly SharedPiece[]): Promise<void> {
     return this.options.commit(false, async (change) => {
       for (const { blob } of pieces) {
-        if ((await change.get(blobKey(blob))) === undefined || (await usesOf(change, blob)) === 0) hasChanged();
+        if ((await change.get(blobKey(blob))) === undefined || (await countBlobUses(change, blob)) === 0) hasChanged();
       }
       await this.#write(change, row, pieces);
     });

@@ -2,11 +2,11 @@
  * Applies I21 to the index. Data gets a new place in two ways: an extent is pointed to another blob, or a blob's row to
  * another record. `KeptBlobs.leave` and `PoolNamespace.moved` are the only ways to do either, and both ask here.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { OperatingError } from '../../../base/errors.js';
-import { survivesAsMuch, type Protection } from '../../../data/storage/api/protection.js';
+import { survivesAsMuch, type BlobSurvival } from '../../../data/storage/api/protection.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import { samePlace } from '../../../data/storage/format/location-codec.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -29,14 +29,14 @@ export class WeakerCopy extends OperatingError {
 /** Returns the shards of a blob that are recorded as missing or damaged. A damaged row names none. */
 export async function readBadShards(index: Pick<IndexStore, 'get'>, blob: BlobId): Promise<readonly number[]> {
   const row = await index.get(endangeredKey(blob));
-  return (row && attempt(() => decodeEndangered(row))) ?? [];
+  return (row && tryDecode(() => decodeEndangered(row))) ?? [];
 }
 
 /** Returns undefined if the blob is borrowed, or has no usable row. */
 export async function readProtection(
   { metadataStore, storage }: RuleDependencies,
   blob: BlobId,
-): Promise<Protection | undefined> {
+): Promise<BlobSurvival | undefined> {
   const location = await metadataStore.unlessDamaged(`blob ${blob}`, () => metadataStore.locations.find(blob));
   if (location === undefined || location.loan !== undefined) return undefined;
   return storage.protectionOf(location, await readBadShards(metadataStore.index, blob));

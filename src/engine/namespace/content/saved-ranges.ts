@@ -28,19 +28,19 @@ type Content = Pick<InodeRow, 'ino' | 'generation'>;
 type Source = Pick<IndexStore, 'scan'>;
 
 /** A range of bytes. */
-export interface Span {
+export interface OffsetSpan {
   readonly start: number;
   /** Exclusive. */
   readonly end: number;
 }
 
 /** A range that is still to be saved for the snapshot `id`. */
-export interface Unsaved extends Span {
+export interface UnsavedRange extends OffsetSpan {
   readonly id: number;
 }
 
 /** Spans in order. The list is complete up to `reached`, which is past the start of the range that was asked for. */
-interface Spans<T extends Span> {
+interface Spans<T extends OffsetSpan> {
   readonly spans: readonly T[];
   readonly reached: number;
 }
@@ -50,11 +50,11 @@ export function savedContent(ino: number, id: number): Content {
   return { ino, generation: SAVED_GENERATION + id };
 }
 
-export const bytesOfSpans = (spans: readonly Span[]): number =>
+export const bytesOfSpans = (spans: readonly OffsetSpan[]): number =>
   spans.reduce((sum, { start, end }) => sum + end - start, 0);
 
 /** Returns the parts of the spans that lie between two offsets. */
-export function clipped<T extends Span>(spans: readonly T[], start: number, end: number): T[] {
+export function clipped<T extends OffsetSpan>(spans: readonly T[], start: number, end: number): T[] {
   return spans.flatMap((span) =>
     span.end > start && span.start < end
       ? { ...span, start: Math.max(span.start, start), end: Math.min(span.end, end) }
@@ -63,7 +63,7 @@ export function clipped<T extends Span>(spans: readonly T[], start: number, end:
 }
 
 /** Returns the parts of `spans` that `taken` does not cover. Both are in order. */
-export function without<T extends Span>(spans: readonly T[], taken: readonly Span[]): T[] {
+export function subtractSpans<T extends OffsetSpan>(spans: readonly T[], taken: readonly OffsetSpan[]): T[] {
   const left: T[] = [];
   let next = 0;
   for (const span of spans) {
@@ -79,7 +79,7 @@ export function without<T extends Span>(spans: readonly T[], taken: readonly Spa
 }
 
 /** Returns the parts of extents that lie in the spans. Both are in order. */
-export function slices(extents: readonly Extent[], spans: readonly Span[]): Extent[] {
+export function slices(extents: readonly Extent[], spans: readonly OffsetSpan[]): Extent[] {
   const found: Extent[] = [];
   let next = 0;
   for (const { start, end } of spans) {
@@ -93,12 +93,12 @@ export function slices(extents: readonly Extent[], spans: readonly Span[]): Exte
 }
 
 /** Returns the parts of a finite range that are saved for one snapshot. */
-export async function savedIn(
+export async function findSavedSpans(
   from: Source,
   { ino, generation }: Content,
   id: number,
-  { start, end }: Span,
-): Promise<Spans<Span>> {
+  { start, end }: OffsetSpan,
+): Promise<Spans<OffsetSpan>> {
   const key = (offset: number): Buffer => savedRangeKey({ ino, generation, id, start: offset });
   const before = (await from.scan({ start: key(0), end: key(start + 1), limit: 1, reverse: true })).map(
     decodeSavedRange,
@@ -116,25 +116,25 @@ export async function savedIn(
  * `MetadataStore`.
  * @param below only snapshots with lower ids count
  */
-export async function unsavedIn(
+export async function findUnsavedRanges(
   from: Source,
   snapshots: Pick<SnapshotSet, 'viewersOf' | 'releasing'>,
   content: Content,
-  range: Span,
+  range: OffsetSpan,
   below = Infinity,
-): Promise<Spans<Unsaved>> {
+): Promise<Spans<UnsavedRange>> {
   let start = range.start;
-  const spans: Unsaved[] = [];
+  const spans: UnsavedRange[] = [];
   for (const { id, size } of await snapshots.viewersOf(content, below)) {
     const end = Math.min(size, range.end);
     if (start >= end) continue;
     let reached = end;
-    let left: Unsaved[] = [{ id, start, end }];
+    let left: UnsavedRange[] = [{ id, start, end }];
     // The ranges of a later snapshot that is being deleted or purged serve this one, until they are moved to it.
     const later = snapshots.releasing.filter((each) => each > id && each < below);
     for (const holder of [id, ...later]) {
-      const saved = await savedIn(from, content, holder, { start, end: reached });
-      left = without(clipped(left, start, saved.reached), saved.spans);
+      const saved = await findSavedSpans(from, content, holder, { start, end: reached });
+      left = subtractSpans(clipped(left, start, saved.reached), saved.spans);
       reached = left[CHANGE_STEP_ROWS]?.start ?? saved.reached;
       left = left.slice(0, CHANGE_STEP_ROWS);
     }
@@ -169,7 +169,7 @@ export function unchangedBytes(
 export function saveRanges(
   change: MetadataTransaction,
   content: Content,
-  spans: readonly Unsaved[],
+  spans: readonly UnsavedRange[],
   extents: readonly Extent[],
 ): void {
   const { ino, generation } = content;

@@ -5,7 +5,7 @@
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../../base/errors.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -21,7 +21,7 @@ import type { PoolCapacity, Storage } from '../../../data/storage/api/storage.js
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
 import { FREE_SHARE_OF_POOL, STATFS_BLOCK_BYTES } from '../limits.js';
-import { diskBytesOf } from '../transactions/blob-usage.js';
+import { blobDiskBytes } from '../transactions/blob-usage.js';
 import type { ClassSet } from '../transactions/class-set.js';
 
 export interface SpaceFigures extends PoolCapacity {
@@ -61,7 +61,7 @@ const FILES_FREE = 2 ** 32;
  * Returns the statfs(2) figures of a pool.
  * @param dirtyBytes the bytes that are written but not stored yet
  */
-export function statusOf(
+export function buildStatfs(
   { usableBytes, availableBytes }: SpaceFigures,
   dirtyBytes: number,
   inodes: number,
@@ -85,7 +85,7 @@ const NO_CAPACITY: PoolCapacity = {
   refusal: undefined,
 };
 
-export class Space {
+export class PoolSpace {
   /** Frees the space of deleted data, and returns true if there was any. The collector sets it while it runs. */
   reclaimer: Reclaimer = async () => false;
   /**
@@ -178,13 +178,13 @@ export class Space {
 
   /** Returns the user data of a class that this much space on the disks holds. */
   userBytesOf(diskBytes: number, storageClass?: number): number {
-    return Math.floor((diskBytes * BLOB_BYTES_MAX) / diskBytesOf(this.#classes.get(storageClass), BLOB_BYTES_MAX));
+    return Math.floor((diskBytes * BLOB_BYTES_MAX) / blobDiskBytes(this.#classes.get(storageClass), BLOB_BYTES_MAX));
   }
 
   /** Returns what the blobs of each class take. */
   async #totals(): Promise<[number, SpaceTotals][]> {
     const rows = await this.#index.scan(tableRange(TABLES.spaceTotals, CHANGE_STEP_ROWS));
-    const stored = rows.map((row) => attempt(() => decodeSpaceTotalsRow(row))).filter((entry) => entry !== undefined);
+    const stored = rows.map((row) => tryDecode(() => decodeSpaceTotalsRow(row))).filter((entry) => entry !== undefined);
     return stored.map(([number, totals]) => {
       const stuckBytes = Math.min(totals.sparseDiskBytes, this.unreadableDiskBytes.get(number) ?? 0);
       return [number, addTotals(totals, { ...NO_SPACE, liveDiskBytes: stuckBytes, sparseDiskBytes: -stuckBytes })];

@@ -16,12 +16,12 @@ import {
 } from '../../../metadata/index/schema/inode-row.js';
 import { xattrKey } from '../../../metadata/index/schema/tables.js';
 import { later, sameTime, type FileClock } from '../api/file-clock.js';
-import { ACCESS_ACL, aclWithMode, decodeAcl, encodeAcl } from '../api/acl.js';
+import { ACCESS_ACL, aclWithMode, decodePosixAcl, encodePosixAcl } from '../api/acl.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Files } from './files.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { PERMISSION_BITS, privilegesLost } from '../api/modes.js';
-import type { AttributeChange, Attributes, Caller, Handle, Ino } from '../api/namespace.js';
+import type { AttributeChange, Attributes, FileCaller, OpenHandle, Ino } from '../api/namespace.js';
 import type { GivenTimes } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { FILE_BYTES_MAX, KERNEL_CTIMES_MAX } from '../limits.js';
@@ -35,7 +35,7 @@ interface Dated extends Pick<AttributeChange, 'size' | 'mode' | 'uid' | 'gid'> {
   /** True if the mode, user or group changes. */
   readonly owned: boolean;
   /** The open file through which the change was requested. */
-  readonly handle: Handle | undefined;
+  readonly handle: OpenHandle | undefined;
 }
 
 /** Compares the fields that setattr can change. The ACL follows the mode. */
@@ -72,7 +72,7 @@ export class AttributeChanges {
     this.#clock = clock;
   }
 
-  set(ino: Ino, wanted: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
+  set(ino: Ino, wanted: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes> {
     const { size, mode, uid, gid } = wanted;
     if (size !== undefined) {
       if (!Number.isSafeInteger(size) || size < 0) refuse('EINVAL', `the size ${size} is out of range`);
@@ -114,7 +114,7 @@ export class AttributeChanges {
     );
   }
 
-  #change(ino: Ino, dated: Dated, caller: Caller): Awaitable<void> {
+  #change(ino: Ino, dated: Dated, caller: FileCaller): Awaitable<void> {
     const { size, times, owned } = dated;
     if (size !== undefined) {
       const truncated = this.#files.truncate(ino, size, caller, times, dated.handle);
@@ -128,7 +128,7 @@ export class AttributeChanges {
     ino: Ino,
     { mode, uid, gid, ctime }: Dated,
     times: GivenTimes | undefined,
-    caller: Caller,
+    caller: FileCaller,
   ): Awaitable<void> {
     const changed = this.#metadataStore.change((change) =>
       when(change.inode(ino), (committed) => {
@@ -181,9 +181,9 @@ export class AttributeChanges {
     const key = xattrKey(row.ino, ACCESS_ACL);
     return when(change.get(key), (value) => {
       if (value !== undefined) {
-        const oldAcl = decodeAcl(decodeBytes(value, 'xattr'));
+        const oldAcl = decodePosixAcl(decodeBytes(value, 'xattr'));
         const newAcl = aclWithMode(oldAcl, mode);
-        change.put(key, encodeBytes(encodeAcl(newAcl)));
+        change.put(key, encodeBytes(encodePosixAcl(newAcl)));
       }
     });
   }

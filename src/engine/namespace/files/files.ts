@@ -12,7 +12,7 @@ import { OPEN_FILES_MAX } from '../../../base/limits.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { UnfreedSpaceError } from '../content/space.js';
 import type { Committer } from '../write/commits.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
@@ -27,19 +27,19 @@ import {
   privilegesLost,
   appends,
 } from '../api/modes.js';
-import type { Attributes, Caller, Handle, Ino, NamespaceSettings, StaleFile } from '../api/namespace.js';
-import { attributesOf, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
+import type { Attributes, FileCaller, OpenHandle, Ino, NamespaceSettings, StaleFile } from '../api/namespace.js';
+import { statAttributes, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { STATFS_BLOCK_BYTES } from '../limits.js';
-import type { Reader, ReadResult } from '../read/reader.js';
+import type { FileDataReader, ReadResult } from '../read/reader.js';
 import type { WriteBack } from '../write/write-back.js';
 import type { LockedFiles } from './locked-files.js';
-import { staleFileOf } from './stale-file.js';
+import { describeStaleFile } from './stale-file.js';
 
 /** A file that the kernel has open. */
 export interface TakenOverFile {
   readonly ino: Ino;
-  readonly handle: Handle;
+  readonly handle: OpenHandle;
   readonly writes: boolean;
   /** True if it was created with O_TMPFILE and may be given a name. */
   readonly linkable: boolean;
@@ -51,7 +51,7 @@ export interface FilesOptions {
   readonly activeInodes: ActiveInodes;
   readonly writeBack: WriteBack;
   readonly committer: Committer;
-  readonly reader: Reader;
+  readonly reader: FileDataReader;
   readonly lockedFiles: LockedFiles;
   readonly now: () => { readonly seconds: number; readonly nanoseconds: number };
   readonly settings: Pick<NamespaceSettings, 'durability'>;
@@ -72,7 +72,7 @@ export class Files {
     return this.#files.size + this.#reserved;
   }
 
-  #file(ino: Ino, handle: Handle): OpenFile {
+  #file(ino: Ino, handle: OpenHandle): OpenFile {
     const file = this.#files.get(handle);
     if (file === undefined || file.active.ino !== ino) refuse('EBADF', `handle ${handle} is not open on inode ${ino}`);
     return file;
@@ -82,7 +82,7 @@ export class Files {
    * Returns the inode of an open handle.
    * @throws OperatingError EBADF
    */
-  active(ino: Ino, handle: Handle): ActiveInode {
+  active(ino: Ino, handle: OpenHandle): ActiveInode {
     return this.#file(ino, handle).active;
   }
 
@@ -99,7 +99,7 @@ export class Files {
    * @param inherited its handle, if an earlier daemon opened it
    * @throws OperatingError ENFILE
    */
-  reserveHandle(inherited?: Handle): Handle {
+  reserveHandle(inherited?: OpenHandle): OpenHandle {
     if (inherited === undefined) this.checkCount();
     this.#reserved++;
     return inherited ?? ++this.#lastHandle;
@@ -119,7 +119,7 @@ export class Files {
     return this.#put(active, this.#lastHandle, { writes, appends: appends(flags), checksRoom });
   }
 
-  #put(active: ActiveInode, handle: Handle, mode: Pick<OpenFile, 'writes' | 'appends' | 'checksRoom'>): OpenFile {
+  #put(active: ActiveInode, handle: OpenHandle, mode: Pick<OpenFile, 'writes' | 'appends' | 'checksRoom'>): OpenFile {
     const file: OpenFile = {
       handle,
       active,
@@ -144,7 +144,7 @@ export class Files {
   /**
    * @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; when opening for writing with too few disks, EIO or EROFS
    */
-  open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+  open(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     this.checkCount();
     const room = opensForWrite(flags) ? this.#options.writeBack.room() : undefined;
     // A lack of room does not refuse the open, whatever its cause: truncating a file and punching holes need a
@@ -155,7 +155,7 @@ export class Files {
     return when(checked, () => this.#openNow(ino, flags, caller));
   }
 
-  #openNow(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+  #openNow(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     return this.#options.activeInodes.attach(ino, (active) => {
       if (isDirectory(active.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(active.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
@@ -171,7 +171,7 @@ export class Files {
   }
 
   /** Opens a new inode. The caller must be an `onCommit` effect of the transaction that created it. */
-  created(row: InodeRow, flags: number): Handle {
+  created(row: InodeRow, flags: number): OpenHandle {
     const active = this.#options.activeInodes.adopt(row);
     active.linkable = row.links === 0 && !staysUnnamed(flags);
     return this.#add(active, flags).handle;
@@ -181,7 +181,7 @@ export class Files {
    * Reopens the files of an earlier daemon with the same handles. It skips a file whose inode no longer exists.
    * @param lastHandle the highest handle that daemon issued
    */
-  async inherit(files: readonly TakenOverFile[], lastHandle: Handle): Promise<void> {
+  async inherit(files: readonly TakenOverFile[], lastHandle: OpenHandle): Promise<void> {
     this.#lastHandle = lastHandle;
     for (const { ino, handle, writes, linkable } of files) {
       try {
@@ -196,7 +196,7 @@ export class Files {
   }
 
   /** Drops a handle that never reached its caller. */
-  abandon(handle: Handle): void {
+  abandon(handle: OpenHandle): void {
     const file = this.#files.get(handle);
     if (file === undefined) return;
     this.#files.delete(handle);
@@ -204,14 +204,14 @@ export class Files {
     this.#options.activeInodes.settleLater(file.active);
   }
 
-  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<ReadResult> {
+  read(ino: Ino, handle: OpenHandle, offset: number, bytes: number): Awaitable<ReadResult> {
     const file = this.#file(ino, handle);
     if (file.lost !== undefined) throw file.lost;
     return this.#options.reader.read(file, offset, bytes);
   }
 
   /** See `Namespace.contentAtHand`. */
-  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+  contentAtHand(ino: Ino, handle: OpenHandle, bytesMax: number): readonly Uint8Array[] | undefined {
     const { handles, top, row } = this.active(ino, handle);
     const { reader, writeBack } = this.#options;
     if (handles.length > 1 || top !== undefined || writeBack.staleSizes.has(ino)) return undefined;
@@ -219,10 +219,10 @@ export class Files {
   }
 
   staleFile(ino: Ino): StaleFile | undefined {
-    return staleFileOf(ino, this.#options);
+    return describeStaleFile(ino, this.#options);
   }
 
-  write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
+  write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
     const file = this.#file(ino, handle);
     const { active } = file;
     const { lockedFiles, writeBack } = this.#options;
@@ -240,14 +240,14 @@ export class Files {
    * Only a commit finds out how much a write into a hole adds. One that may not fit gets a commit of its own, and fails
    * alone.
    */
-  async #writeAlone(file: OpenFile, offset: number, data: Buffer, caller: Caller): Promise<number> {
+  async #writeAlone(file: OpenFile, offset: number, data: Buffer, caller: FileCaller): Promise<number> {
     await this.#commit(file.active);
     const bytes = await this.#options.lockedFiles.write(file, offset, data, caller);
     await this.#commit(file.active);
     return bytes;
   }
 
-  #truncate(active: ActiveInode, size: number, caller: Caller, times: GivenTimes | 'now' | undefined): void {
+  #truncate(active: ActiveInode, size: number, caller: FileCaller, times: GivenTimes | 'now' | undefined): void {
     const writeBuffer = this.#options.writeBack.truncate(active, size);
     if (times === 'now') {
       const now = this.#options.now();
@@ -266,7 +266,13 @@ export class Files {
    * @param times the times to commit with it; undefined means now, if the size changes
    * @throws OperatingError ESTALE, EISDIR, EINVAL; the error of a failed commit
    */
-  truncate(ino: Ino, size: number, caller: Caller, times: GivenTimes | undefined, handle?: Handle): Awaitable<void> {
+  truncate(
+    ino: Ino,
+    size: number,
+    caller: FileCaller,
+    times: GivenTimes | undefined,
+    handle?: OpenHandle,
+  ): Awaitable<void> {
     let refused = (): void => undefined;
     let urgent = false;
     const attached = this.#options.activeInodes.attach(ino, (found) => {
@@ -302,7 +308,7 @@ export class Files {
    * Reports a write error to a writer before it closes the file. fsync reports it again, because earlier writes were
    * lost too.
    */
-  #reportToWriter(ino: Ino, handle: Handle): void {
+  #reportToWriter(ino: Ino, handle: OpenHandle): void {
     const file = this.#files.get(handle);
     if (file?.active.ino !== ino) return;
     this.#options.lockedFiles.checkWriter(file);
@@ -324,7 +330,7 @@ export class Files {
   }
 
   /** Handles the close of a descriptor. A read-only handle has nothing to commit. */
-  flush(ino: Ino, handle: Handle): Awaitable<void> {
+  flush(ino: Ino, handle: OpenHandle): Awaitable<void> {
     const file = this.#file(ino, handle);
     const commits = file.writes && lasts(file.active);
     return when(commits ? this.#commitOnClose(file) : undefined, () => {
@@ -342,7 +348,7 @@ export class Files {
     );
   }
 
-  async fsync(ino: Ino, handle: Handle): Promise<void> {
+  async fsync(ino: Ino, handle: OpenHandle): Promise<void> {
     const file = this.#file(ino, handle);
     const { active } = file;
     // An unlinked file need not be durable: it can outlive the daemon, but not the programs that have it open.
@@ -353,7 +359,7 @@ export class Files {
   }
 
   /** Handles the release of an open file. The last handle of an inode ends its write-back. */
-  release(ino: Ino, handle: Handle): Awaitable<void> {
+  release(ino: Ino, handle: OpenHandle): Awaitable<void> {
     const file = this.#file(ino, handle);
     const { active } = file;
     this.#files.delete(handle);
@@ -379,12 +385,12 @@ export class Files {
    * Returns an inode's attributes, including uncommitted changes.
    * @throws OperatingError ESTALE; a writer's unreported write error; ENOSPC, EDQUOT
    */
-  attributes(ino: Ino, handle?: Handle): Awaitable<Attributes> {
+  attributes(ino: Ino, handle?: OpenHandle): Awaitable<Attributes> {
     if (handle !== undefined) this.#reportToWriter(ino, handle);
     const { activeInodes } = this.#options;
     const file = handle === undefined ? undefined : this.#files.get(handle);
     const room = file?.checksRoom === true && file.active.ino === ino ? this.#checkRoom(file) : undefined;
-    return when(room, () => when(activeInodes.row(ino), (row) => attributesOf(row, activeInodes.get(ino))));
+    return when(room, () => when(activeInodes.row(ino), (row) => statAttributes(row, activeInodes.get(ino))));
   }
 
   /**
@@ -395,7 +401,7 @@ export class Files {
     const { writeBack } = this.#options;
     if (writeBack.isReplacing(active)) return;
     if (appends) writeBack.checkQuota(active, STATFS_BLOCK_BYTES);
-    await writeBack.room(1, classOf(active.row));
+    await writeBack.room(1, inodeStorageClass(active.row));
   }
 
   /**

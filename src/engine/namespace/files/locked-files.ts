@@ -19,16 +19,16 @@ import {
   hasLock,
   isSealed,
   LockError,
-  lockOf,
+  inodeLock,
   onlyLosesSetIds,
-  protectionOf,
+  explainProtection,
   type TrustedMs,
 } from '../api/locks.js';
 import { appends, isDirectory, opensForWrite, PERMISSION_BITS, truncatesOnOpen } from '../api/modes.js';
-import type { AttributeChange, Caller, Handle, Ino } from '../api/namespace.js';
+import type { AttributeChange, FileCaller, OpenHandle, Ino } from '../api/namespace.js';
 import type { ActiveInode, OpenFile } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import type { Reader } from '../read/reader.js';
+import type { FileDataReader } from '../read/reader.js';
 import { checkNothingLockedBelow } from '../transactions/locked-entries.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Committer } from '../write/commits.js';
@@ -42,7 +42,7 @@ export interface LockedFilesOptions {
   readonly activeInodes: ActiveInodes;
   readonly writeBack: WriteBack;
   readonly committer: Committer;
-  readonly reader: Reader;
+  readonly reader: FileDataReader;
   readonly clock: Pick<Clock, 'now'>;
   readonly onInvalidate: (ino: Ino) => void;
 }
@@ -114,7 +114,7 @@ export class LockedFiles {
    * time.
    * @throws LockError
    */
-  admits(ino: Ino, wanted: AttributeChange, handle: Handle | undefined): Awaitable<boolean> {
+  admits(ino: Ino, wanted: AttributeChange, handle: OpenHandle | undefined): Awaitable<boolean> {
     const { metadataStore, activeInodes } = this.#options;
     const active = activeInodes.get(ino);
     if (active !== undefined) return this.#admits(enforcedRow(active), wanted, handle);
@@ -125,13 +125,13 @@ export class LockedFiles {
   #admits(
     row: InodeRow,
     { size, mode, uid, gid, atime, mtime, ctime }: AttributeChange,
-    handle: Handle | undefined,
+    handle: OpenHandle | undefined,
   ): boolean {
-    if (!hasLock(row) || protectionOf(row, this.#nowMs) === undefined) return true;
+    if (!hasLock(row) || explainProtection(row, this.#nowMs) === undefined) return true;
     const sealed = isSealed(row, this.#nowMs);
     if (size === undefined && uid === undefined && gid === undefined) {
       const timesOnly = mode === undefined;
-      if (timesOnly && isDirectory(row.mode) && !lockOf(row).immutable && !lockOf(row).appendOnly) return true;
+      if (timesOnly && isDirectory(row.mode) && !inodeLock(row).immutable && !inodeLock(row).appendOnly) return true;
       if (timesOnly && atime === undefined && ctime !== undefined) {
         if (handle !== undefined) return !sealed;
         if (mtime === undefined || (mtime !== 'now' && sameTime(mtime, row.mtime))) return false;
@@ -161,7 +161,7 @@ export class LockedFiles {
       active !== undefined &&
       active.handles.length > 1 &&
       active.openForWriting &&
-      protectionOf(active.row, this.#nowMs) !== undefined
+      explainProtection(active.row, this.#nowMs) !== undefined
     ) {
       return true;
     }
@@ -169,10 +169,10 @@ export class LockedFiles {
   }
 
   /** Works like `WriteBack.write`. @throws LockError */
-  write(file: OpenFile, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
+  write(file: OpenFile, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
     const { active } = file;
     const row = enforcedRow(active);
-    const protection = hasLock(row) ? protectionOf(row, this.#nowMs) : undefined;
+    const protection = hasLock(row) ? explainProtection(row, this.#nowMs) : undefined;
     if (protection === undefined) return this.#options.writeBack.write(active, offset, data, caller);
     const error = new LockError(`the file ${protection}`);
     const cached = caller.writesFromCache === true;
@@ -189,7 +189,13 @@ export class LockedFiles {
    * Handles a page of an append-only file that begins before its end. The kernel sends whole pages, so only the rest
    * may be new.
    */
-  async #append(file: OpenFile, offset: number, data: Uint8Array, caller: Caller, error: LockError): Promise<number> {
+  async #append(
+    file: OpenFile,
+    offset: number,
+    data: Uint8Array,
+    caller: FileCaller,
+    error: LockError,
+  ): Promise<number> {
     const { active } = file;
     const { writeBack } = this.#options;
     const head = Buffer.from(data.subarray(0, active.size - offset));

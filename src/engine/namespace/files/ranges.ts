@@ -10,7 +10,7 @@ import { withRollback } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { sliceExtent } from '../../../metadata/index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -22,7 +22,7 @@ import type { Committer } from '../write/commits.js';
 import { clearRange, extentOfRow, overlapping, putExtent } from '../content/content.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { privilegesLost } from '../api/modes.js';
-import type { AllocateMode, Caller } from '../api/namespace.js';
+import type { AllocateMode, FileCaller } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { FILE_BYTES_MAX, SEEK_ROWS } from '../limits.js';
 import type { WriteBack } from '../write/write-back.js';
@@ -52,7 +52,7 @@ export interface ExtentRun {
   readonly end: number;
 }
 
-export class Ranges {
+export class RangeOperations {
   readonly #options: RangesOptions;
 
   constructor(options: RangesOptions) {
@@ -107,7 +107,7 @@ export class Ranges {
     offset: number,
     bytes: number,
     mode: AllocateMode,
-    caller: Caller,
+    caller: FileCaller,
   ): Promise<void> {
     const end = offset + bytes;
     if (end > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
@@ -115,7 +115,7 @@ export class Ranges {
     lockedFiles.checkChange(active, !mode.punch && !mode.zero);
     if (!mode.punch && !mode.zero) {
       const more = end - Math.max(offset, active.size);
-      await writeBack.room(Math.max(more, 1), classOf(active.row));
+      await writeBack.room(Math.max(more, 1), inodeStorageClass(active.row));
       if (more > 0) writeBack.checkQuota(active, more);
     }
     // Earlier writes are committed separately, so that a refusal of the new size loses nothing else.
@@ -161,7 +161,7 @@ export class Ranges {
    * @returns the bytes copied, which is 0 at the end of the source
    * @throws OperatingError EFBIG, EDQUOT; the error of a failed commit of either file
    */
-  async copy(source: FilePlace, target: FilePlace, bytes: number, caller: Caller): Promise<number> {
+  async copy(source: FilePlace, target: FilePlace, bytes: number, caller: FileCaller): Promise<number> {
     if (target.offset + bytes > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
     await this.#settle(source.active);
     this.#options.lockedFiles.checkChange(target.active);
@@ -231,7 +231,7 @@ export class Ranges {
    * Prepares a content change: it sets the times unless the caller does, and clears set-id bits unless the caller is
    * root.
    */
-  #noteContentChange(active: ActiveInode, caller: Caller): void {
+  #noteContentChange(active: ActiveInode, caller: FileCaller): void {
     const writeBuffer = this.#options.writeBack.open(active);
     if (caller.datesContent !== true) {
       const now = this.#options.clock.now();

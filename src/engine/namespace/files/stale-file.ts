@@ -8,8 +8,8 @@ import { refuse } from '../../../base/errors.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { Ino, StaleFile } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import type { Reader } from '../read/reader.js';
-import { allNamesOf } from '../transactions/entry-names.js';
+import type { FileDataReader } from '../read/reader.js';
+import { findAllNames } from '../transactions/entry-names.js';
 import type { WriteBack } from '../write/write-back.js';
 
 interface Dependencies {
@@ -17,11 +17,11 @@ interface Dependencies {
   readonly clock: Pick<Clock, 'yield'>;
   readonly activeInodes: ActiveInodes;
   readonly writeBack: WriteBack;
-  readonly reader: Reader;
+  readonly reader: FileDataReader;
 }
 
 /** See `Namespace.staleFile`. */
-export function staleFileOf(
+export function describeStaleFile(
   ino: Ino,
   { index, clock, activeInodes, writeBack, reader }: Dependencies,
 ): StaleFile | undefined {
@@ -44,7 +44,7 @@ export function staleFileOf(
       return byte;
     },
     async namesIfClosed() {
-      return file === undefined ? allNamesOf(index, clock, await activeInodes.row(ino)) : [];
+      return file === undefined ? findAllNames(index, clock, await activeInodes.row(ino)) : [];
     },
   };
 }

@@ -11,7 +11,7 @@ import { crashOnBug, OperatingError } from '../../../base/errors.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Files, TakenOverFile } from './files.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
-import type { Caller, Ino, Handle } from '../api/namespace.js';
+import type { FileCaller, Ino, OpenHandle } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { setState, type UnsavedFile } from '../inodes/unsaved-records.js';
@@ -24,14 +24,14 @@ export type CachedContent = (ino: Ino, start: number, end: number) => AsyncItera
 export interface TakenOverState {
   readonly files: readonly TakenOverFile[];
   /** The highest handle that it issued. */
-  readonly lastHandle: Handle;
+  readonly lastHandle: OpenHandle;
   /** The files with changes that it had not saved. */
   readonly unsaved: readonly UnsavedFile[];
   /** Removed inodes that the kernel still uses without an open handle, such as a working directory or a FIFO. */
   readonly ghosts: readonly InodeRow[];
 }
 
-/** The tables in which the previous process recorded what it had not saved; see `Unsaved`. */
+/** The tables in which the previous process recorded what it had not saved; see `UnsavedFiles`. */
 interface Notes {
   readonly unsaved?: SlotTable;
   readonly written?: SlotTable;
@@ -48,7 +48,7 @@ interface Dependencies {
  * The caller for writes that restore data. It makes the namespace set the times of restored data, because the kernel
  * does not send them again.
  */
-const OURSELVES: Caller = { uid: 0, gid: 0, pid: 0 };
+const OURSELVES: FileCaller = { uid: 0, gid: 0, pid: 0 };
 
 export class NamespaceTakeover {
   readonly #notes: Notes;

@@ -7,7 +7,7 @@ import type { Time } from '../../../base/async/clock.js';
 import type { OperatingError } from '../../../base/errors.js';
 import { NO_PLACE } from '../../../base/data/slot-table.js';
 import {
-  draftOf,
+  draftInode,
   type InodeRow,
   INODE_APPEND_ONLY,
   INODE_IMMUTABLE,
@@ -17,7 +17,7 @@ import { later, sameTime } from '../api/file-clock.js';
 import { hasLock, isSealed } from '../api/locks.js';
 import type { WriteBuffer } from './write-buffer.js';
 import { isRegular } from '../api/modes.js';
-import type { Attributes, Handle } from '../api/namespace.js';
+import type { Attributes, OpenHandle } from '../api/namespace.js';
 
 /**
  * Marks a handle that left its write error unread for too long. It no longer blocks other writers, even after a daemon
@@ -27,7 +27,7 @@ export const PASSED_OVER = -Infinity;
 
 /** One open file. */
 export interface OpenFile {
-  readonly handle: Handle;
+  readonly handle: OpenHandle;
   readonly active: ActiveInode;
   /** The index of this open file in `ActiveInode.handles`. */
   at: number;
@@ -113,7 +113,7 @@ export class ActiveInode {
   /** The number of failed write-backs. */
   poisons = 0;
   lastError: OperatingError | undefined;
-  /** The place of this inode's record in `Unsaved`. */
+  /** The place of this inode's record in `UnsavedFiles`. */
   unsaved = NO_PLACE;
   /** The place of the record of an explicitly set modification time. */
   dateNote = NO_PLACE;
@@ -213,7 +213,7 @@ export function withWriteBuffer(
 ): InodeRow {
   const { times, replacedCtime } = writeBuffer;
   const replaced = replacedCtime !== undefined && sameTime(replacedCtime, row.ctime);
-  const draft = draftOf(row);
+  const draft = draftInode(row);
   draft.mode &= ~writeBuffer.modeLost;
   draft.size = size;
   draft.allocatedBytes = allocatedBytes;
@@ -252,7 +252,7 @@ export function dateWriteBuffer(
 }
 
 /** Returns the stat(2) attributes: the committed row, with the changes in the inode's write buffers. */
-export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
+export function statAttributes(row: InodeRow, active?: ActiveInode): Attributes {
   let seen = row;
   let allocatedBytes = row.allocatedBytes;
   if (active !== undefined) {

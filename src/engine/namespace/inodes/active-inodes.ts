@@ -27,7 +27,7 @@ import { LookupCounts } from './lookup-counts.js';
 import { fileType, S_IFLNK } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { ActiveInode } from './active-inode.js';
-import type { Unsaved } from './unsaved.js';
+import type { UnsavedFiles } from './unsaved.js';
 
 export class ActiveInodes {
   /** Stands for the root directory of a read-only pool that was never written to, and so has no rows. */
@@ -37,7 +37,7 @@ export class ActiveInodes {
   readonly #activeInodes = new NumberMap<ActiveInode>();
   readonly #lookups = new LookupCounts();
   readonly #ghosts = new Map<Ino, InodeRow>();
-  readonly #unsaved: Unsaved;
+  readonly #unsaved: UnsavedFiles;
   readonly #removal: Task;
   readonly #tasks: Supervisor;
   /** Unlinked, unused inodes whose removal the index refused. Each successful removal retries the next of them. */
@@ -45,7 +45,7 @@ export class ActiveInodes {
   /** The kernel may know inodes below this number from an earlier daemon, whose lookup counts are gone. */
   #inheritedEnd = 0;
 
-  constructor(metadataStore: MetadataStore, epoch: number, unsaved: Unsaved, tasks: Supervisor) {
+  constructor(metadataStore: MetadataStore, epoch: number, unsaved: UnsavedFiles, tasks: Supervisor) {
     this.#metadataStore = metadataStore;
     this.#epoch = epoch;
     this.#unsaved = unsaved;

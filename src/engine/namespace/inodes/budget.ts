@@ -17,7 +17,7 @@ interface Waiting {
   readonly go: () => void;
 }
 
-export class Budget {
+export class MemoryBudget {
   readonly bytesMax: number;
   /** Called when much memory is used by data that is not being stored yet. */
   relieve: () => void = () => undefined;

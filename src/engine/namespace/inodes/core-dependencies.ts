@@ -6,7 +6,7 @@ import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import type { KeptBlobs } from '../content/kept-blobs.js';
-import type { Space } from '../content/space.js';
+import type { PoolSpace } from '../content/space.js';
 import type { ActiveInodes } from './active-inodes.js';
 import type { ChunkMemory } from './memory.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -23,7 +23,7 @@ export interface CoreDependencies {
   readonly newWriteBackId: () => number;
   readonly metadataStore: MetadataStore;
   readonly pins: Pins;
-  readonly space: Space;
+  readonly space: PoolSpace;
   readonly writer: BlobWriter;
   readonly kept: KeptBlobs;
   readonly activeInodes: ActiveInodes;

@@ -20,7 +20,7 @@ import { putExtent } from '../content/content.js';
 import { PACK_EXTENT_BYTES_MIN } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 
-/** Returns a row of root's without a name or content. The fields have the order that `draftOf` gives them. */
+/** Returns a row of root's without a name or content. The fields have the order that `draftInode` gives them. */
 export function emptyInode(ino: Ino, mode: number, now: Time): InodeDraft {
   const isDir = isDirectory(mode);
   return {

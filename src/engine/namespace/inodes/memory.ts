@@ -2,7 +2,7 @@
 import { assert, must } from '../../../base/assert.js';
 import { KiB } from '../../../base/limits.js';
 import type { StoredBlob } from '../../../data/storage/api/storage.js';
-import type { Budget } from './budget.js';
+import type { MemoryBudget } from './budget.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import { WINDOW_PIECES_BYTES_MAX } from '../limits.js';
 
@@ -10,7 +10,7 @@ import { WINDOW_PIECES_BYTES_MAX } from '../limits.js';
  * Uncommitted bytes of a file. A `dirty` chunk is in memory and may change. A `storing` chunk is in memory and must not
  * change. A `stored` chunk is a staged blob. A `gone` chunk is no longer used.
  */
-export interface Chunk {
+export interface DirtyChunk {
   /** File offset of the chunk's first byte. */
   readonly base: number;
   /** The size of its memory, which a piece may not fill. */
@@ -45,12 +45,12 @@ const PIECE_POOLS: readonly [bytes: number, keepMax: number][] = [
 ];
 
 export class ChunkMemory {
-  readonly budget: Budget;
+  readonly budget: MemoryBudget;
   readonly #windows: BufferPool;
   readonly #pieces = PIECE_POOLS.map(([bytes, keepMax]) => new BufferPool(bytes, { keepMax }));
 
   /** @param windows a pool of buffers of a window's size */
-  constructor(budget: Budget, windows: BufferPool) {
+  constructor(budget: MemoryBudget, windows: BufferPool) {
     this.budget = budget;
     this.#windows = windows;
   }
@@ -60,7 +60,7 @@ export class ChunkMemory {
   }
 
   /** Copies `data`, at most WINDOW_PIECES_BYTES_MAX bytes, into a chunk for file offset `base`. */
-  piece(base: number, data: Uint8Array): Chunk {
+  piece(base: number, data: Uint8Array): DirtyChunk {
     const pool = must(
       this.#pieces.find(({ bytes }) => data.length <= bytes),
       'a piece is small',
@@ -71,11 +71,11 @@ export class ChunkMemory {
   }
 
   /** Returns an empty chunk for a whole window. */
-  window(base: number): Chunk {
+  window(base: number): DirtyChunk {
     return this.#chunk(base, this.#windows);
   }
 
-  #chunk(base: number, pool: BufferPool): Chunk {
+  #chunk(base: number, pool: BufferPool): DirtyChunk {
     this.budget.take(pool.bytes);
     const window = pool === this.#windows;
     return {
@@ -93,7 +93,7 @@ export class ChunkMemory {
   }
 
   /** Releases the chunk's memory, which must not be in use. */
-  release(chunk: Chunk): void {
+  release(chunk: DirtyChunk): void {
     const { buffer } = chunk;
     if (buffer === undefined) return;
     assert(chunk.state !== 'storing', 'memory released while it is being stored');

@@ -1,6 +1,6 @@
 /**
- * The records that `Unsaved` keeps in shared memory, and their encoding. A daemon of another version may read them in a
- * takeover, so the encoding is a released format. Each record is one row of three numbers in a `SlotTable`.
+ * The records that `UnsavedFiles` keeps in shared memory, and their encoding. A daemon of another version may read them
+ * in a takeover, so the encoding is a released format. Each record is one row of three numbers in a `SlotTable`.
  *
  *   table     first number        second number                  third number
  *   files     inode and state     truncation offset + 1, or 0    size, or -1 - size if all written ranges are recorded
@@ -110,7 +110,7 @@ function readRecord(table: SlotTable, place: number): UnsavedRecord {
  * Reads the records that an earlier daemon left.
  * @param written undefined if the table of written ranges cannot be read
  */
-export function unsavedIn(table: SlotTable, written?: SlotTable): UnsavedFile[] {
+export function decodeUnsavedFiles(table: SlotTable, written?: SlotTable): UnsavedFile[] {
   const ranges = new Map<Ino, WrittenRange[]>();
   const dates = new Map<Ino, DateNote[]>();
   if (written !== undefined) {

@@ -9,7 +9,7 @@ import type { WriteBuffer } from './write-buffer.js';
 import { hasUnreportedError, PASSED_OVER, type ActiveInode, type OpenFile } from './active-inode.js';
 import { putRecord, type UnsavedRecord } from './unsaved-records.js';
 
-export class Unsaved {
+export class UnsavedFiles {
   readonly #table: SlotTable | undefined;
   readonly #written: SlotTable | undefined;
 

@@ -12,7 +12,7 @@ import type { OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import { assert } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import { NO_PLACE } from '../../../base/data/slot-table.js';
-import type { Chunk, ChunkMemory } from './memory.js';
+import type { DirtyChunk, ChunkMemory } from './memory.js';
 import { RangeMap } from '../../../base/data/range-map.js';
 import { WINDOW_PIECES_BYTES_MAX, WINDOW_PIECES_MAX } from '../limits.js';
 
@@ -28,12 +28,12 @@ interface Pieces {
   bytes: number;
 }
 
-const NONE: readonly Chunk[] = [];
+const NONE: readonly DirtyChunk[] = [];
 
 export class WriteBuffer {
   /** The monotonic time at which it was created. */
   readonly sinceMs: number;
-  readonly ranges: RangeMap<Chunk>;
+  readonly ranges: RangeMap<DirtyChunk>;
   readonly times: WriteBufferTimes = {};
   /** True if the caller set the modification time. Later writes to this buffer leave it alone. */
   mtimeGiven = false;
@@ -49,7 +49,7 @@ export class WriteBuffer {
   concurrent = false;
   frozen = false;
   dead = false;
-  /** The places in `Unsaved` of the last written range, and of the earlier ones. */
+  /** The places in `UnsavedFiles` of the last written range, and of the earlier ones. */
   lastNote = NO_PLACE;
   notes: number[] | undefined;
   /** True if some range could not be recorded there because the table was full. */
@@ -67,11 +67,11 @@ export class WriteBuffer {
   /** The key of its staged blobs in the index, or undefined if it has none yet. */
   writeBackId: number | undefined;
   /** The chunks that are being stored, or were stored, as staged blobs. */
-  staged: readonly Chunk[] = NONE;
+  staged: readonly DirtyChunk[] = NONE;
   readonly #memory: ChunkMemory;
   readonly #firstSize: number;
   /** Created on first use, because a small file has no window buffer. */
-  #windows: Map<number, Chunk> | undefined;
+  #windows: Map<number, DirtyChunk> | undefined;
   readonly #pieces = new Map<number, Pieces>();
 
   /** @param size the file's size below this buffer */
@@ -85,14 +85,14 @@ export class WriteBuffer {
     });
   }
 
-  #releaseBytes(chunk: Chunk, bytes: number): void {
+  #releaseBytes(chunk: DirtyChunk, bytes: number): void {
     chunk.liveBytes -= bytes;
     if (chunk.liveBytes > 0 || chunk.state !== 'dirty') return;
     if (this.#windows?.get(this.#windowOf(chunk.base)) === chunk) return;
     this.#drop(chunk);
   }
 
-  #drop(chunk: Chunk): void {
+  #drop(chunk: DirtyChunk): void {
     chunk.state = 'gone';
     this.#memory.release(chunk);
   }
@@ -129,22 +129,22 @@ export class WriteBuffer {
     return bytes;
   }
 
-  #chunks(): Iterable<Chunk> {
+  #chunks(): Iterable<DirtyChunk> {
     const { ranges } = this.ranges;
     const [first] = ranges;
     if (first !== undefined && ranges.length === 1 && this.staged.length === 0 && this.#windows === undefined) {
       return [first.value];
     }
-    const chunks = new Set<Chunk>(this.staged);
+    const chunks = new Set<DirtyChunk>(this.staged);
     for (const { value } of ranges) chunks.add(value);
     for (const chunk of this.#windows?.values() ?? []) chunks.add(chunk);
     return chunks;
   }
 
   /** Copies `data` to file offset `offset`, and returns the windows that are now full. */
-  write(offset: number, data: Uint8Array): Chunk[] {
+  write(offset: number, data: Uint8Array): DirtyChunk[] {
     assert(!this.frozen && !this.dead, 'write to a closed write buffer');
-    const full: Chunk[] = [];
+    const full: DirtyChunk[] = [];
     for (let at = 0; at < data.length;) {
       const start = offset + at;
       const window = this.#windowOf(start);
@@ -161,14 +161,14 @@ export class WriteBuffer {
    * A window in which the file ended when this buffer began is full once the rest of it is appended, unless that is
    * little.
    */
-  #isFull(chunk: Chunk): boolean {
+  #isFull(chunk: DirtyChunk): boolean {
     const end = chunk.base + chunk.bytes;
     const from = end - chunk.liveBytes;
     const appended = from === this.#firstSize && chunk.liveBytes >= chunk.bytes / 8;
     return (from === chunk.base || appended) && this.ranges.covered(from, end, chunk);
   }
 
-  #put(window: number, start: number, data: Uint8Array): Chunk {
+  #put(window: number, start: number, data: Uint8Array): DirtyChunk {
     const chunk = this.#windows?.get(window) ?? this.#dense(window, data.length);
     if (chunk === undefined) {
       const piece = this.#memory.piece(start, data);
@@ -182,7 +182,7 @@ export class WriteBuffer {
     return chunk;
   }
 
-  #set(start: number, end: number, chunk: Chunk): void {
+  #set(start: number, end: number, chunk: DirtyChunk): void {
     chunk.liveBytes += end - start;
     this.ranges.set(start, end, chunk);
   }
@@ -191,7 +191,7 @@ export class WriteBuffer {
    * Returns a buffer for the whole window if `more` bytes exceed the limits for pieces. Existing pieces are copied into
    * it.
    */
-  #dense(window: number, more: number): Chunk | undefined {
+  #dense(window: number, more: number): DirtyChunk | undefined {
     const pieces = this.#pieces.get(window) ?? { count: 0, bytes: 0 };
     pieces.count++;
     pieces.bytes += more;
@@ -215,12 +215,12 @@ export class WriteBuffer {
   }
 
   /** Marks a full window as being stored. Later writes to its range go to a new chunk. */
-  detach(chunk: Chunk): void {
+  detach(chunk: DirtyChunk): void {
     chunk.storedFrom = chunk.base + chunk.bytes - chunk.liveBytes;
     const window = this.#windowOf(chunk.base);
     if (this.#windows?.get(window) === chunk) this.#windows.delete(window);
     if (this.staged.length === 0) this.staged = [chunk];
-    else (this.staged as Chunk[]).push(chunk);
+    else (this.staged as DirtyChunk[]).push(chunk);
   }
 
   /** Sets the file's size. Data past it is dropped, and hidden in the content below. */

@@ -17,35 +17,35 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { parseExtentKey } from '../../../metadata/index/schema/tables.js';
 import { putExtentRow } from '../content/extent-rows.js';
 import { mayMoveData, WeakerCopy } from '../content/replacement-rule.js';
-import { bytesOfSpans, type Span } from '../content/saved-ranges.js';
+import { bytesOfSpans, type OffsetSpan } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import { REPACK_PASSES_MAX } from '../limits.js';
-import { diskBytesOf } from '../transactions/blob-usage.js';
+import { blobDiskBytes } from '../transactions/blob-usage.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import type { Meter } from '../usage/meter.js';
-import { locationOf, usersOf, type BlobUser } from './blob-users.js';
+import type { UsageMeter } from '../usage/meter.js';
+import { findBlobLocation, listBlobUsers, type BlobUser } from './blob-users.js';
 
 export interface RewriterOptions extends Pick<
   CoreDependencies,
   'metadataStore' | 'storage' | 'writer' | 'kept' | 'activeInodes' | 'pins' | 'clock' | 'epoch' | 'newWriteBackId'
 > {
-  readonly meter: Meter;
+  readonly meter: UsageMeter;
   /** Buffers of the size of a blob. */
   readonly windows: BufferPool;
 }
 
 /** The extents of one old blob that move together. */
-export interface Source {
+export interface RepackSource {
   readonly blob: BlobId;
   readonly users: readonly BlobUser[];
   /** The ranges of the blob that they cover, in order and apart from each other. */
-  readonly spans: readonly Span[];
+  readonly spans: readonly OffsetSpan[];
   readonly bytes: number;
 }
 
 /** Describes a blob to rewrite: its users in order, and the merged ranges that they cover. */
-export function sourceOf(blob: BlobId, unordered: readonly BlobUser[]): Source {
+export function buildRepackSource(blob: BlobId, unordered: readonly BlobUser[]): RepackSource {
   const users = unordered.toSorted((a, b) => a.extent.blobOffset - b.extent.blobOffset);
   const spans: { start: number; end: number }[] = [];
   for (const { blobOffset: start, bytes } of users.map(({ extent }) => extent)) {
@@ -64,7 +64,7 @@ export interface Moved {
 
 /** A source that has been read, and the offset of its spans in the new blob. */
 interface Copy {
-  readonly source: Source;
+  readonly source: RepackSource;
   readonly blobOffset: number;
 }
 
@@ -122,7 +122,11 @@ export class BlobRewriter {
    * @param sources together they must fit in a blob
    * @throws OperatingError if the blob cannot be stored; WeakerCopy
    */
-  async rewrite(sources: readonly Source[], storageClass: number, options: RewriteOptions = {}): Promise<Rewritten> {
+  async rewrite(
+    sources: readonly RepackSource[],
+    storageClass: number,
+    options: RewriteOptions = {},
+  ): Promise<Rewritten> {
     const { windows } = this.options;
     const content = windows.take();
     try {
@@ -133,7 +137,7 @@ export class BlobRewriter {
           if (!(await mayMoveData(this.options, source.blob, [location.blob]))) throw new WeakerCopy();
         }
         const extentBytes = await this.#moveAll(location.blob, copies, options);
-        return { ...read, extentBytes, diskBytes: diskBytesOf(location, location.bytes) };
+        return { ...read, extentBytes, diskBytes: blobDiskBytes(location, location.bytes) };
       };
       return await this.withNewBlob([content.subarray(0, read.blobBytes)], storageClass, moveAll, options);
     } finally {
@@ -156,7 +160,10 @@ export class BlobRewriter {
       if (hasMovedAll || emptiesSources !== true || pass === REPACK_PASSES_MAX) return movedBytes;
       moves = [];
       for (const copy of copies) {
-        const { users } = sourceOf(copy.source.blob, await usersOf(metadataStore, copy.source.blob, clock));
+        const { users } = buildRepackSource(
+          copy.source.blob,
+          await listBlobUsers(metadataStore, copy.source.blob, clock),
+        );
         moves = moves.concat(movesInto(blob, copy, users));
       }
     }
@@ -209,7 +216,7 @@ export class BlobRewriter {
   }
 
   async #readAll(
-    sources: readonly Source[],
+    sources: readonly RepackSource[],
     content: Buffer,
   ): Promise<{ copies: Copy[] } & Omit<Rewritten, 'extentBytes' | 'diskBytes'>> {
     const copies: Copy[] = [];
@@ -235,7 +242,7 @@ export class BlobRewriter {
    * Joins the spans at the start of `out`. Returns false if the blob is gone. One read is cheaper than many, even with
    * the gaps, but only the spans must be readable.
    */
-  async #read({ blob, spans, bytes }: Source, out: Buffer): Promise<boolean> {
+  async #read({ blob, spans, bytes }: RepackSource, out: Buffer): Promise<boolean> {
     const { metadataStore, storage, pins, windows } = this.options;
     assert(bytes <= out.length, 'the sources must fit in a blob');
     const { start: from } = must(spans[0], 'a source has extents');
@@ -243,10 +250,10 @@ export class BlobRewriter {
     const window = windows.take();
     pins.pin(blob);
     try {
-      const location = await locationOf(metadataStore, blob);
+      const location = await findBlobLocation(metadataStore, blob);
       if (location === undefined) return false;
       const data = to - from <= window.length ? window.subarray(0, to - from) : Buffer.allocUnsafeSlow(to - from);
-      const read = ({ start, end }: Span): Promise<void> =>
+      const read = ({ start, end }: OffsetSpan): Promise<void> =>
         metadataStore.locations.read(storage, location, start, data.subarray(start - from, end - from));
       await read({ start: from, end: to }).catch(async (thrown: unknown) => {
         if (spans.length === 1 || !isErrno(thrown, 'EIO')) throw thrown;

@@ -15,9 +15,9 @@ import type { BlobExtent, Extent } from '../../../metadata/index/schema/extent-r
 import { extentRange, parseExtentKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { BackReference, FragmentedWindow } from '../../../metadata/index/schema/usage-rows.js';
 import { extentOfRow } from '../content/content.js';
-import { usesOf } from '../content/kept-blobs.js';
-import { usageOf } from '../transactions/usage-change.js';
-import { backReferencesOf } from '../usage/back-references.js';
+import { countBlobUses } from '../content/kept-blobs.js';
+import { readBlobUsage } from '../transactions/usage-change.js';
+import { readBackReferences } from '../usage/back-references.js';
 import { packedRow, type Packed, type PackStore } from './pack-store.js';
 import {
   DEFRAGMENTED_BYTES_MAX,
@@ -170,10 +170,10 @@ export class Defragmenter {
     let sharedBytes = 0;
     for (const [blob, own] of byBlob) {
       const isAlone =
-        (await usesOf(metadataStore.index, blob)) === 1 ||
-        (await usageOf(metadataStore.index, blob))?.state === 'plain';
+        (await countBlobUses(metadataStore.index, blob)) === 1 ||
+        (await readBlobUsage(metadataStore.index, blob))?.state === 'plain';
       if (isAlone) continue;
-      const references = await backReferencesOf(metadataStore.index, blob, clock);
+      const references = await readBackReferences(metadataStore.index, blob, clock);
       const others = references.filter((other) => other.ino !== ino || other.generation !== generation);
       for (const extent of own) {
         if (others.some((other) => overlaps(other, extent))) sharedBytes += extent.bytes;

@@ -1,6 +1,6 @@
 /** Decides in which storage class the packer and the repacker store an extent. */
 import type { BlobId } from '../../../base/data/ids.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { decodeInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeSavedRow, savedRowRange } from '../../../metadata/index/schema/snapshot-rows.js';
 import { inodeKey } from '../../../metadata/index/schema/tables.js';
@@ -29,7 +29,7 @@ export async function classOfExtent(
   const { classes, locations, index } = metadataStore;
   try {
     const row = (await metadataStore.inode(ino)) ?? (blob === undefined ? await lastSavedInode(index, ino) : undefined);
-    if (row !== undefined) return classes.get(classOf(row)).number;
+    if (row !== undefined) return classes.get(inodeStorageClass(row)).number;
     return blob === undefined ? 0 : classes.get((await locations.find(blob))?.storageClass).number;
   } catch (error) {
     return metadataStore.skipDamaged(`the class of inode ${ino}`, error) ?? 0;

@@ -4,7 +4,7 @@
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { Range, Row } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import {
@@ -206,7 +206,7 @@ export class PackQueue {
       const { value: looked } = await metadataStore.change(async (change) => {
         // A step is bounded by rows, so it handles fewer files if they have many extents.
         let rows = 0;
-        const scan = async (range: Range): Promise<Row[]> => {
+        const scan = async (range: IndexRange): Promise<Row[]> => {
           const found = await change.scan(range);
           rows += found.length;
           return found;
@@ -223,7 +223,7 @@ export class PackQueue {
   }
 
   /** Returns true if one of the file's first extents is inline and worth packing. */
-  async #hasSmall(scan: (range: Range) => Promise<Row[]>, ino: number): Promise<boolean> {
+  async #hasSmall(scan: (range: IndexRange) => Promise<Row[]>, ino: number): Promise<boolean> {
     const inode = this.#options.metadataStore.cachedInode(ino) ?? (await this.#options.metadataStore.inode(ino));
     if (inode === undefined) return false;
     const known = this.#small.count(ino);

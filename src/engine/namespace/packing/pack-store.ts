@@ -8,7 +8,7 @@
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { Awaitable } from '../../../base/async/awaitable.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { isErrno } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -136,7 +136,7 @@ export class PackStore {
   async #gather(extents: readonly Packed[], storageClass: number): Promise<StoredBlob> {
     const { metadataStore, writer, space } = this.#options;
     const parts = extents.map(({ data }) => data);
-    const bytes = lengthOf(parts);
+    const bytes = totalLength(parts);
     const isReservedFor = bytes <= metadataStore.unpackedBytes && extents.every(({ from }) => from === undefined);
     if (!isReservedFor) return writer.gather(parts, storageClass);
     const usual = (): Promise<StoredBlob> => writer.gather(parts, storageClass);

@@ -22,7 +22,7 @@ import { PackStore, type Packed } from './pack-store.js';
 import { type Defragmented, Defragmenter } from './defragmenter.js';
 import type { Repacker } from './repacker.js';
 import { SmallExtents } from './small-extents.js';
-import type { Space } from '../content/space.js';
+import type { PoolSpace } from '../content/space.js';
 import {
   PACK_BYTES_MAX,
   PACK_EXTENTS_MAX,
@@ -38,7 +38,7 @@ import { SavedQueue } from './saved-queue.js';
 
 export interface PackerOptions extends RewriterOptions {
   readonly tasks: Supervisor;
-  readonly space: Space;
+  readonly space: PoolSpace;
   readonly repacker: Repacker;
 }
 

@@ -31,9 +31,9 @@ import {
   SHARED_MEASURE_INTERVAL_MS,
   SHARED_MEASURE_URGENT_MS,
 } from '../limits.js';
-import { BlobRewriter, sourceOf, type RewriterOptions, type Rewritten } from './blob-rewriter.js';
+import { BlobRewriter, buildRepackSource, type RewriterOptions, type Rewritten } from './blob-rewriter.js';
 import type { BlobUser } from './blob-users.js';
-import { type Group, SparseBlobs } from './sparse-blobs.js';
+import { type RepackGroup, SparseBlobs } from './sparse-blobs.js';
 
 export interface RepackerOptions extends RewriterOptions, Pick<CoreDependencies, 'space' | 'tasks' | 'stopped'> {}
 
@@ -158,7 +158,7 @@ export class Repacker {
   moveOut({ blob, storageClass }: Location, users: readonly BlobUser[]): Promise<boolean> {
     const { number } = this.#options.metadataStore.classes.get(storageClass);
     return this.#rewriting.enqueue(async () => {
-      const { extentBytes } = await this.#rewriter.rewrite([sourceOf(blob, users)], number);
+      const { extentBytes } = await this.#rewriter.rewrite([buildRepackSource(blob, users)], number);
       return extentBytes > 0;
     });
   }
@@ -326,7 +326,7 @@ export class Repacker {
 
   async #rewrite(
     run: Run,
-    { sources, storageClass, bytes, oldBytes, isCompressed }: Group,
+    { sources, storageClass, bytes, oldBytes, isCompressed }: RepackGroup,
   ): Promise<Gain | 'full' | 'offline'> {
     const { meter, clock, metadataStore } = this.#options;
     const startMs = clock.monotonicMs();

@@ -10,24 +10,24 @@ import { isUndecided, restoredEpoch, unverifiedLoansEpoch } from '../../../metad
 import { type BlobUsage, parseSparseBlobKey, sparseBlobKey } from '../../../metadata/index/schema/usage-rows.js';
 import { parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { survivesAsMuch } from '../../../data/storage/api/protection.js';
-import { ownUsesOf } from '../content/kept-blobs.js';
+import { countOwnBlobUses } from '../content/kept-blobs.js';
 import { readProtection } from '../content/replacement-rule.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_EXTENTS_MAX, REPACK_EXAMINED_MAX, REPACK_RANKS, REPACK_RETRY_MS } from '../limits.js';
-import { diskBytesOf, rankOf, repackedBytesMin, storedBytesOf } from '../transactions/blob-usage.js';
-import { usageOf } from '../transactions/usage-change.js';
-import type { Meter } from '../usage/meter.js';
-import { sourceOf, type Source } from './blob-rewriter.js';
-import { locationOf, unchangedUsers, usersOf } from './blob-users.js';
+import { blobDiskBytes, repackRank, repackedBytesMin, estimateStoredBytes } from '../transactions/blob-usage.js';
+import { readBlobUsage } from '../transactions/usage-change.js';
+import type { UsageMeter } from '../usage/meter.js';
+import { buildRepackSource, type RepackSource } from './blob-rewriter.js';
+import { findBlobLocation, unchangedUsers, listBlobUsers } from './blob-users.js';
 
 export interface SparseBlobsOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'clock'> {
-  readonly meter: Meter;
+  readonly meter: UsageMeter;
 }
 
 /** Blobs of one class whose used data fits in one new blob. */
-export interface Group {
+export interface RepackGroup {
   readonly storageClass: number;
-  readonly sources: readonly Source[];
+  readonly sources: readonly RepackSource[];
   /** The content of the new blob. */
   readonly bytes: number;
   /** The space that the old blobs take on the disks. */
@@ -46,7 +46,7 @@ export interface Choice {
 }
 
 interface Candidate {
-  readonly source: Source;
+  readonly source: RepackSource;
   readonly usage: BlobUsage;
 }
 
@@ -74,8 +74,8 @@ export class SparseBlobs {
     const { metadataStore, storage, clock } = this.options;
     const byClass = new Map<number, number>();
     for (const [blob, retryMs] of [...this.#unreadable.entries()]) {
-      const usage = await metadataStore.unlessDamaged(`blob ${blob}`, () => usageOf(metadataStore.index, blob));
-      const location = await locationOf(metadataStore, blob);
+      const usage = await metadataStore.unlessDamaged(`blob ${blob}`, () => readBlobUsage(metadataStore.index, blob));
+      const location = await findBlobLocation(metadataStore, blob);
       const isDue = retryMs <= clock.monotonicMs();
       if (usage === undefined || (isDue && location !== undefined && (await storage.isReadable(location)))) {
         this.#unreadable.delete(blob);
@@ -89,7 +89,7 @@ export class SparseBlobs {
   }
 
   /** Returns the most profitable group, or undefined if no rewrite would gain space. */
-  async next(choice: Choice): Promise<Group | undefined> {
+  async next(choice: Choice): Promise<RepackGroup | undefined> {
     const { storage, metadataStore } = this.options;
     const { storageClass } = choice;
     const bytesMax = Math.min(choice.bytesMax, storage.blobBytesMax);
@@ -111,10 +111,10 @@ export class SparseBlobs {
   }
 
   /** Returns undefined if the new blob would take nearly as much space as the old ones. */
-  #groupOf(storageClass: number, chosen: readonly Candidate[]): Group | undefined {
+  #groupOf(storageClass: number, chosen: readonly Candidate[]): RepackGroup | undefined {
     const oldBytes = sumOf(chosen, ({ usage }) => usage.liveDiskBytes + usage.historyDiskBytes + usage.sparseDiskBytes);
-    const storedBytes = sumOf(chosen, ({ source, usage }) => storedBytesOf(usage, source.bytes));
-    const gainBytes = oldBytes - diskBytesOf(this.options.metadataStore.classes.get(storageClass), storedBytes);
+    const storedBytes = sumOf(chosen, ({ source, usage }) => estimateStoredBytes(usage, source.bytes));
+    const gainBytes = oldBytes - blobDiskBytes(this.options.metadataStore.classes.get(storageClass), storedBytes);
     if (chosen.length === 0 || gainBytes * 2 * REPACK_RANKS < oldBytes) return undefined;
     const sources = chosen.map(({ source }) => source);
     const bytes = sumOf(chosen, ({ source }) => source.bytes);
@@ -180,13 +180,15 @@ export class SparseBlobs {
     if (!survivesAsMuch(storage.protectionOfNewBlob(storageClass), protection)) return undefined;
     await meter.measureIfOutdated(blob);
     return metadataStore.exclusively(async () => {
-      const usage = await usageOf(metadataStore.index, blob);
-      if (usage === undefined || (rankOf(usage) ?? rankEnd) >= rankEnd) return undefined;
+      const usage = await readBlobUsage(metadataStore.index, blob);
+      if (usage === undefined || (repackRank(usage) ?? rankEnd) >= rankEnd) return undefined;
       if (usage.liveBytes + usage.historyBytes > bytesMax) return undefined;
-      const users = await unchangedUsers(metadataStore, await usersOf(metadataStore, blob, clock), () => clock.yield());
+      const users = await unchangedUsers(metadataStore, await listBlobUsers(metadataStore, blob, clock), () =>
+        clock.yield(),
+      );
       // A write-back that has staged the blob may still add extents.
-      if (users.length === 0 || users.length !== (await ownUsesOf(metadataStore, blob))) return undefined;
-      return { source: sourceOf(blob, users), usage };
+      if (users.length === 0 || users.length !== (await countOwnBlobUses(metadataStore, blob))) return undefined;
+      return { source: buildRepackSource(blob, users), usage };
     });
   }
 }

@@ -15,12 +15,12 @@ import { FUSE_IO_BYTES_MAX, KiB } from '../../../base/limits.js';
 import { SUBCODES } from '../../../base/subcodes.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import { BufferPool } from '../../../base/data/buffers.js';
-import { contentBytesOf } from '../../../base/data/location.js';
+import { blobContentBytes } from '../../../base/data/location.js';
 import type { Pins } from '../../../base/data/pins.js';
 import { READ_GRANULE_BYTES } from '../limits.js';
 import type { Locations } from '../transactions/locations.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
-import { ReadAhead, type BlobExtent } from './read-ahead.js';
+import { ReadAhead, type ReadAheadExtent } from './read-ahead.js';
 import { ReadCache, type CachedRange } from './read-cache.js';
 
 /** The blob has no row any more, so the read plan is out of date. */
@@ -47,13 +47,13 @@ interface BlobRange {
 }
 
 /** `sequential`: the whole extent will be read. `stray`: an out-of-order read of a sequential reader. */
-export type Access = 'sequential' | 'stray' | 'random';
+export type ReadAccessKind = 'sequential' | 'stray' | 'random';
 
 /** What a reader knows about its next reads. */
 export interface FetchHint {
   /** The extent being read, which may be one of many in its blob. */
   readonly extent: BlobRange | undefined;
-  readonly access: Access;
+  readonly access: ReadAccessKind;
 }
 
 /** The reply buffers kept for reuse, about as many as are ever in flight. */
@@ -88,7 +88,7 @@ export class Fetcher {
     this.#smallReplies = new BufferPool(SMALL_REPLY_BYTES, { keepMax: SMALL_REPLY_BUFFERS_KEPT, resting });
     this.#units = new BufferPool(storage.blobBytesMax, { keepMax: UNITS_KEPT, resting });
     this.#granules = new BufferPool(Math.min(READ_GRANULE_BYTES, storage.blobBytesMax), { keepMax: 4, resting });
-    const unitOf = ({ blobOffset, bytes }: BlobExtent): BlobRange =>
+    const unitOf = ({ blobOffset, bytes }: ReadAheadExtent): BlobRange =>
       pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
     this.readAhead = new ReadAhead({
       unitBytes: this.#units.bytes,
@@ -131,10 +131,10 @@ export class Fetcher {
   /** Returns a range of a pack if all of it is cached. It fetches and pins nothing. */
   peek(blob: BlobId, offset: number, bytes: number): Uint8Array[] | undefined {
     const location = this.#locations.known(blob);
-    if (location === undefined || offset + bytes > contentBytesOf(location)) return undefined;
+    if (location === undefined || offset + bytes > blobContentBytes(location)) return undefined;
     const pieces: Uint8Array[] = [];
     for (let at = offset; at < offset + bytes;) {
-      const granule = pieceAt(at, { offset: 0, bytes: contentBytesOf(location) }, this.#granules.bytes);
+      const granule = pieceAt(at, { offset: 0, bytes: blobContentBytes(location) }, this.#granules.bytes);
       const entry = this.#cache.refresh(keyOf(blob, granule));
       if (entry === undefined || entry.ready !== undefined) return undefined;
       const end = Math.min(granule.offset + granule.bytes, offset + bytes);
@@ -147,7 +147,7 @@ export class Fetcher {
   /**
    * A random reader never uses units, because it would keep alive those that their sequential readers have abandoned.
    */
-  #takesUnit(blob: BlobId, extent: BlobRange, access: Access): boolean {
+  #takesUnit(blob: BlobId, extent: BlobRange, access: ReadAccessKind): boolean {
     if (access === 'random' || !this.readAhead.isWorthwhile(extent.bytes)) return false;
     return access === 'sequential' || this.#cache.has(keyOf(blob, extent));
   }
@@ -193,8 +193,8 @@ export class Fetcher {
     return when(this.#locations.known(blob) ?? this.#locations.find(blob), (location) => {
       if (location === undefined) throw withoutRow(blob);
       // The length of a borrowed blob may be unknown.
-      if (offset + bytes > contentBytesOf(location)) return undefined;
-      return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: contentBytesOf(location) }, this.#granules);
+      if (offset + bytes > blobContentBytes(location)) return undefined;
+      return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: blobContentBytes(location) }, this.#granules);
     });
   }
 

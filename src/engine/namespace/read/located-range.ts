@@ -2,7 +2,7 @@
 import { Mutex } from '../../../base/async/mutex.js';
 import { refuse } from '../../../base/errors.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
-import type { BlobSource, PinnedRange, Span } from '../../../data/storage/api/direct.js';
+import type { BlobSource, PinnedRange, DirectSpan } from '../../../data/storage/api/direct.js';
 import { LOCATED_BYTES_MIN } from '../limits.js';
 import { DirectRange, type RangeSource } from './direct-range.js';
 
@@ -36,7 +36,7 @@ export class LocatedRange implements PinnedRange {
     this.#kept = start;
   }
 
-  next(bytesMax: number): Promise<Span> {
+  next(bytesMax: number): Promise<DirectSpan> {
     return this.#planning.enqueue(async () => {
       const at = this.#at;
       if (at >= this.end || !Number.isInteger(bytesMax) || bytesMax <= 0) {
@@ -76,7 +76,7 @@ export class LocatedRange implements PinnedRange {
   }
 
   /** Holes, inline data and small extents form one span, which reaches to the next large extent. */
-  async #spanAt(at: number, stop: number): Promise<Span> {
+  async #spanAt(at: number, stop: number): Promise<DirectSpan> {
     const extent = this.#extents.find((each) => endOf(each) > at && isWorthLocating(each));
     if (extent?.kind !== 'blob' || extent.offset > at) return { bytes: Math.min(extent?.offset ?? stop, stop) - at };
     const bytes = Math.min(endOf(extent), stop) - at;

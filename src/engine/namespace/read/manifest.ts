@@ -11,9 +11,9 @@ import { MiB } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { extentRange } from '../../../metadata/index/schema/tables.js';
-import { extentOfRow, extentsBackFrom, onlyExtent } from '../content/content.js';
+import { extentOfRow, readExtentsBackwards, onlyExtent } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
-import { RangeMap, type Range } from '../../../base/data/range-map.js';
+import { RangeMap, type MappedRange } from '../../../base/data/range-map.js';
 import { EXTENT_CACHE_BYTES_MAX, EXTENT_RANGE_ROWS } from '../limits.js';
 
 /** All extents that overlap `start` … `end`. */
@@ -53,7 +53,7 @@ export class KnownExtents {
   bytes = FILE_OBJECT_BYTES;
 
   /** Yields the cached ranges from `at` to `end`, up to the first gap. */
-  *#onwards(at: number, end: number): Generator<Range<Extent | undefined>> {
+  *#onwards(at: number, end: number): Generator<MappedRange<Extent | undefined>> {
     for (const range of this.#ranges.within(at, end)) {
       if (range.start > at) return;
       yield range;
@@ -193,7 +193,7 @@ export class Manifests {
   }
 
   #exactly({ ino, row }: ActiveInode, at: number, end: number, limit: number): Awaitable<Found | undefined> {
-    return when(extentsBackFrom(this.#index, { ino, generation: row.generation }, at, end, limit), (extents) => {
+    return when(readExtentsBackwards(this.#index, { ino, generation: row.generation }, at, end, limit), (extents) => {
       if (extents === undefined) return undefined;
       const latest = extents.at(-1);
       return {

@@ -11,7 +11,7 @@ import { FUSE_IO_BYTES_MAX, KiB } from '../../../base/limits.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { OpenFile } from '../inodes/active-inode.js';
 import { READ_SEQUENTIAL_SLACK_BYTES } from '../limits.js';
-import type { Access, Fetched, Fetcher, FetchHint } from './fetcher.js';
+import type { ReadAccessKind, Fetched, Fetcher, FetchHint } from './fetcher.js';
 
 interface BlobPiece {
   readonly blob: BlobId;
@@ -21,14 +21,14 @@ interface BlobPiece {
 }
 
 /** A piece of a read: bytes in memory, or a range of a blob to fetch. */
-export type Piece = Uint8Array | BlobPiece;
+export type ReadPiece = Uint8Array | BlobPiece;
 
 /** What is remembered of a reader's earlier reads. */
 export type ReadHistory = Pick<OpenFile, 'expectedOffset' | 'nearReads' | 'sequentialBytes'>;
 
 /** How a reader moves through a file. */
-export interface Pattern {
-  readonly access: Access;
+export interface ReadPattern {
+  readonly access: ReadAccessKind;
   /** True if the read continues the previous one. */
   readonly onwards: boolean;
   /** True if the reader has been sequential for a while, and is not merely reading the head of a file. */
@@ -51,7 +51,7 @@ const ONWARDS_READS = 4;
 const STRAY_READS = 4;
 
 /** Adds a read to the history, and classifies it. */
-export function noteRead(history: ReadHistory, offset: number, bytes: number): Pattern {
+export function noteRead(history: ReadHistory, offset: number, bytes: number): ReadPattern {
   const near = Math.abs(offset - history.expectedOffset) <= READ_SEQUENTIAL_SLACK_BYTES;
   if (!near && history.nearReads > ONWARDS_READS) {
     history.nearReads = Math.min(history.nearReads, ONWARDS_READS + STRAY_READS) - 1;
@@ -65,11 +65,11 @@ export function noteRead(history: ReadHistory, offset: number, bytes: number): P
   return { access: sequential ? 'sequential' : 'random', onwards: steady || (sequential && offset === 0), steady };
 }
 
-export function zeros(pieces: Piece[], bytes: number): void {
+export function zeros(pieces: ReadPiece[], bytes: number): void {
   for (let left = bytes; left > 0; left -= ZEROS.length) pieces.push(ZEROS.subarray(0, Math.min(left, ZEROS.length)));
 }
 
-export function extentPiece(extent: Extent, start: number, stop: number): Piece {
+export function extentPiece(extent: Extent, start: number, stop: number): ReadPiece {
   const skip = start - extent.offset;
   return extent.kind === 'inline'
     ? extent.data.subarray(skip, skip + stop - start)
@@ -85,20 +85,20 @@ export class PieceFetcher {
     this.#pins = pins;
   }
 
-  pin(pieces: readonly Piece[]): void {
+  pin(pieces: readonly ReadPiece[]): void {
     for (const piece of pieces) {
       if (!(piece instanceof Uint8Array)) this.#pins.pin(piece.blob);
     }
   }
 
   /** Fetches the pieces that are in blobs, and unpins them. */
-  fetch(pieces: readonly Piece[], access: Access): Awaitable<Fetched> {
+  fetch(pieces: readonly ReadPiece[], access: ReadAccessKind): Awaitable<Fetched> {
     const [first] = pieces;
     if (first === undefined) return EMPTY;
     return pieces.length === 1 ? this.#fetchPiece(first, access) : this.#fetchPieces(pieces, access);
   }
 
-  async #fetchPieces(pieces: readonly Piece[], access: Access): Promise<Fetched> {
+  async #fetchPieces(pieces: readonly ReadPiece[], access: ReadAccessKind): Promise<Fetched> {
     const results = await allSettled(pieces.map(async (piece) => this.#fetchPiece(piece, access)));
     const fetched: Fetched[] = [];
     let failure: Error | undefined;
@@ -116,7 +116,7 @@ export class PieceFetcher {
     return { pieces: fetched.flatMap((one) => one.pieces), release };
   }
 
-  #fetchPiece(piece: Piece, access: Access): Awaitable<Fetched> {
+  #fetchPiece(piece: ReadPiece, access: ReadAccessKind): Awaitable<Fetched> {
     if (piece instanceof Uint8Array) return { pieces: [piece], release: () => undefined };
     return withFinally(
       () => this.#fetcher.fetch(piece.blob, piece.blobOffset, piece.bytes, hintOf(piece.extent, access)),
@@ -132,6 +132,6 @@ export class PieceFetcher {
   }
 }
 
-function hintOf(extent: Extent | undefined, access: Access): FetchHint {
+function hintOf(extent: Extent | undefined, access: ReadAccessKind): FetchHint {
   return { extent: extent?.kind === 'blob' ? { offset: extent.blobOffset, bytes: extent.bytes } : undefined, access };
 }

@@ -33,7 +33,7 @@ export interface Placement {
  * Returns the page that starts at offset `from`.
  * @throws OperatingError ESTALE
  */
-export async function placementOf(
+export async function readPlacementPage(
   metadataStore: MetadataStore,
   activeInodes: ActiveInodes,
   ino: Ino,

@@ -16,7 +16,7 @@ import {
   READ_RUN_EXTENTS_MAX,
 } from '../limits.js';
 
-export type BlobExtent = Extent & { kind: 'blob' };
+export type ReadAheadExtent = Extent & { kind: 'blob' };
 
 /** The cache into which extents are fetched. */
 export interface Units {
@@ -24,9 +24,9 @@ export interface Units {
   /** Returns how many more units it could take. */
   room(): number;
   /** Marks the extent as used. Returns true if it is cached or being fetched. */
-  touch(extent: BlobExtent): boolean;
+  touch(extent: ReadAheadExtent): boolean;
   /** Starts to fetch the extent. Returns false if there is no room. */
-  start(extent: BlobExtent): boolean;
+  start(extent: ReadAheadExtent): boolean;
 }
 
 export class ReadAhead {

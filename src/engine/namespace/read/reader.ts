@@ -15,10 +15,10 @@ import type { Fetcher } from './fetcher.js';
 import { BlobGone } from './fetcher.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Manifests } from './manifest.js';
-import type { Chunk } from '../inodes/memory.js';
+import type { DirtyChunk } from '../inodes/memory.js';
 import type { ActiveInode, OpenFile } from '../inodes/active-inode.js';
 import { RangeMap } from '../../../base/data/range-map.js';
-import { extentPiece, noteRead, PieceFetcher, zeros, type Pattern, type Piece } from './pieces.js';
+import { extentPiece, noteRead, PieceFetcher, zeros, type ReadPattern, type ReadPiece } from './pieces.js';
 
 export interface ReadResult {
   readonly pieces: readonly Uint8Array[];
@@ -26,7 +26,7 @@ export interface ReadResult {
 }
 
 /** One read request. */
-interface ReadRequest extends Pattern {
+interface ReadRequest extends ReadPattern {
   readonly active: ActiveInode;
   readonly file: OpenFile;
   readonly offset: number;
@@ -37,7 +37,7 @@ interface ReadRequest extends Pattern {
 const OPTIMISTIC_TRIES = 4;
 const TRIES_MAX = 64;
 
-export class Reader {
+export class FileDataReader {
   readonly #metadataStore: MetadataStore;
   readonly #manifests: Manifests;
   readonly #fetcher: Fetcher;
@@ -96,7 +96,7 @@ export class Reader {
     });
   }
 
-  #fetchOnwards(pieces: readonly Piece[], { active, file, offset, bytes }: ReadRequest): Awaitable<ReadResult> {
+  #fetchOnwards(pieces: readonly ReadPiece[], { active, file, offset, bytes }: ReadRequest): Awaitable<ReadResult> {
     return withFinally(
       () => this.#pieceFetcher.fetch(pieces, 'sequential'),
       () => {
@@ -109,7 +109,7 @@ export class Reader {
   }
 
   /** Returns the pieces of the range with their blobs pinned, or undefined if a commit intervened. */
-  #plan(request: ReadRequest): Awaitable<Piece[] | undefined> {
+  #plan(request: ReadRequest): Awaitable<ReadPiece[] | undefined> {
     const { active, offset, bytes, onwards } = request;
     const scannedEnd = baseEnd(active, offset + bytes);
     const version = active.contentVersion;
@@ -120,11 +120,15 @@ export class Reader {
   }
 
   /** Builds the plan from `base`, the committed extents up to `scannedEnd`. */
-  #planOver(base: readonly Extent[], scannedEnd: number, { active, offset, bytes }: ReadRequest): Piece[] | undefined {
+  #planOver(
+    base: readonly Extent[],
+    scannedEnd: number,
+    { active, offset, bytes }: ReadRequest,
+  ): ReadPiece[] | undefined {
     const end = Math.min(offset + bytes, active.size);
     if (baseEnd(active, end) > Math.max(scannedEnd, offset)) return undefined;
     if (end <= offset) return [];
-    const plan = new RangeMap<Extent | Chunk>();
+    const plan = new RangeMap<Extent | DirtyChunk>();
     const visible = baseEnd(active, end);
     for (const extent of base) {
       const start = Math.max(extent.offset, offset);
@@ -146,8 +150,8 @@ export class Reader {
     return this.#pieces(plan, offset, end);
   }
 
-  #pieces(plan: RangeMap<Extent | Chunk>, offset: number, end: number): Piece[] {
-    const pieces: Piece[] = [];
+  #pieces(plan: RangeMap<Extent | DirtyChunk>, offset: number, end: number): ReadPiece[] {
+    const pieces: ReadPiece[] = [];
     let at = offset;
     for (const { start, end: stop, value } of plan.ranges) {
       zeros(pieces, start - at);
@@ -170,7 +174,7 @@ function baseEnd(active: ActiveInode, end: number): number {
   );
 }
 
-function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
+function chunkPiece(chunk: DirtyChunk, start: number, stop: number): ReadPiece {
   const skip = start - chunk.base;
   // The data is copied, because the buffer may be overwritten or reused before the reply is sent.
   if (chunk.buffer !== undefined) return Buffer.from(chunk.buffer.subarray(skip, skip + stop - start));

@@ -7,9 +7,9 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
 import { orElse, refuse } from '../../../base/errors.js';
 import { decodeLocation } from '../../../data/storage/format/location-codec.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -25,9 +25,9 @@ import type { BlobExtent } from '../../../metadata/index/schema/extent-row.js';
 import { parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_EXTENTS_MAX, LOST_LOANS_MAX } from '../limits.js';
-import { backReferencesOf } from '../usage/back-references.js';
-import type { Meter } from '../usage/meter.js';
-import { borrowersOf, usesOf } from '../content/kept-blobs.js';
+import { readBackReferences } from '../usage/back-references.js';
+import type { UsageMeter } from '../usage/meter.js';
+import { listBorrowers, countBlobUses } from '../content/kept-blobs.js';
 import { readBadShards } from '../content/replacement-rule.js';
 
 const PAGE_ROWS = 256;
@@ -37,7 +37,7 @@ export interface UnreadableDataOptions extends Pick<
   'metadataStore' | 'storage' | 'pins' | 'stopped'
 > {
   readonly clock: Pick<Clock, 'yield'>;
-  readonly meter: Pick<Meter, 'survey'>;
+  readonly meter: Pick<UsageMeter, 'survey'>;
 }
 
 /** A blob with too few good shards on online disks. Parts of it, or even all, may still be readable. */
@@ -49,7 +49,7 @@ export interface DoubtfulBlob {
 }
 
 /** Describes data that cannot be read now, by the disks that it waits for. */
-export interface Unreadable {
+export interface UnreadableCause {
   /** The disks whose return may make the data readable. If there are none, it is lost. */
   readonly waitsFor: readonly DiskNumber[];
   /** The disks among those above on which the index has shards of the data. */
@@ -80,7 +80,7 @@ export class UnreadableData {
   constructor(private readonly options: UnreadableDataOptions) {}
 
   /** Returns undefined if the range can be read, as far as is known. */
-  judge(range: BlobRange): Promise<Unreadable | undefined> {
+  judge(range: BlobRange): Promise<UnreadableCause | undefined> {
     return this.options.pins.with(range.blob, async () => {
       const doubtful = await this.#find(range.blob);
       if (doubtful === undefined || (await this.#isReadable(doubtful, range))) return undefined;
@@ -90,11 +90,11 @@ export class UnreadableData {
   }
 
   /** Judges all ranges of a blob that are in use. */
-  async judgeBlob({ location }: Pick<DoubtfulBlob, 'location'>): Promise<Unreadable | undefined> {
+  async judgeBlob({ location }: Pick<DoubtfulBlob, 'location'>): Promise<UnreadableCause | undefined> {
     const { blob, loan } = location;
     // Reading a borrowed blob costs requests to its lender, which has judged it as a whole.
     if (loan !== undefined) return { waitsFor: [], offlineDisks: [] };
-    for (const range of await this.#usedRanges(blob, contentBytesOf(location))) {
+    for (const range of await this.#usedRanges(blob, blobContentBytes(location))) {
       const unreadable = await this.judge(range);
       if (unreadable !== undefined) return unreadable;
     }
@@ -145,7 +145,7 @@ export class UnreadableData {
     for await (const rows of pages(index, tableRange(scansAll ? TABLES.blob : TABLES.endangered, PAGE_ROWS), clock)) {
       for (const { key, value } of rows) {
         // A damaged row is for `check` to report.
-        const doubtful = await attempt(() =>
+        const doubtful = await tryDecode(() =>
           scansAll ? this.#examine(decodeLocation(decodeLocationRow(value))) : this.#find(parseBlobKey(key)),
         );
         if (doubtful !== undefined) yield doubtful;
@@ -155,7 +155,7 @@ export class UnreadableData {
   }
 
   async #find(blob: BlobId): Promise<DoubtfulBlob | undefined> {
-    const location = await attempt(() => this.options.metadataStore.locations.find(blob));
+    const location = await tryDecode(() => this.options.metadataStore.locations.find(blob));
     return location && this.#examine(location);
   }
 
@@ -190,11 +190,11 @@ export class UnreadableData {
     const { metadataStore, meter, clock } = this.options;
     const { index, features } = metadataStore;
     // A blob that is only kept for an index backup has no user.
-    if ((await attempt(() => usesOf(index, blob))) === 0) return [];
+    if ((await tryDecode(() => countBlobUses(index, blob))) === 0) return [];
     const whole = [{ blob, blobOffset: 0, bytes }];
-    const isLent = features.has('loans') && (await borrowersOf(index, blob)).length > 0;
+    const isLent = features.has('loans') && (await listBorrowers(index, blob)).length > 0;
     if (isLent || !meter.survey.isComplete) return whole;
-    const references = await backReferencesOf(index, blob, clock);
+    const references = await readBackReferences(index, blob, clock);
     return references.length === CONVERT_EXTENTS_MAX ? whole : references.map(({ extent }) => extent);
   }
 }

@@ -2,14 +2,14 @@
  * Computes how much of a blob extents cover, what space that takes, and what a repack would gain. These are pure
  * functions.
  */
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
 import type { BlobUsage, SpaceTotals } from '../../../metadata/index/schema/usage-rows.js';
 import { isCompressed } from '../../../data/storage/codec/layout.js';
-import { recordBytesOf } from '../../../data/storage/format/record.js';
+import { bytesPerRecord } from '../../../data/storage/format/record.js';
 import { REPACK_RANKS, REPACKED_SHARD_BYTES_MIN } from '../limits.js';
 
 /** What a row holds besides the space, which follows from it. */
-export type Coverage = Omit<BlobUsage, keyof SpaceTotals>;
+export type BlobCoverage = Omit<BlobUsage, keyof SpaceTotals>;
 
 /** A range of a blob. A negative weight stands for an extent that is dropped. */
 export interface WeightedRange {
@@ -40,17 +40,17 @@ export function coveredBytes(ranges: readonly WeightedRange[]): { once: number; 
 }
 
 /** Describes a blob that no extent covers. Returns undefined if its size is unknown. */
-export function emptyCoverage(location: Location): Coverage | undefined {
+export function emptyBlobCoverage(location: Location): BlobCoverage | undefined {
   const { k, m, bytes, storageClass = 0 } = location;
   if (k === 0 || bytes === 0) return undefined;
-  const sizes = { storedBytes: bytes, contentBytes: contentBytesOf(location) };
+  const sizes = { storedBytes: bytes, contentBytes: blobContentBytes(location) };
   const state = isCompressed(location) ? 'measured' : 'plain';
   return { state, storageClass, k, m, ...sizes, liveBytes: 0, historyBytes: 0, elsewhereBytes: 0 };
 }
 
 /** Returns the space that a blob of this stored size takes on all its disks. */
-export function diskBytesOf({ k, m }: Pick<Coverage, 'k' | 'm'>, storedBytes: number): number {
-  return (k + m) * recordBytesOf(Math.ceil(storedBytes), k);
+export function blobDiskBytes({ k, m }: Pick<BlobCoverage, 'k' | 'm'>, storedBytes: number): number {
+  return (k + m) * bytesPerRecord(Math.ceil(storedBytes), k);
 }
 
 /**
@@ -62,8 +62,8 @@ export function repackedBytesMin(k: number, blobBytesMax: number): number {
 }
 
 /** Estimates the stored size of this much of the content that is in use. */
-export function storedBytesOf(
-  { storedBytes, scaledBytes = storedBytes, contentBytes }: Coverage,
+export function estimateStoredBytes(
+  { storedBytes, scaledBytes = storedBytes, contentBytes }: BlobCoverage,
   bytes: number,
 ): number {
   return (bytes * scaledBytes) / contentBytes;
@@ -73,16 +73,16 @@ export function storedBytesOf(
  * Returns the space that this much of a blob's content needs after a repack. Little content shares a blob with that of
  * others.
  */
-function repackedDiskBytes(coverage: Coverage, usedBytes: number, blobBytesMax: number): number {
+function repackedDiskBytes(coverage: BlobCoverage, usedBytes: number, blobBytesMax: number): number {
   const newBytes = Math.max(usedBytes, repackedBytesMin(coverage.k, blobBytesMax));
-  const storedBytes = storedBytesOf(coverage, newBytes);
-  return Math.ceil((diskBytesOf(coverage, storedBytes) * usedBytes) / newBytes);
+  const storedBytes = estimateStoredBytes(coverage, newBytes);
+  return Math.ceil((blobDiskBytes(coverage, storedBytes) * usedBytes) / newBytes);
 }
 
 /** Divides a blob's space. Partitions that share a blob each count a part of it, in proportion to what they use. */
-export function withSpace(coverage: Coverage, blobBytesMax: number): BlobUsage {
+export function withSpace(coverage: BlobCoverage, blobBytesMax: number): BlobUsage {
   const { storedBytes, contentBytes, liveBytes, historyBytes, elsewhereBytes } = coverage;
-  const diskBytes = diskBytesOf(coverage, storedBytes);
+  const diskBytes = blobDiskBytes(coverage, storedBytes);
   const ownBytes = liveBytes + historyBytes;
   const usedBytes = ownBytes + elsewhereBytes;
   if (ownBytes === 0) {
@@ -105,7 +105,7 @@ export function withSpace(coverage: Coverage, blobBytesMax: number): BlobUsage {
  * Returns the share of a blob's space that a repack would keep, in units of 1 / REPACK_RANKS. Returns undefined if it
  * gains too little.
  */
-export function rankOf({ liveDiskBytes, historyDiskBytes, sparseDiskBytes }: BlobUsage): number | undefined {
+export function repackRank({ liveDiskBytes, historyDiskBytes, sparseDiskBytes }: BlobUsage): number | undefined {
   const neededBytes = liveDiskBytes + historyDiskBytes;
   return sparseDiskBytes === 0 ? undefined : Math.floor((REPACK_RANKS * neededBytes) / (neededBytes + sparseDiskBytes));
 }

@@ -6,11 +6,11 @@
  */
 import { Buffer } from 'node:buffer';
 import { each, when, type Awaitable } from '../../../base/async/awaitable.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Transaction } from '../../../metadata/index/api/index-store.js';
 import {
-  classOf,
+  inodeStorageClass,
   conversionKey,
   decodeConversion,
   encodeConversion,
@@ -24,7 +24,7 @@ import type { ClassSet } from './class-set.js';
 import type { Locations } from './locations.js';
 
 /** What the watch needs of a `MetadataTransaction`. */
-export interface Watched extends Pick<Transaction, 'get' | 'put' | 'delete'> {
+export interface WatchedTransaction extends Pick<Transaction, 'get' | 'put' | 'delete'> {
   readonly inodes: ReadonlyMap<number, InodeRow | undefined>;
   readonly classes: ClassSet;
   inode(ino: number): Awaitable<InodeRow | undefined>;
@@ -33,7 +33,7 @@ export interface Watched extends Pick<Transaction, 'get' | 'put' | 'delete'> {
   onCommit(effect: () => void): void;
 }
 
-export function queueConversion(change: Watched, row: ConversionRow): void {
+export function queueConversion(change: WatchedTransaction, row: ConversionRow): void {
   change.put(conversionKey(row.ino), encodeConversion(row));
   if (row.bytes > 0) change.onCommit(() => change.classes.onQueued(row.ino));
 }
@@ -42,12 +42,12 @@ export function queueConversion(change: Watched, row: ConversionRow): void {
 export function queuedConversion(from: Pick<Transaction, 'get'>, ino: number): Awaitable<ConversionRow | undefined> {
   const key = conversionKey(ino);
   const damaged = { ino, storageClass: undefined, bytes: 1 };
-  return when(from.get(key), (value) => value && (attempt(() => decodeConversion({ key, value })) ?? damaged));
+  return when(from.get(key), (value) => value && (tryDecode(() => decodeConversion({ key, value })) ?? damaged));
 }
 
 /** Returns the row that queues a file with links. A snapshot may hold data although the file has none left. */
-export function conversionOf(row: InodeRow): ConversionRow {
-  return { ino: row.ino, storageClass: classOf(row), bytes: Math.max(1, row.allocatedBytes) };
+export function buildConversionRow(row: InodeRow): ConversionRow {
+  return { ino: row.ino, storageClass: inodeStorageClass(row), bytes: Math.max(1, row.allocatedBytes) };
 }
 
 export class ClassWatch {
@@ -55,7 +55,7 @@ export class ClassWatch {
   readonly #blobs = new Map<number, Set<BlobId>>();
 
   constructor(
-    private readonly change: Watched,
+    private readonly change: WatchedTransaction,
     private readonly locations: Pick<Locations, 'known' | 'find'>,
   ) {}
 
@@ -81,13 +81,17 @@ export class ClassWatch {
     const { change } = this;
     const { ino } = before;
     const isLinked = row !== undefined && row.links > 0;
-    if (isLinked && classOf(row) !== classOf(before) && (row.allocatedBytes > 0 || change.isInSnapshot(ino))) {
-      return queueConversion(change, conversionOf(row));
+    if (
+      isLinked &&
+      inodeStorageClass(row) !== inodeStorageClass(before) &&
+      (row.allocatedBytes > 0 || change.isInSnapshot(ino))
+    ) {
+      return queueConversion(change, buildConversionRow(row));
     }
     if (before.links > 0 || row?.links === 0) return;
     // An inode that was being filled gets its link, or is dropped.
     return when(queuedConversion(change, ino), (queued) => {
-      if (queued !== undefined && isLinked) queueConversion(change, conversionOf(row));
+      if (queued !== undefined && isLinked) queueConversion(change, buildConversionRow(row));
       else if (queued?.bytes === 0) change.delete(conversionKey(ino));
     });
   }
@@ -100,7 +104,7 @@ export class ClassWatch {
         let matches = true;
         const checked = each(blobs, (blob) =>
           when(locations.known(blob) ?? orNothing((id) => locations.find(id), blob), (location) => {
-            matches &&= location === undefined || change.classes.matches(location, row && classOf(row));
+            matches &&= location === undefined || change.classes.matches(location, row && inodeStorageClass(row));
           }),
         );
         return when(checked, () => (matches ? undefined : this.#queue(ino, row)));
@@ -110,7 +114,7 @@ export class ClassWatch {
 
   #queue(ino: number, row: InodeRow | undefined): Awaitable<void> {
     const { change } = this;
-    if (row !== undefined && row.links > 0) return queueConversion(change, conversionOf(row));
+    if (row !== undefined && row.links > 0) return queueConversion(change, buildConversionRow(row));
     return when(queuedConversion(change, ino), (queued) => {
       queueConversion(change, queued ?? { ino, storageClass: undefined, bytes: Number(row === undefined) });
     });
@@ -119,5 +123,5 @@ export class ClassWatch {
 
 /** Reads a row, and takes a damaged one for a missing one. The transaction may be the repair of that row. */
 function orNothing<T>(read: (id: number) => Awaitable<T | undefined>, id: number): Awaitable<T | undefined> {
-  return attempt(() => read(id));
+  return tryDecode(() => read(id));
 }

@@ -14,7 +14,7 @@ import type { EntryName } from '../api/namespace.js';
  * Returns the inode's name in the directory `parent`, or undefined if the row's hint is missing or outdated. The caller
  * must then search.
  */
-export async function nameOf(
+export async function findEntryName(
   from: Pick<IndexStore, 'get'>,
   { ino, parent, cookie }: InodeRow,
 ): Promise<string | undefined> {
@@ -24,9 +24,13 @@ export async function nameOf(
 }
 
 /** Returns all names of a file. If it has several, the search may read every name in the pool. */
-export async function allNamesOf(index: IndexStore, clock: Pick<Clock, 'yield'>, row: InodeRow): Promise<EntryName[]> {
+export async function findAllNames(
+  index: IndexStore,
+  clock: Pick<Clock, 'yield'>,
+  row: InodeRow,
+): Promise<EntryName[]> {
   if (row.links === 0) return [];
-  const name = row.links === 1 ? await nameOf(index, row) : undefined;
+  const name = row.links === 1 ? await findEntryName(index, row) : undefined;
   if (name !== undefined) return [{ parent: row.parent, name }];
   const names: EntryName[] = [];
   for await (const rows of pages(index, tableRange(TABLES.order, CHANGE_STEP_ROWS), clock)) {

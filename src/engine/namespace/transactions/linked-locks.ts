@@ -13,7 +13,7 @@ import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { IndexStore, Range } from '../../../metadata/index/api/index-store.js';
+import type { IndexStore, IndexRange } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import { decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeInode, hasName, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -26,7 +26,7 @@ import { ownLockUntilMs } from './locked-entries.js';
 
 interface Survey {
   /** The locked entries that are still to be read. */
-  left: Range | undefined;
+  left: IndexRange | undefined;
   /** The latest end of a lock on a file with unrecorded names, among those read so far. */
   untilMs: number;
   /** The directories whose trees have no such lock in force. */

@@ -8,7 +8,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { NO_DISK, type BlobId, isBorrowed } from '../../../base/data/ids.js';
-import { type Location, contentBytesOf, type Loan } from '../../../base/data/location.js';
+import { type Location, blobContentBytes, type Loan } from '../../../base/data/location.js';
 import type { IndexStore, Transaction } from '../../../metadata/index/api/index-store.js';
 import {
   decodeEndangered,
@@ -52,7 +52,7 @@ export interface PendingBlob extends StoredBlob {
 }
 
 /** What only the other partitions of a cluster can do for a blob that is lent or borrowed. */
-export interface OtherPartitions {
+export interface LendingPartitions {
   read(local: BlobId, loan: Loan, offset: number, out: Uint8Array): Promise<void>;
   /** Lets another process read a pinned blob. See `Storage.sourceOf`. */
   sourceOf(local: BlobId, loan: Loan): Promise<BlobSource | undefined>;
@@ -62,7 +62,7 @@ export interface OtherPartitions {
 
 export class Locations {
   /** `PoolLoans` installs this. */
-  others: OtherPartitions | undefined;
+  others: LendingPartitions | undefined;
   /** Is called when the row of a blob that was written, moved or borrowed has been committed. */
   onPlaced: ((location: Location, isBorrowed?: boolean) => void) | undefined;
   readonly #index: IndexStore;
@@ -287,7 +287,7 @@ export function borrowedLocation(local: BlobId, loan: Loan): Location {
     codec: 0,
     k,
     m,
-    bytes: origin ? contentBytesOf(origin) : 0,
+    bytes: origin ? blobContentBytes(origin) : 0,
     shards: [],
     storageClass: loan.storageClass,
     loan,

@@ -6,7 +6,7 @@ import {
   INODE_APPEND_ONLY,
   INODE_IMMUTABLE,
 } from '../../../metadata/index/schema/inode-row.js';
-import { withLock, type LockChange, protectionOf } from '../api/locks.js';
+import { withLock, type LockChange, explainProtection } from '../api/locks.js';
 import type { MetadataTransaction } from './metadata-transaction.js';
 
 /**
@@ -51,7 +51,7 @@ export function isAllowed(change: MetadataTransaction, ino: number, exception: L
 export async function mayRemoveDirectory(change: MetadataTransaction, row: InodeRow): Promise<boolean> {
   const { flags = 0 } = (await change.inode(row.parent)) ?? {};
   return (
-    protectionOf(row, change.clockWatch.trustedMs) === undefined &&
+    explainProtection(row, change.clockWatch.trustedMs) === undefined &&
     (flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0
   );
 }

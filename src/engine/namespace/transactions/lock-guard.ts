@@ -24,15 +24,15 @@ import {
   hasLock,
   isSealed,
   LockError,
-  lockOf,
+  inodeLock,
   onlyLosesSetIds,
-  protectionOf,
+  explainProtection,
   fileLockedUntilMs,
   type TrustedMs,
 } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
-import { nameOf } from './entry-names.js';
+import { findEntryName } from './entry-names.js';
 import type { InstalledHooks } from './hooks.js';
 import { unrecordedUntilMs, type LinkedLocks } from './linked-locks.js';
 import { isAllowed, isExempt } from './lock-changes.js';
@@ -92,7 +92,7 @@ class Judgement {
   /** Returns what protects the inode from this transaction, if anything does. */
   #protection(row: InodeRow | undefined): string | undefined {
     if (row === undefined || !hasLock(row) || isExempt(this.change, 'replica')) return undefined;
-    return protectionOf(row, this.nowMs, isAllowed(this.change, row.ino, 'governance'));
+    return explainProtection(row, this.nowMs, isAllowed(this.change, row.ino, 'governance'));
   }
 
   /** The exceptions for S3 apply to its own locks only. */
@@ -108,8 +108,8 @@ class Judgement {
     if (after === undefined || after.links === 0) refuse(before, protection);
     if (fileLockedUntilMs(before) !== 0) {
       checkRetention(
-        lockOf(before).retention,
-        lockOf(after).retention,
+        inodeLock(before).retention,
+        inodeLock(after).retention,
         this.nowMs,
         isAllowed(this.change, before.ino, 'governance'),
       );
@@ -208,7 +208,7 @@ class Judgement {
       const row = change.inodes.get(ino);
       if (row === undefined || !hasLock(row) || isDirectory(row.mode) || (row.flags & INODE_HIDDEN) !== 0) continue;
       // An outdated hint would keep an unrelated directory from being renamed.
-      if ((await nameOf(change, row)) === undefined) {
+      if ((await findEntryName(change, row)) === undefined) {
         change.putInode(changedInode(row, { parent: NO_DIRECTORY, cookie: 0 }));
       }
     }

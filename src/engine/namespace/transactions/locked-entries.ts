@@ -48,7 +48,7 @@ export function ownLockUntilMs(row: InodeRow): number {
 }
 
 /** Returns the row that the inode must have, given the rows below it. */
-export async function lockedEntryOf(from: Scanner, row: InodeRow | undefined): Promise<LockedEntry | undefined> {
+export async function expectedLockedEntry(from: Scanner, row: InodeRow | undefined): Promise<LockedEntry | undefined> {
   if (row === undefined || row.links === 0) return undefined;
   const { ino, flags } = row;
   const untilMs = Math.max(ownLockUntilMs(row), isDirectory(row.mode) ? await lockedBelowUntilMs(from, ino) : 0);
@@ -82,7 +82,7 @@ export class LockedEntries {
     for (const ino of this.#outdated) {
       this.#outdated.delete(ino);
       const old = await this.#current(ino);
-      const next = await lockedEntryOf(this.#change, await this.#change.inode(ino));
+      const next = await expectedLockedEntry(this.#change, await this.#change.inode(ino));
       if (sameEntry(old, next)) continue;
       if (old !== undefined) await this.write(old, false);
       if (next !== undefined) await this.write(next, true);
@@ -101,7 +101,9 @@ export class LockedEntries {
   }
 
   async #current(ino: number): Promise<LockedEntry | undefined> {
-    if (!this.#written.has(ino)) this.#written.set(ino, await lockedEntryOf(this.#change, await this.#committed(ino)));
+    if (!this.#written.has(ino)) {
+      this.#written.set(ino, await expectedLockedEntry(this.#change, await this.#committed(ino)));
+    }
     return this.#written.get(ino);
   }
 }

@@ -11,7 +11,7 @@ import { must } from '../../../base/assert.js';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
-import { DecodeError, attempt } from '../../../base/data/bytes.js';
+import { DecodeError, tryDecode } from '../../../base/data/bytes.js';
 import type { Location } from '../../../base/data/location.js';
 import { asOperatingError } from '../../../base/errors.js';
 import { INDEX_WAITERS_MAX } from '../../../base/limits.js';
@@ -21,7 +21,7 @@ import { type Committed, type IndexStore, readOnlyError } from '../../../metadat
 import type { BucketRow } from '../../../metadata/index/schema/bucket-rows.js';
 import { type DirentRow, decodeDirent } from '../../../metadata/index/schema/dirent-row.js';
 import { type InodeRow, decodeInode } from '../../../metadata/index/schema/inode-row.js';
-import { featuresOf, restoredEpoch } from '../../../metadata/index/schema/pool-rows.js';
+import { readIndexFeatures, restoredEpoch } from '../../../metadata/index/schema/pool-rows.js';
 import type { SnapshotRow } from '../../../metadata/index/schema/snapshot-rows.js';
 import { loadTable } from '../../../metadata/index/schema/table-rows.js';
 import { countersKey, direntKey, inodeKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
@@ -129,7 +129,7 @@ export class MetadataStore {
    * quotas miscount
    */
   async load(): Promise<string | undefined> {
-    for (const feature of await featuresOf(this.index)) this.features.add(feature);
+    for (const feature of await readIndexFeatures(this.index)) this.features.add(feature);
     this.changesMin = (await restoredEpoch(this.index)) * CHANGES_PER_EPOCH;
     const snapshotDamage = await this.snapshots.load();
     const classDamage = await this.classes.load(this.index);
@@ -360,7 +360,7 @@ export class MetadataStore {
 
   /** Works like `attempt`, and logs the damage as `skipDamaged` does. */
   unlessDamaged<T>(what: string, read: () => T): T | undefined {
-    return attempt(read, (error) => this.skipDamaged(what, error));
+    return tryDecode(read, (error) => this.skipDamaged(what, error));
   }
 
   cachedInode(ino: number): InodeRow | undefined {

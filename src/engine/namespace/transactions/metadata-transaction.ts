@@ -14,18 +14,24 @@ import { each, when, type Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
 import { looksLikeNumber, type BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
-import type { Transaction, Range, Row, IndexStore } from '../../../metadata/index/api/index-store.js';
+import type { Transaction, IndexRange, Row, IndexStore } from '../../../metadata/index/api/index-store.js';
 import {
   encodeEndangered,
   encodeLocationRow,
   encodeReferences,
-  referencesOf,
+  referenceCount,
   unusedKey,
   usedKey,
 } from '../../../metadata/index/schema/blob-rows.js';
 import { type DirentRow, decodeDirent, encodeDirent, encodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
-import { type InodeRow, hasName, decodeInode, draftOf, encodeInode } from '../../../metadata/index/schema/inode-row.js';
+import {
+  type InodeRow,
+  hasName,
+  decodeInode,
+  draftInode,
+  encodeInode,
+} from '../../../metadata/index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { encodeQuota } from '../../../metadata/index/schema/quota-row.js';
 import {
@@ -45,7 +51,7 @@ import {
   referencesKey,
   TABLES,
 } from '../../../metadata/index/schema/tables.js';
-import { traitsOf } from '../../../metadata/index/schema/traits.js';
+import { findTableTraits } from '../../../metadata/index/schema/traits.js';
 import { type Counters, encodeCounters } from '../../../metadata/index/schema/work-rows.js';
 import { encodeLocation } from '../../../data/storage/format/location-codec.js';
 import { hasLock } from '../api/locks.js';
@@ -213,7 +219,7 @@ export class MetadataTransaction implements Transaction {
     return this.#tx.get(key);
   }
 
-  scan(range: Range): Awaitable<Row[]> {
+  scan(range: IndexRange): Awaitable<Row[]> {
     return this.#tx.scan(range);
   }
 
@@ -242,7 +248,7 @@ export class MetadataTransaction implements Transaction {
 
   #showGuards(key: Uint8Array, isDeleted: boolean): void {
     if (this.writtenKeys === undefined && this.mirrorKeys === undefined) return;
-    const guard = traitsOf(key)?.guard ?? 'none';
+    const guard = findTableTraits(key)?.guard ?? 'none';
     if (guard === 'locks') this.writtenKeys?.push({ key, isDeleted });
     if (guard !== 'none') this.mirrorKeys?.push({ key, isDeleted });
   }
@@ -307,7 +313,7 @@ export class MetadataTransaction implements Transaction {
   withChangedContent(row: InodeRow): InodeRow {
     if (!this.#metadataStore.countsChanges) return row;
     this.dropObjectRows(row);
-    const draft = draftOf(row);
+    const draft = draftInode(row);
     draft.changes = Math.max(row.changes + 1, this.#metadataStore.changesMin);
     draft.etag = '';
     return draft;
@@ -480,7 +486,7 @@ export class MetadataTransaction implements Transaction {
     const registered = this.#registered?.get(blob);
     if (registered !== undefined) return this.#settleRegistered(registered, delta);
     if (delta === 0) return;
-    return when(this.get(referencesKey(blob)), (value) => this.#settleKnown(blob, referencesOf(value), delta));
+    return when(this.get(referencesKey(blob)), (value) => this.#settleKnown(blob, referenceCount(value), delta));
   }
 
   #settleRegistered(registered: PendingBlob, delta: number): void {

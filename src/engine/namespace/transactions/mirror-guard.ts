@@ -21,7 +21,7 @@ import {
 import { parseExtentKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { sameTime } from '../api/file-clock.js';
 import { isDirectory } from '../api/modes.js';
-import { nameOf } from './entry-names.js';
+import { findEntryName } from './entry-names.js';
 import { isExempt } from './lock-changes.js';
 import type { MetadataTransaction, WrittenKey } from './metadata-transaction.js';
 import type { ReadOnlyTrees, MirrorRows } from './mirror-set.js';
@@ -85,7 +85,7 @@ function checkInode(
  * writable.
  */
 async function keepHint(change: MetadataTransaction, before: InodeRow, after: InodeRow): Promise<void> {
-  if ((await nameOf(change, before)) !== undefined) {
+  if ((await findEntryName(change, before)) !== undefined) {
     change.putInode(changedInode(after, { parent: before.parent, cookie: before.cookie }));
   }
 }

@@ -12,21 +12,21 @@ import { UNCHARGED, type InodeRow } from '../../../metadata/index/schema/inode-r
 import {
   encodeOwnerQuota,
   ownerQuotaKey,
-  parseOwnerId,
+  parseQuotaOwner,
   type OwnerId,
   type OwnerQuotaRow,
 } from '../../../metadata/index/schema/quota-row.js';
 import { loadTable } from '../../../metadata/index/schema/table-rows.js';
 import { QuotaError } from '../api/quota-error.js';
-import { exceededLimit, isPart, limitOfGrowth, NOTHING, type Usage } from './quotas.js';
+import { exceededLimit, isPart, limitOfGrowth, NOTHING, type QuotaCount } from './quotas.js';
 
 /** The fields of an inode that decide in which owners' quotas it counts. */
-export type Owned = Pick<InodeRow, 'uid' | 'gid' | 'writer' | 'links'>;
+export type InodeOwnership = Pick<InodeRow, 'uid' | 'gid' | 'writer' | 'links'>;
 
 const NO_OWNERS: readonly OwnerId[] = [];
 
 /** Returns the owners in whose quotas an inode counts, if they have any. */
-export function ownersOf({ uid, gid, writer, links }: Owned): readonly OwnerId[] {
+export function listQuotaOwners({ uid, gid, writer, links }: InodeOwnership): readonly OwnerId[] {
   if (writer === UNCHARGED && links === 0) return NO_OWNERS;
   return writer === '' ? [`uid:${uid}`, `gid:${gid}`] : [`user:${writer}`, `uid:${uid}`, `gid:${gid}`];
 }
@@ -49,7 +49,7 @@ export const isCounted = ({ countFrom, countEnd }: OwnerQuotaRow, ino: number): 
 
 /** Names an owner in a sentence. */
 export function ownerTitle(owner: OwnerId): string {
-  const { kind, name } = parseOwnerId(owner);
+  const { kind, name } = parseQuotaOwner(owner);
   return kind === 'user' ? `user "${name}"` : `${kind} ${name}`;
 }
 
@@ -64,7 +64,7 @@ function addTo(totals: Map<OwnerId, number>, owners: readonly OwnerId[], bytes: 
 export class OwnerQuotas {
   readonly rows = new Map<OwnerId, OwnerQuotaRow>();
   /** In a cluster, the usage that each other partition has last reported. It counts against the limits too. */
-  readonly elsewhere = new Map<number, ReadonlyMap<OwnerId, Usage>>();
+  readonly elsewhere = new Map<number, ReadonlyMap<OwnerId, QuotaCount>>();
   /** Bytes that were written and will count once they are committed. */
   readonly #reservedBytes = new Map<OwnerId, number>();
   /** The parts of completed uploads until they are removed, and their bytes, which their objects count already. */
@@ -78,18 +78,18 @@ export class OwnerQuotas {
   }
 
   /** Returns the owners of an inode that have a quota. */
-  limiting(row: Owned): readonly OwnerId[] {
-    return this.rows.size === 0 ? NO_OWNERS : ownersOf(row).filter((owner) => this.rows.has(owner));
+  limiting(row: InodeOwnership): readonly OwnerId[] {
+    return this.rows.size === 0 ? NO_OWNERS : listQuotaOwners(row).filter((owner) => this.rows.has(owner));
   }
 
   /** Returns the usage of this pool, or of this partition of a cluster. */
-  localUsage(owner: OwnerId, row = this.rows.get(owner)): Usage {
+  localUsage(owner: OwnerId, row = this.rows.get(owner)): QuotaCount {
     if (row === undefined) return NOTHING;
     return { bytes: Math.max(0, row.usedBytes - (this.#joinedBytes.get(owner) ?? 0)), inodes: row.usedInodes };
   }
 
   /** Returns the usage that counts against the limits. */
-  usage(owner: OwnerId, row = this.rows.get(owner)): Usage {
+  usage(owner: OwnerId, row = this.rows.get(owner)): QuotaCount {
     let { bytes, inodes } = this.localUsage(owner, row);
     for (const partition of this.elsewhere.values()) {
       const other = partition.get(owner) ?? NOTHING;
@@ -120,12 +120,12 @@ export class OwnerQuotas {
   /** Exempts the bytes of a part whose upload was completed, until `dropPart`. */
   joinPart(row: InodeRow): void {
     this.#joinedParts.set(row.ino, row);
-    addTo(this.#joinedBytes, ownersOf(row), row.allocatedBytes);
+    addTo(this.#joinedBytes, listQuotaOwners(row), row.allocatedBytes);
   }
 
   dropPart(ino: number): void {
     const row = this.#joinedParts.get(ino);
-    if (row !== undefined) addTo(this.#joinedBytes, ownersOf(row), -row.allocatedBytes);
+    if (row !== undefined) addTo(this.#joinedBytes, listQuotaOwners(row), -row.allocatedBytes);
     this.#joinedParts.delete(ino);
   }
 }
@@ -183,7 +183,7 @@ export class OwnerQuotaChange {
   /** Works like `QuotaChange.join`. The caller passes the part to `OwnerQuotas.joinPart` at the commit. */
   join(part: InodeRow): void {
     this.#joinedBytes ??= new Map<OwnerId, number>();
-    addTo(this.#joinedBytes, ownersOf(part), part.allocatedBytes);
+    addTo(this.#joinedBytes, listQuotaOwners(part), part.allocatedBytes);
   }
 
   /** Charges the difference between each inode's old and new row, and writes the quotas. @throws QuotaError */
@@ -202,7 +202,7 @@ export class OwnerQuotaChange {
   }
 
   #charge(row: InodeRow, sign: 1 | -1): void {
-    for (const owner of ownersOf(row)) {
+    for (const owner of listQuotaOwners(row)) {
       const quota = this.get(owner);
       if (quota !== undefined && isCounted(quota, row.ino)) this.put(owner, charged(quota, row, sign));
     }

@@ -18,23 +18,23 @@ import type { FileSystemStatus } from '../api/namespace.js';
 import { QuotaError } from '../api/quota-error.js';
 import { QUOTAS_MAX } from '../limits.js';
 
-export interface Usage {
+export interface QuotaCount {
   readonly bytes: number;
   readonly inodes: number;
 }
 
 export interface Quota extends QuotaRow {
   /** The share of the stored totals that does not count against the limits. */
-  readonly exempt?: Usage;
+  readonly exempt?: QuotaCount;
 }
 
 const NO_ROWS: ReadonlyMap<number, Quota | undefined> = new Map();
-export const NOTHING: Usage = { bytes: 0, inodes: 0 };
+export const NOTHING: QuotaCount = { bytes: 0, inodes: 0 };
 
 type Lookup = (quota: number) => Quota | undefined;
 
 /** Returns the usage that counts against the limits. */
-export function usageOf({ usedBytes, usedInodes, exempt = NOTHING }: Quota): Usage {
+export function countedUsage({ usedBytes, usedInodes, exempt = NOTHING }: Quota): QuotaCount {
   return { bytes: Math.max(0, usedBytes - exempt.bytes), inodes: Math.max(0, usedInodes - exempt.inodes) };
 }
 
@@ -76,7 +76,7 @@ export class Quotas {
   /** The inodes of the parts of completed uploads, until they are removed. The completions in progress bound them. */
   readonly joinedParts = new Set<number>();
   /** For the quota of a split bucket, the usage that the other partitions have last reported. */
-  readonly elsewhere = new Map<number, Usage>();
+  readonly elsewhere = new Map<number, QuotaCount>();
   readonly #rows = new Map<number, Quota>();
   /** Bytes that were written and will count once they are committed. */
   readonly #reservedBytes = new Map<number, number>();
@@ -119,14 +119,14 @@ export class Quotas {
   }
 
   /** Returns the usage that counts against a quota's limits, in all partitions. */
-  totalUsage(quota: number, row: Quota | undefined): Usage {
-    const own = row === undefined ? NOTHING : usageOf(row);
+  totalUsage(quota: number, row: Quota | undefined): QuotaCount {
+    const own = row === undefined ? NOTHING : countedUsage(row);
     const other = this.elsewhere.get(quota);
     return other === undefined ? own : { bytes: own.bytes + other.bytes, inodes: own.inodes + other.inodes };
   }
 
   /** Returns what may still be added under a quota, less the reserved bytes. It is Infinity if there is no limit. */
-  room(quota: number): Usage {
+  room(quota: number): QuotaCount {
     let bytes = Infinity;
     let inodes = Infinity;
     for (const [at, row] of chain(this.#get, quota)) {
@@ -173,12 +173,12 @@ export class Quotas {
     let status = pool;
     if (bytes?.bytesMax !== undefined) {
       const blocks = (of: number): number => Math.floor(of / pool.blockBytes);
-      const free = Math.max(0, bytes.bytesMax - usageOf(bytes).bytes);
+      const free = Math.max(0, bytes.bytesMax - countedUsage(bytes).bytes);
       const blocksAvailable = Math.min(pool.blocksAvailable, blocks(room.bytes));
       status = { ...status, blocks: blocks(bytes.bytesMax), blocksFree: blocks(free), blocksAvailable };
     }
     if (inodes?.inodesMax !== undefined) {
-      const used = usageOf(inodes).inodes;
+      const used = countedUsage(inodes).inodes;
       const files = Math.max(inodes.inodesMax, used);
       status = { ...status, files, filesFree: Math.min(files - used, room.inodes) };
     }
@@ -255,7 +255,7 @@ export class QuotaChange {
   }
 
   /** Changes the totals of a quota and of the enclosing ones. */
-  #add(quota: number, sign: 1 | -1, used: Usage, exempt = NOTHING): void {
+  #add(quota: number, sign: 1 | -1, used: QuotaCount, exempt = NOTHING): void {
     for (const [at, row] of [...chain(this.#get, quota)]) {
       // Wrong totals are for `check` to repair, and must not block users.
       const usedInodes = Math.max(0, row.usedInodes + sign * used.inodes);
@@ -319,8 +319,8 @@ type Limits = Pick<QuotaRow, 'bytesMax' | 'inodesMax'>;
 /** Returns the limit, in words, that `added` would exceed. Usage that does not grow exceeds none. */
 export function exceededLimit(
   { bytesMax = Infinity, inodesMax = Infinity }: Limits,
-  used: Usage,
-  added: Usage,
+  used: QuotaCount,
+  added: QuotaCount,
 ): string | undefined {
   if (added.bytes > 0 && used.bytes + added.bytes > bytesMax) return plural(bytesMax, 'byte');
   return added.inodes > 0 && used.inodes + added.inodes > inodesMax ? plural(inodesMax, 'inode') : undefined;
@@ -330,7 +330,12 @@ export function exceededLimit(
  * Returns the quota limit that a transaction's growth exceeds, in words, or undefined.
  * @param joinedBytes those of the parts that it joins, which are judged as if they had never counted
  */
-export function limitOfGrowth(limits: Limits, before: Usage, now: Usage, joinedBytes = 0): string | undefined {
+export function limitOfGrowth(
+  limits: Limits,
+  before: QuotaCount,
+  now: QuotaCount,
+  joinedBytes = 0,
+): string | undefined {
   const bytes = before.bytes - joinedBytes;
   return exceededLimit(
     limits,

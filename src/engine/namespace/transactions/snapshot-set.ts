@@ -5,7 +5,7 @@
 import type { Buffer } from 'node:buffer';
 import { partitionPoint } from '../../../base/data/sorted.js';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -48,7 +48,7 @@ export class SnapshotSet {
   onPackable: (key: Buffer, bytes: number) => void = () => undefined;
   /** Returns false if the disks have only the room left that deletions need. */
   indexHasRoom: () => boolean = () => true;
-  /** See `Space.makeIndexRoom`. */
+  /** See `PoolSpace.makeIndexRoom`. */
   makeIndexRoom: () => Promise<boolean> = async () => false;
   /**
    * The id of the first full snapshot. It needs the rows that are saved for all later ones, even for one whose own row
@@ -65,7 +65,7 @@ export class SnapshotSet {
   async load(): Promise<string | undefined> {
     let damage: string | undefined;
     const decoded = <T>(decode: () => T): T | undefined =>
-      attempt(decode, ({ message }) => (damage = `a row of the snapshots cannot be read: ${message}`));
+      tryDecode(decode, ({ message }) => (damage = `a row of the snapshots cannot be read: ${message}`));
     const all: SnapshotRow[] = [];
     for await (const rows of pages(this.index, tableRange(TABLES.snapshot, CHANGE_STEP_ROWS))) {
       for (const row of rows) {
@@ -75,11 +75,11 @@ export class SnapshotSet {
       }
     }
     const [last] = await this.index.scan({ ...tableRange(TABLES.change, 1), reverse: true });
-    if (last !== undefined) this.#highestId = attempt(() => parseChangeKey(last.key).id) ?? Infinity;
+    if (last !== undefined) this.#highestId = tryDecode(() => parseChangeKey(last.key).id) ?? Infinity;
     this.#replaceAll(all);
     for await (const rows of pages(this.index, tableRange(TABLES.purge, CHANGE_STEP_ROWS))) {
       for (const row of rows) {
-        const purge = attempt(() => decodePurge(row)) ?? attempt(() => this.unknownPurge(parseNumberKey(row.key)));
+        const purge = tryDecode(() => decodePurge(row)) ?? tryDecode(() => this.unknownPurge(parseNumberKey(row.key)));
         if (purge !== undefined) this.setPurge(purge.id, purge);
       }
     }

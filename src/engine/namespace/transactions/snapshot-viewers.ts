@@ -4,7 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeInode, hasName, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { inodeKey, orderKey } from '../../../metadata/index/schema/tables.js';
@@ -57,7 +57,7 @@ export class SnapshotViewers {
    * not keep the file from being changed.
    */
   async #shown({ ino, generation }: Content, value: Buffer, states: States): Promise<{ size: number; states: States }> {
-    const row = attempt(() => decodeInode(ino, value));
+    const row = tryDecode(() => decodeInode(ino, value));
     if (row === undefined) return { size: FILE_BYTES_MAX, states };
     if (row.links === 0 || row.generation !== generation) return { size: 0, states };
     const showing = hasName(row) ? ~(await this.#excluding(row)) : await this.#havingVersion(ino);
@@ -77,7 +77,7 @@ export class SnapshotViewers {
     if (emptied === 0n) return 0n;
     let named = 0n;
     for (const { states, value } of await this.timeline.history(orderKey(parent, cookie))) {
-      const order = value && attempt(() => decodeOrder(value));
+      const order = value && tryDecode(() => decodeOrder(value));
       if (order?.ino === ino) named |= states;
     }
     return emptied & named;
@@ -94,7 +94,7 @@ export class SnapshotViewers {
     if (directory === ROOT_INO || depth > DIRECTORY_DEPTH_MAX) return 0n;
     const parents = new Map<number, States>();
     for (const { states, value } of await timeline.history(inodeKey(directory))) {
-      const parent = value && attempt(() => decodeInode(directory, value).parent);
+      const parent = value && tryDecode(() => decodeInode(directory, value).parent);
       if (parent === undefined || (states & wanted) === 0n) continue;
       parents.set(parent, (parents.get(parent) ?? 0n) | (states & wanted));
     }

@@ -4,13 +4,13 @@
  */
 import {
   ALL_KEYS,
-  covers,
+  coversSpan,
   holds,
   isSplit,
   overlaps,
-  rangesOf,
+  listPartitionRanges,
   type KeySpan,
-  type Layout,
+  type BucketLayout,
 } from '../../../base/data/bucket-layout.js';
 import { ObjectError } from '../api/object-store.js';
 import { MirrorError } from '../api/mirror-error.js';
@@ -23,7 +23,7 @@ const STAGES = ['copy', 'change', 'read'] as const;
 export type KeyUse = (typeof STAGES)[number];
 
 /** As a set of trees, it has the buckets that are split now. Those change only by key. */
-export class SplitBuckets extends ReadOnlyTrees<Layout> {
+export class SplitBuckets extends ReadOnlyTrees<BucketLayout> {
   /** The keys that are being copied to a replication target. The windows of the deliveries bound them. */
   readonly copying = new Set<{ readonly directory: number; readonly key: string }>();
   /** Counts the files that a move has put into `.s3-keys`. A listing can miss a key that goes there. */
@@ -33,7 +33,7 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
   /** See `LayoutRow.arrivedAt`. */
   readonly arrivals = new Map<number, number>();
   /** By the directories of the buckets. A bucket that has moved as a whole keeps its entry. */
-  readonly #layouts = new Map<number, { readonly layout: Layout; readonly own: readonly KeySpan[] }>();
+  readonly #layouts = new Map<number, { readonly layout: BucketLayout; readonly own: readonly KeySpan[] }>();
   readonly #frozen = new Map<number, { readonly span: KeySpan; readonly stage: KeyUse }>();
 
   refusal(): MirrorError {
@@ -41,7 +41,7 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
     return new MirrorError('the directory of a bucket is read-only while the bucket is split or moving', hint);
   }
 
-  layoutOf(directory: number): Layout | undefined {
+  layoutOf(directory: number): BucketLayout | undefined {
     return this.#layouts.get(directory)?.layout;
   }
 
@@ -54,8 +54,8 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
   }
 
   /** @param partition the number of this partition */
-  setLayout(directory: number, layout: Layout, partition: number): void {
-    this.#layouts.set(directory, { layout, own: rangesOf(layout, partition) });
+  setLayout(directory: number, layout: BucketLayout, partition: number): void {
+    this.#layouts.set(directory, { layout, own: listPartitionRanges(layout, partition) });
     this.set(directory, isSplit(layout) || this.starting.has(directory) ? layout : undefined);
   }
 
@@ -81,7 +81,7 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
 
   /** @throws ObjectError KeyMoved, KeyMoving */
   check(directory: number, span: KeySpan, use: KeyUse): void {
-    if (!this.ownSpans(directory).some((own) => covers(own, span))) {
+    if (!this.ownSpans(directory).some((own) => coversSpan(own, span))) {
       throw new ObjectError('KeyMoved', 'the key belongs to another partition');
     }
     if (this.isFrozen(directory, span, use)) {

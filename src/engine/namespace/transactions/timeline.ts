@@ -6,10 +6,10 @@
  * values are right without a lock. The list of snapshots must stay true meanwhile.
  */
 import type { Buffer } from 'node:buffer';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { partitionPoint } from '../../../base/data/sorted.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { IndexStore, Range, Row } from '../../../metadata/index/api/index-store.js';
+import type { IndexStore, IndexRange, Row } from '../../../metadata/index/api/index-store.js';
 import { compareKeys, keyAfter, KeyReader } from '../../../metadata/index/kv/keys.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import {
@@ -20,7 +20,7 @@ import {
   type SavedRow,
   type SnapshotRow,
 } from '../../../metadata/index/schema/snapshot-rows.js';
-import { traitsOf } from '../../../metadata/index/schema/traits.js';
+import { findTableTraits } from '../../../metadata/index/schema/traits.js';
 
 /** A set of states of the tree. Bit n stands for the nth snapshot, and the bit after the last for the live tree. */
 export type States = bigint;
@@ -44,7 +44,7 @@ export interface RowHistory {
 
 /** A damaged row gets a value that no decoder accepts. */
 function savedOrDamaged(row: Row): SavedRow {
-  return attempt(() => decodeSavedRow(row)) ?? { ...parseSavedRowKey(row.key), value: row.value.subarray(0, 0) };
+  return tryDecode(() => decodeSavedRow(row)) ?? { ...parseSavedRowKey(row.key), value: row.value.subarray(0, 0) };
 }
 
 export class Timeline {
@@ -104,7 +104,7 @@ export class Timeline {
 
   /** Returns the states that hold a row of a saved table, or its absence. */
   #holders(key: Uint8Array): States {
-    const table = traitsOf(key);
+    const table = findTableTraits(key);
     const states = table?.saved === 'full' ? this.#full : this.all;
     return table?.byInode === true ? states & ~this.upTo(new KeyReader(key).number()) : states;
   }
@@ -132,7 +132,7 @@ export class Timeline {
   }
 
   /** Yields, in order, the histories of all keys in a range that are live or saved. The caller must yield. */
-  async *histories(range: Range): AsyncGenerator<RowHistory, void, undefined> {
+  async *histories(range: IndexRange): AsyncGenerator<RowHistory, void, undefined> {
     let start: Uint8Array | undefined = range.start;
     while (start !== undefined) {
       const live: Row[] = await this.source.scan({ ...range, start });
@@ -157,7 +157,11 @@ export class Timeline {
   }
 
   /** Yields the saved rows of each key in a range. */
-  async *#savedRows({ start, end, limit }: Range): AsyncGenerator<{ key: Buffer; saved: SavedRow[] }, void, undefined> {
+  async *#savedRows({
+    start,
+    end,
+    limit,
+  }: IndexRange): AsyncGenerator<{ key: Buffer; saved: SavedRow[] }, void, undefined> {
     let group: { key: Buffer; saved: SavedRow[] } | undefined;
     for await (const rows of pages(this.source, { start: savedRowKey(start, 0), end: savedRowKey(end, 0), limit })) {
       for (const row of rows.map(savedOrDamaged)) {

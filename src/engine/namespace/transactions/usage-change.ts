@@ -6,7 +6,7 @@
  * A damaged row counts as a missing one, because a hint must not keep a file from being written or deleted.
  */
 import { each, when, type Awaitable } from '../../../base/async/awaitable.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
 import type { Transaction } from '../../../metadata/index/api/index-store.js';
 import { parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
@@ -34,7 +34,14 @@ import {
 } from '../../../metadata/index/schema/usage-rows.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
-import { type Coverage, coveredBytes, emptyCoverage, rankOf, type WeightedRange, withSpace } from './blob-usage.js';
+import {
+  type BlobCoverage,
+  coveredBytes,
+  emptyBlobCoverage,
+  repackRank,
+  type WeightedRange,
+  withSpace,
+} from './blob-usage.js';
 import type { Locations } from './locations.js';
 
 type Rows = Pick<Transaction, 'get' | 'put' | 'delete'>;
@@ -51,17 +58,17 @@ interface BlobChange {
   liveBytes: number;
   savedBytes: number;
   /** The figures that replace all others. `gone` removes the row, and `outdated` queues the blob. */
-  outcome: Coverage | 'gone' | 'outdated' | undefined;
+  outcome: BlobCoverage | 'gone' | 'outdated' | undefined;
 }
 
 /** Returns undefined if the row is absent or damaged. */
-export function usageOf(from: Pick<Transaction, 'get'>, blob: BlobId): Awaitable<BlobUsage | undefined> {
-  return when(from.get(usageKey(blob)), (value) => value && attempt(() => decodeUsage(value)));
+export function readBlobUsage(from: Pick<Transaction, 'get'>, blob: BlobId): Awaitable<BlobUsage | undefined> {
+  return when(from.get(usageKey(blob)), (value) => value && tryDecode(() => decodeUsage(value)));
 }
 
 /** Returns the key of a blob among the sparse ones, if it belongs there. */
-export function sparseKeyOf(blob: BlobId, usage: BlobUsage | undefined): Buffer | undefined {
-  const rank = usage && rankOf(usage);
+export function sparseKeyIfSparse(blob: BlobId, usage: BlobUsage | undefined): Buffer | undefined {
+  const rank = usage && repackRank(usage);
   return usage === undefined || rank === undefined
     ? undefined
     : sparseBlobKey({ storageClass: usage.storageClass, rank, blob });
@@ -108,7 +115,7 @@ export class UsageChange {
   /** Records that a row for which `changesUsage` is true was written or deleted. */
   wroteHolder(key: Uint8Array): void {
     const isLoan = key[0] === TABLES.lent;
-    const number = attempt(() => (isLoan ? parseLoanKey(key)[0] : parseNumberKey(key))) ?? 0;
+    const number = tryDecode(() => (isLoan ? parseLoanKey(key)[0] : parseNumberKey(key))) ?? 0;
     if (number === 0) return;
     if (isLoan) this.outdate(number);
     else this.rows.put(unmeasuredInodeKey(number), encodeNumber(0));
@@ -121,7 +128,7 @@ export class UsageChange {
   }
 
   /** Sets the figures that were measured in this transaction. */
-  set(blob: BlobId, coverage: Coverage): void {
+  set(blob: BlobId, coverage: BlobCoverage): void {
     this.#changeOf(blob).outcome = coverage;
   }
 
@@ -132,7 +139,7 @@ export class UsageChange {
 
   finish(): Awaitable<void> {
     const settled = each(this.#blobs, ([blob, change]) =>
-      when(usageOf(this.rows, blob), (before) =>
+      when(readBlobUsage(this.rows, blob), (before) =>
         when(this.#coverageAfter(blob, before, change), (after) => this.#put(blob, before, after)),
       ),
     );
@@ -141,17 +148,17 @@ export class UsageChange {
     );
   }
 
-  #coverageAfter(blob: BlobId, before: BlobUsage | undefined, change: BlobChange): Awaitable<Coverage | undefined> {
+  #coverageAfter(blob: BlobId, before: BlobUsage | undefined, change: BlobChange): Awaitable<BlobCoverage | undefined> {
     if (change.outcome === 'gone') return undefined;
     if (typeof change.outcome === 'object') return change.outcome;
     if (before !== undefined) return changed(before, change);
-    return when(this.locations.known(blob) ?? attempt(() => this.locations.find(blob)), (location) => {
-      const empty = location && emptyCoverage(location);
+    return when(this.locations.known(blob) ?? tryDecode(() => this.locations.find(blob)), (location) => {
+      const empty = location && emptyBlobCoverage(location);
       return empty && firstCoverage(blob, empty, change);
     });
   }
 
-  #put(blob: BlobId, before: BlobUsage | undefined, coverage: Coverage | undefined): void {
+  #put(blob: BlobId, before: BlobUsage | undefined, coverage: BlobCoverage | undefined): void {
     const { rows } = this;
     const after = coverage && withSpace(coverage, this.sizes.blobBytesMax);
     if (after === undefined) rows.delete(usageKey(blob));
@@ -162,8 +169,8 @@ export class UsageChange {
     if (isQueued && !wasQueued) rows.put(unmeasuredBlobKey(blob), encodeNumber(0));
     if (wasQueued && !isQueued) rows.delete(unmeasuredBlobKey(blob));
 
-    const oldKey = sparseKeyOf(blob, before);
-    const newKey = sparseKeyOf(blob, after);
+    const oldKey = sparseKeyIfSparse(blob, before);
+    const newKey = sparseKeyIfSparse(blob, after);
     if (oldKey === undefined || newKey === undefined || !oldKey.equals(newKey)) {
       if (oldKey !== undefined) rows.delete(oldKey);
       if (newKey !== undefined) rows.put(newKey, encodeNumber(0));
@@ -182,7 +189,7 @@ export class UsageChange {
     if (sameTotals(difference, NO_SPACE)) return;
     const key = spaceTotalsKey(storageClass);
     return when(this.rows.get(key), (value) => {
-      const before = value && attempt(() => decodeSpaceTotals(value));
+      const before = value && tryDecode(() => decodeSpaceTotals(value));
       const after = addTotals(before ?? NO_SPACE, difference);
       if (sameTotals(after, NO_SPACE)) this.rows.delete(key);
       else this.rows.put(key, encodeSpaceTotals(after));
@@ -196,9 +203,9 @@ export class UsageChange {
  */
 function firstCoverage(
   blob: BlobId,
-  empty: Coverage,
+  empty: BlobCoverage,
   { ranges, liveBytes, savedBytes, outcome }: BlobChange,
-): Coverage {
+): BlobCoverage {
   const { once, repeatedly } = coveredBytes(ranges);
   const isExact =
     outcome === undefined && !isBorrowed(blob) && once > 0 && repeatedly === 0 && once === liveBytes + savedBytes;
@@ -209,7 +216,7 @@ function firstCoverage(
   return { ...empty, state: 'outdated', liveBytes: empty.contentBytes };
 }
 
-function changed(before: Coverage, change: BlobChange): Coverage {
+function changed(before: BlobCoverage, change: BlobChange): BlobCoverage {
   const liveBytes = before.liveBytes + change.liveBytes;
   const historyBytes = before.historyBytes + change.savedBytes;
   // An extent that gains bytes of the blob may be a copy of another.

@@ -14,7 +14,7 @@ import type { DirentRow } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeBytes, decodeOrder, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
 import {
   changedInode,
-  draftOf,
+  draftInode,
   INODE_HAD_NAMES,
   INODE_HAS_XATTRS,
   type InodeDraft,
@@ -31,14 +31,22 @@ import {
   xattrKey,
 } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
-import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from '../api/acl.js';
-import { LockError, lockOf } from '../api/locks.js';
+import {
+  ACCESS_ACL,
+  DEFAULT_ACL,
+  decodePosixAcl,
+  encodePosixAcl,
+  inheritedAcl,
+  isPlain,
+  type PosixAcl,
+} from '../api/acl.js';
+import { LockError, inodeLock } from '../api/locks.js';
 import { emptyInode } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK, S_ISGID, isRegular } from '../api/modes.js';
-import type { Attributes, Caller, DirectoryEntry, Ino } from '../api/namespace.js';
-import { attributesOf } from '../inodes/active-inode.js';
+import type { Attributes, FileCaller, DirectoryEntry, Ino } from '../api/namespace.js';
+import { statAttributes } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { LINKS_MAX } from '../limits.js';
 import { checkNotBucket } from './bucket-directories.js';
@@ -55,7 +63,7 @@ const COOKIE_PARENT = 2;
 const DAMAGED = 'damaged';
 
 /** @throws OperatingError ENAMETOOLONG, EINVAL */
-export function checkName(name: string): void {
+export function checkFileName(name: string): void {
   if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
   if (name === '' || name === '.' || name === '..' || name.includes('/') || name.includes('\0')) {
     refuse('EINVAL', 'the name is not valid');
@@ -116,7 +124,7 @@ export function checkEmpty(change: MetadataTransaction, ino: Ino): Awaitable<voi
 export function checkNotProtected(change: MetadataTransaction, directories: readonly Ino[]): Awaitable<void> {
   return each(directories, (ino) =>
     when(directory(change, ino), (row) => {
-      const { immutable, appendOnly } = lockOf(row);
+      const { immutable, appendOnly } = inodeLock(row);
       if (immutable) throw new LockError('the directory is immutable');
       if (appendOnly) throw new LockError('the directory is append-only');
     }),
@@ -140,7 +148,7 @@ export class Directories {
   }
 
   #attributes(row: InodeRow): Attributes {
-    return attributesOf(row, this.#activeInodes.get(row.ino));
+    return statAttributes(row, this.#activeInodes.get(row.ino));
   }
 
   /**
@@ -203,7 +211,7 @@ export class Directories {
     parent: Ino,
     name: string,
     mode: number,
-    caller: Caller,
+    caller: FileCaller,
     options: {
       rdev?: number;
       size?: number;
@@ -211,12 +219,12 @@ export class Directories {
       made?: (row: InodeRow) => void;
     } = {},
   ): Awaitable<Committed<InodeRow>> {
-    checkName(name);
+    checkFileName(name);
     const isDir = isDirectory(mode);
     const create = (
       change: MetadataTransaction,
       parentRow: InodeRow,
-      defaultAcl: Acl | undefined,
+      defaultAcl: PosixAcl | undefined,
       now: Time,
     ): InodeRow => {
       const row = newInodeRow(change, parentRow, defaultAcl, mode, caller, now);
@@ -237,7 +245,7 @@ export class Directories {
     };
     return this.#changeIn(parent, (change, parentRow, now) =>
       when(checkFree(change, parent, name), () =>
-        when(defaultAclOf(change, parentRow, mode), (defaultAcl) => create(change, parentRow, defaultAcl, now)),
+        when(findDefaultAcl(change, parentRow, mode), (defaultAcl) => create(change, parentRow, defaultAcl, now)),
       ),
     );
   }
@@ -249,12 +257,12 @@ export class Directories {
   makeUnnamed(
     parent: Ino,
     mode: number,
-    caller: Caller,
+    caller: FileCaller,
     session: number,
     made: (row: InodeRow) => void,
   ): Awaitable<Committed<InodeRow>> {
     return this.#changeIn(parent, (change, parentRow, now) =>
-      when(defaultAclOf(change, parentRow, mode), (defaultAcl) => {
+      when(findDefaultAcl(change, parentRow, mode), (defaultAcl) => {
         const row = changedInode(newInodeRow(change, parentRow, defaultAcl, mode, caller, now), { links: 0 });
         change.putInode(row);
         change.count(1, 0);
@@ -268,7 +276,7 @@ export class Directories {
     );
   }
 
-  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Committed<InodeRow>> {
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: FileCaller): Awaitable<Committed<InodeRow>> {
     if (target.length === 0) refuse('ENOENT', 'the link target is empty');
     if (target.length > SYMLINK_BYTES_MAX) {
       refuse('ENAMETOOLONG', `a link target of ${target.length} bytes is too long`);
@@ -291,7 +299,7 @@ export class Directories {
   }
 
   link(ino: Ino, parent: Ino, name: string): Awaitable<Committed<InodeRow>> {
-    checkName(name);
+    checkFileName(name);
     return this.#changeIn(parent, (change, parentRow, now) =>
       when(change.inode(ino), (row) => {
         // A file that has lost its last name cannot get a new one (linkat(2)).
@@ -474,7 +482,7 @@ export function changedDirectory(
   now: Time,
   nextCookie = row.nextCookie,
 ): InodeRow {
-  const draft = draftOf(row);
+  const draft = draftInode(row);
   draft.size += entries;
   draft.links += subdirectories;
   draft.ctime = now;
@@ -489,9 +497,9 @@ export function changedDirectory(
 export function newInodeRow(
   change: MetadataTransaction,
   parentRow: InodeRow,
-  defaultAcl: Acl | undefined,
+  defaultAcl: PosixAcl | undefined,
   mode: number,
-  caller: Caller,
+  caller: FileCaller,
   now: Time,
   ino = change.newIno(),
 ): InodeDraft {
@@ -513,35 +521,35 @@ export function newInodeRow(
 }
 
 /** Returns the default ACL that applies to a new inode in this directory. None applies to a symbolic link. */
-export function defaultAclOf(
+export function findDefaultAcl(
   change: MetadataTransaction,
   parentRow: InodeRow,
   mode: number,
-): Awaitable<Acl | undefined> {
+): Awaitable<PosixAcl | undefined> {
   return (parentRow.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK
     ? undefined
     : readDefaultAcl(change, parentRow.ino);
 }
 
-function readDefaultAcl(change: MetadataTransaction, ino: Ino): Awaitable<Acl | undefined> {
+function readDefaultAcl(change: MetadataTransaction, ino: Ino): Awaitable<PosixAcl | undefined> {
   return when(change.get(xattrKey(ino, DEFAULT_ACL)), (value) =>
-    value === undefined ? undefined : decodeAcl(decodeBytes(value, 'xattr')),
+    value === undefined ? undefined : decodePosixAcl(decodeBytes(value, 'xattr')),
   );
 }
 
 /** Writes the inherited ACLs and returns the mode. Without a default ACL, the umask applies. */
 function inherit(
   change: MetadataTransaction,
-  defaultAcl: Acl | undefined,
+  defaultAcl: PosixAcl | undefined,
   ino: Ino,
   mode: number,
-  { umask = 0 }: Caller,
+  { umask = 0 }: FileCaller,
 ): { mode: number; flags: number } {
   if (defaultAcl === undefined) return { mode: mode & ~(umask & 0o777), flags: 0 };
   const inherited = inheritedAcl(defaultAcl, mode);
   const needsAccessAcl = !isPlain(inherited.acl);
   const needsDefaultAcl = isDirectory(mode);
-  if (needsAccessAcl) change.put(xattrKey(ino, ACCESS_ACL), encodeBytes(encodeAcl(inherited.acl)));
-  if (needsDefaultAcl) change.put(xattrKey(ino, DEFAULT_ACL), encodeBytes(encodeAcl(defaultAcl)));
+  if (needsAccessAcl) change.put(xattrKey(ino, ACCESS_ACL), encodeBytes(encodePosixAcl(inherited.acl)));
+  if (needsDefaultAcl) change.put(xattrKey(ino, DEFAULT_ACL), encodeBytes(encodePosixAcl(defaultAcl)));
   return { mode: inherited.mode, flags: needsAccessAcl || needsDefaultAcl ? INODE_HAS_XATTRS : 0 };
 }

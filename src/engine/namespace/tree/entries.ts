@@ -4,10 +4,10 @@ import { refuse } from '../../../base/errors.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { fileType, isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
-import type { Owner } from '../api/object-store.js';
+import type { FileOwner } from '../api/object-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import {
-  defaultAclOf,
+  findDefaultAcl,
   type Directories,
   directory,
   newInodeRow,
@@ -25,13 +25,13 @@ export async function newRow(
   change: MetadataTransaction,
   parent: Ino,
   mode: number,
-  owner: Owner,
+  owner: FileOwner,
   now: Time,
   ino?: Ino,
 ): Promise<InodeRow> {
   const above = await directory(change, parent);
   const caller = { uid: owner.uid, gid: owner.gid, pid: 0, umask: UMASK };
-  const row = newInodeRow(change, above, await defaultAclOf(change, above, mode), mode, caller, now, ino);
+  const row = newInodeRow(change, above, await findDefaultAcl(change, above, mode), mode, caller, now, ino);
   row.writer = change.ownerQuotas.writerOf(owner.name);
   return row;
 }
@@ -75,7 +75,7 @@ export async function publishFile(
 export async function makeDirectory(
   change: MetadataTransaction,
   { parent, name }: { readonly parent: Ino; readonly name: string },
-  owner: Owner,
+  owner: FileOwner,
   now: Time,
   flags = 0,
 ): Promise<InodeRow> {

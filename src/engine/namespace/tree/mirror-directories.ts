@@ -11,7 +11,7 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 /**
  * Follows a path as far as its directories exist, and stops at a mirror. `depth` counts the names that it has followed.
  */
-export async function descend(
+export async function followDirectories(
   metadataStore: MetadataStore,
   from: Ino,
   names: readonly string[],
@@ -36,7 +36,7 @@ export async function leadsIntoMirror(
   from: Ino,
   names: readonly string[],
 ): Promise<boolean> {
-  return metadataStore.mirrors.size > 0 && (await descend(metadataStore, from, names)).mirror !== undefined;
+  return metadataStore.mirrors.size > 0 && (await followDirectories(metadataStore, from, names)).mirror !== undefined;
 }
 
 /** @throws MirrorError if the inode lies in a split bucket */
@@ -49,7 +49,7 @@ export async function checkNotSplit(metadataStore: MetadataStore, ino: Ino): Pro
 /** @throws MirrorError if a path from the root leads into a mirror or a split bucket */
 export async function checkWritablePath(metadataStore: MetadataStore, names: readonly string[]): Promise<void> {
   if (!metadataStore.hasReadOnlyTrees) return;
-  const { directory, mirror } = await descend(metadataStore, ROOT_INO, names);
+  const { directory, mirror } = await followDirectories(metadataStore, ROOT_INO, names);
   if (mirror !== undefined) throw new MirrorError();
   await checkNotSplit(metadataStore, directory);
 }
@@ -69,7 +69,7 @@ async function readsChanging(
   const changing = metadataStore.mirrors.changing?.directory;
   if (changing === undefined) return false;
   const names = key.split('/').slice(0, -1);
-  const { directory, depth, mirror } = await descend(metadataStore, bucket, names);
+  const { directory, depth, mirror } = await followDirectories(metadataStore, bucket, names);
   if (mirror !== undefined || !isTree || depth < names.length) return mirror === changing;
   let row = await metadataStore.inode(changing);
   while (row !== undefined && row.parent !== row.ino) {

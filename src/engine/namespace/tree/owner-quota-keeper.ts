@@ -18,8 +18,8 @@ import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/
 import { decodeVersionLink, versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
 import { DIRECTORY_DEPTH_MAX, QUOTAS_MAX, RECOUNTED_QUOTAS_MAX } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { charged, isCounted, isCounting, ownersOf } from '../transactions/owner-quotas.js';
-import { limitOf, type QuotaLimits } from './quota-keeper.js';
+import { charged, isCounted, isCounting, listQuotaOwners } from '../transactions/owner-quotas.js';
+import { changedLimit, type QuotaLimits } from './quota-keeper.js';
 
 export interface OwnerQuotaKeeperOptions extends Pick<CoreDependencies, 'metadataStore' | 'tasks' | 'stopped'> {
   readonly clock: Pick<Clock, 'yield'>;
@@ -76,8 +76,8 @@ export class OwnerQuotaKeeper {
       }
       const usage = before ?? { countFrom: 0, countEnd: change.newIno(), usedBytes: 0, usedInodes: 0 };
       const limits = {
-        bytesMax: limitOf(bytesMax, before?.bytesMax),
-        inodesMax: limitOf(inodesMax, before?.inodesMax),
+        bytesMax: changedLimit(bytesMax, before?.bytesMax),
+        inodesMax: changedLimit(inodesMax, before?.inodesMax),
       };
       change.ownerQuotas.put(owner, { ...usage, ...limits });
     }).finally(() => this.resume());
@@ -149,7 +149,7 @@ export class OwnerQuotaKeeper {
         const ino = parseNumberKey(key);
         end = ino + 1;
         const row = decodeInode(ino, value);
-        for (const owner of ownersOf(row)) owned.get(owner)?.push(row);
+        for (const owner of listQuotaOwners(row)) owned.get(owner)?.push(row);
         if (row.writer === '' && row.etag !== '' && row.links > 0) unclaimed.push(row);
       } catch (error) {
         this.options.metadataStore.skipDamaged('an inode', error);

@@ -12,7 +12,7 @@ import {
   type InodeRow,
 } from '../../../metadata/index/schema/inode-row.js';
 import { xattrKey } from '../../../metadata/index/schema/tables.js';
-import { ACCESS_ACL, aclWithMode, decodeAcl, DEFAULT_ACL, encodeAcl } from '../api/acl.js';
+import { ACCESS_ACL, aclWithMode, decodePosixAcl, DEFAULT_ACL, encodePosixAcl } from '../api/acl.js';
 import type { Ino } from '../api/namespace.js';
 import { DIRECTORY_DEPTH_MAX } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -20,18 +20,18 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 type Rows = Pick<IndexStore, 'get'>;
 
 /** Returns the stored value of an extended attribute. */
-export async function xattrOf(from: Rows, { ino, flags }: InodeRow, name: string): Promise<Buffer | undefined> {
+export async function readStoredXattr(from: Rows, { ino, flags }: InodeRow, name: string): Promise<Buffer | undefined> {
   return (flags & INODE_HAS_XATTRS) === 0 ? undefined : from.get(xattrKey(ino, name));
 }
 
 /** Returns true if every user may list and enter the directory. */
 export async function admitsEveryone(from: Rows, row: InodeRow): Promise<boolean> {
-  return isOpenMode(row.mode) && (await xattrOf(from, row, ACCESS_ACL)) === undefined;
+  return isOpenMode(row.mode) && (await readStoredXattr(from, row, ACCESS_ACL)) === undefined;
 }
 
 /** Two inodes with the same text admit the same users. */
-export async function accessText(from: Rows, row: InodeRow): Promise<string> {
-  return [row.uid, row.gid, row.mode, (await xattrOf(from, row, ACCESS_ACL))?.toString('hex')].join(' ');
+export async function accessFingerprint(from: Rows, row: InodeRow): Promise<string> {
+  return [row.uid, row.gid, row.mode, (await readStoredXattr(from, row, ACCESS_ACL))?.toString('hex')].join(' ');
 }
 
 /** Returns true if a directory with this mode admits everyone, unless it has an ACL. */
@@ -43,11 +43,7 @@ export function admitsOnly({ mode, uid }: InodeRow, user: number): boolean {
 }
 
 /** Returns a directory and those above it, up to but without `top`. Returns undefined if they do not lead there. */
-export async function directoriesUpTo(
-  change: MetadataTransaction,
-  ino: Ino,
-  top: Ino,
-): Promise<InodeRow[] | undefined> {
+export async function listAncestors(change: MetadataTransaction, ino: Ino, top: Ino): Promise<InodeRow[] | undefined> {
   const rows: InodeRow[] = [];
   for (let at = ino; at !== top;) {
     const row = at === ROOT_INO || rows.length >= DIRECTORY_DEPTH_MAX ? undefined : await change.inode(at);
@@ -60,7 +56,7 @@ export async function directoriesUpTo(
 
 /** Returns true if new directories would keep out every user whom the directories from `ino` up to `top` keep out. */
 export async function isOrdinaryPath(change: MetadataTransaction, ino: Ino, top: Ino): Promise<boolean> {
-  const rows = await directoriesUpTo(change, ino, top);
+  const rows = await listAncestors(change, ino, top);
   for (const row of rows ?? []) {
     if (!(await admitsEveryone(change, row)) && !(await hasInheritedAcl(change, row))) return false;
   }
@@ -73,8 +69,8 @@ export async function isOrdinaryPath(change: MetadataTransaction, ino: Ino, top:
  */
 async function hasInheritedAcl(change: MetadataTransaction, row: InodeRow): Promise<boolean> {
   const above = (row.flags & INODE_IMPLICIT) === 0 ? undefined : await change.inode(row.parent);
-  const inherited = above && (await xattrOf(change, above, DEFAULT_ACL));
-  return inherited !== undefined && (await xattrOf(change, row, ACCESS_ACL))?.equals(inherited) === true;
+  const inherited = above && (await readStoredXattr(change, above, DEFAULT_ACL));
+  return inherited !== undefined && (await readStoredXattr(change, row, ACCESS_ACL))?.equals(inherited) === true;
 }
 
 /**
@@ -83,11 +79,11 @@ async function hasInheritedAcl(change: MetadataTransaction, row: InodeRow): Prom
  */
 export async function madePrivate(change: MetadataTransaction, row: InodeRow): Promise<InodeRow> {
   const mode = row.mode & ~0o077;
-  const acl = mode === row.mode ? undefined : await xattrOf(change, row, ACCESS_ACL);
+  const acl = mode === row.mode ? undefined : await readStoredXattr(change, row, ACCESS_ACL);
   if (acl !== undefined) {
-    const oldAcl = decodeAcl(decodeBytes(acl, 'xattr'));
+    const oldAcl = decodePosixAcl(decodeBytes(acl, 'xattr'));
     const newAcl = aclWithMode(oldAcl, mode);
-    change.put(xattrKey(row.ino, ACCESS_ACL), encodeBytes(encodeAcl(newAcl)));
+    change.put(xattrKey(row.ino, ACCESS_ACL), encodeBytes(encodePosixAcl(newAcl)));
   }
   return changedInode(row, { mode });
 }

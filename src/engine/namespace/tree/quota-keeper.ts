@@ -12,7 +12,7 @@
  *               └──────────────────────────────clear───────────────────────────────────────────────────▲
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Task } from '../../../base/tasks/task.js';
@@ -59,7 +59,7 @@ export interface QuotaKeeperOptions extends Pick<CoreDependencies, 'metadataStor
 const OLDER_VERSIONS = Number.MAX_SAFE_INTEGER;
 
 /** Returns a limit after a change: undefined keeps the old one, and null removes it. */
-export const limitOf = (asked: number | null | undefined, before: number | undefined): number | undefined =>
+export const changedLimit = (asked: number | null | undefined, before: number | undefined): number | undefined =>
   asked === undefined ? before : (asked ?? undefined);
 
 export class QuotaKeeper {
@@ -97,7 +97,7 @@ export class QuotaKeeper {
     for (;;) {
       const { value: done } = await metadataStore.change(async (change) => {
         if (this.#sweeping.has(ino)) return false;
-        return setQuotaIn(change, metadataStore.quotas.size, ino, limits);
+        return writeQuota(change, metadataStore.quotas.size, ino, limits);
       });
       this.resume();
       if (done) return;
@@ -162,7 +162,7 @@ export class QuotaKeeper {
 }
 
 /** Returns false if the caller must wait until the directory's previous quota is gone. */
-export async function setQuotaIn(
+export async function writeQuota(
   change: MetadataTransaction,
   count: number,
   ino: Ino,
@@ -172,7 +172,10 @@ export async function setQuotaIn(
   const before = change.quotas.get(ino);
   if (before?.state === 'clearing') return false;
   change.quotas.enforced = false;
-  const limits = { inodesMax: limitOf(inodesMax, before?.inodesMax), bytesMax: limitOf(bytesMax, before?.bytesMax) };
+  const limits = {
+    inodesMax: changedLimit(inodesMax, before?.inodesMax),
+    bytesMax: changedLimit(bytesMax, before?.bytesMax),
+  };
   if (before !== undefined) {
     change.quotas.put(ino, { ...before, ...limits });
     return true;
@@ -262,7 +265,7 @@ async function takeIn(change: MetadataTransaction, quota: number, ino: Ino): Pro
 
 /** Returns undefined if the row is damaged. */
 function markOf({ key, value }: Row): number | undefined {
-  return attempt(() => decodeInode(parseNumberKey(key), value).quota);
+  return tryDecode(() => decodeInode(parseNumberKey(key), value).quota);
 }
 
 async function sweepStep(

@@ -9,7 +9,15 @@ import type { DirentRow } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Directories } from './directories.js';
-import { checkEmpty, checkName, checkNotProtected, directory, entry, changedDirectory, target } from './directories.js';
+import {
+  checkEmpty,
+  checkFileName,
+  checkNotProtected,
+  directory,
+  entry,
+  changedDirectory,
+  target,
+} from './directories.js';
 import type { LinkedLocks } from '../transactions/linked-locks.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
@@ -60,8 +68,8 @@ export class Renames {
    * @throws OperatingError ENOENT, EEXIST, EINVAL, ENOTDIR, EISDIR, ENOTEMPTY, EXDEV, EDQUOT, EBUSY
    */
   rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
-    checkName(from.name);
-    checkName(to.name);
+    checkFileName(from.name);
+    checkFileName(to.name);
     if (flags.noReplace && flags.exchange) refuse('EINVAL', 'noreplace and exchange exclude each other');
     if (!this.#metadataStore.hasLocks) return this.#rename(from, to, flags);
     const searched = when(this.search(from), () => (flags.exchange ? this.search(to) : undefined));

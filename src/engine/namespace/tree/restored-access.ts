@@ -12,11 +12,11 @@ import {
   aclWithin,
   aclWithMode,
   CAPABILITY,
-  decodeAcl,
+  decodePosixAcl,
   DEFAULT_ACL,
-  encodeAcl,
+  encodePosixAcl,
   modeWithAcl,
-  type Acl,
+  type PosixAcl,
   type Grants,
 } from '../api/acl.js';
 import { sameTime } from '../api/file-clock.js';
@@ -25,7 +25,7 @@ import { S3_ACL_XATTR } from '../api/object-store.js';
 import type { Omission } from '../api/snapshots.js';
 import { withXattr } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { xattrOf } from './private-paths.js';
+import { readStoredXattr } from './private-paths.js';
 
 const STICKY = 0o1000;
 /** The extended attributes that grant access. They are written together with the mode. */
@@ -40,7 +40,7 @@ interface Access {
   readonly xattrs: Map<string, Buffer | undefined>;
 }
 
-export interface Limits {
+export interface RestoreAccessLimits {
   /** The inodes that stand for the file in the live tree. */
   readonly present: readonly InodeRow[];
   /** True if the file had a private directory above it, which it lacks now. */
@@ -53,7 +53,7 @@ export interface Limits {
 
 async function accessOf(from: Pick<IndexStore, 'get'>, row: InodeRow): Promise<Access> {
   const xattrs = new Map<string, Buffer | undefined>();
-  for (const name of ACCESS_XATTRS) xattrs.set(name, await xattrOf(from, row, name));
+  for (const name of ACCESS_XATTRS) xattrs.set(name, await readStoredXattr(from, row, name));
   return { mode: row.mode, uid: row.uid, gid: row.gid, xattrs };
 }
 
@@ -62,12 +62,12 @@ const isEqual = (a: Buffer | undefined, b: Buffer | undefined): boolean =>
 
 function grantsOf({ mode, gid, xattrs }: Access): Grants {
   const value = xattrs.get(ACCESS_ACL);
-  return { mode, gid, acl: value && decodeAcl(decodeBytes(value, 'xattr')) };
+  return { mode, gid, acl: value && decodePosixAcl(decodeBytes(value, 'xattr')) };
 }
 
-function setAcl(access: Access, acl: Acl): void {
+function setAcl(access: Access, acl: PosixAcl): void {
   access.mode = modeWithAcl(access.mode, acl);
-  if (access.xattrs.get(ACCESS_ACL) !== undefined) access.xattrs.set(ACCESS_ACL, encodeBytes(encodeAcl(acl)));
+  if (access.xattrs.get(ACCESS_ACL) !== undefined) access.xattrs.set(ACCESS_ACL, encodeBytes(encodePosixAcl(acl)));
 }
 
 /**
@@ -134,7 +134,7 @@ export async function restoreAccess(
   change: MetadataTransaction,
   saved: Pick<IndexStore, 'get'>,
   { source, row }: { readonly source: InodeRow; readonly row: InodeRow },
-  limits: Limits | undefined,
+  limits: RestoreAccessLimits | undefined,
 ): Promise<{ row: InodeRow; reductions: Reduction[] }> {
   const old = await accessOf(saved, source);
   const access = { ...old, xattrs: new Map(old.xattrs) };
@@ -170,7 +170,9 @@ async function withAccess(
 ): Promise<InodeRow> {
   let changed = changedInode(row, { mode, uid, gid });
   for (const [name, value] of xattrs) {
-    if (!isEqual(await xattrOf(change, row, name), value)) changed = await withXattr(change, changed, name, value);
+    if (!isEqual(await readStoredXattr(change, row, name), value)) {
+      changed = await withXattr(change, changed, name, value);
+    }
   }
   return changed;
 }

@@ -13,7 +13,7 @@ import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { parseXattrKey, xattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, isAcl, isPlain, modeWithAcl } from '../api/acl.js';
+import { ACCESS_ACL, DEFAULT_ACL, decodePosixAcl, encodePosixAcl, isAcl, isPlain, modeWithAcl } from '../api/acl.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFLNK, XATTR_CREATE, XATTR_REPLACE } from '../api/modes.js';
@@ -148,11 +148,11 @@ export class Xattrs {
    * @throws OperatingError EINVAL, EACCES, ENOTSUP
    */
   #setAcl(ino: Ino, name: string, value: Uint8Array): Awaitable<void> {
-    const acl = decodeAcl(value);
+    const acl = decodePosixAcl(value);
     return this.#change(ino, (change, row) => {
       if (fileType(row.mode) === S_IFLNK) refuse('ENOTSUP', 'a symbolic link has no ACL');
       if (name === DEFAULT_ACL && !isDirectory(row.mode)) refuse('EACCES', 'only a directory has a default ACL');
-      if (name === DEFAULT_ACL || !isPlain(acl)) change.put(xattrKey(ino, name), encodeBytes(encodeAcl(acl)));
+      if (name === DEFAULT_ACL || !isPlain(acl)) change.put(xattrKey(ino, name), encodeBytes(encodePosixAcl(acl)));
       else change.delete(xattrKey(ino, name));
       const mode = name === ACCESS_ACL ? modeWithAcl(row.mode, acl) : row.mode;
       return when(this.#left(change, row), (flags) => ({ flags, mode }));

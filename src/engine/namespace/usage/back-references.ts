@@ -1,7 +1,7 @@
 /** Reads the extents of a blob from its back references, and derives the blob's figures from them. */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -13,14 +13,14 @@ import {
   decodeBackReference,
 } from '../../../metadata/index/schema/usage-rows.js';
 import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
-import { isCompressed, Layout, Undecodable } from '../../../data/storage/codec/layout.js';
+import { isCompressed, EncodedBlobLayout, Undecodable } from '../../../data/storage/codec/layout.js';
 import { CONVERT_EXTENTS_MAX } from '../limits.js';
-import { type Coverage, coveredBytes, type WeightedRange } from '../transactions/blob-usage.js';
+import { type BlobCoverage, coveredBytes, type WeightedRange } from '../transactions/blob-usage.js';
 
 type Source = Pick<IndexStore, 'get' | 'scan'>;
 
 /** Returns the extents of a blob, at most CONVERT_EXTENTS_MAX. It skips damaged rows. */
-export async function backReferencesOf(
+export async function readBackReferences(
   from: Source,
   blob: BlobId,
   clock: Pick<Clock, 'yield'>,
@@ -28,14 +28,14 @@ export async function backReferencesOf(
   const found: BackReference[] = [];
   for await (const rows of pages(from, backReferenceRange(blob, CHANGE_STEP_ROWS), clock)) {
     found.push(
-      ...rows.map((row) => attempt(() => decodeBackReference(row))).filter((reference) => reference !== undefined),
+      ...rows.map((row) => tryDecode(() => decodeBackReference(row))).filter((reference) => reference !== undefined),
     );
     if (found.length >= CONVERT_EXTENTS_MAX) break;
   }
   return found.slice(0, CONVERT_EXTENTS_MAX);
 }
 
-export function rangeOf({ extent: { blobOffset, bytes } }: BackReference): WeightedRange {
+export function coveredBlobRange({ extent: { blobOffset, bytes } }: BackReference): WeightedRange {
   return { blobOffset, bytes, weight: 1 };
 }
 
@@ -48,9 +48,14 @@ export interface MeasureOptions {
 }
 
 /** Returns the figures of a blob as this partition sees it. */
-export async function measure(from: Source, blob: BlobId, empty: Coverage, options: MeasureOptions): Promise<Coverage> {
+export async function measure(
+  from: Source,
+  blob: BlobId,
+  empty: BlobCoverage,
+  options: MeasureOptions,
+): Promise<BlobCoverage> {
   const { hasVersions, location, clock } = options;
-  const references = await backReferencesOf(from, blob, clock);
+  const references = await readBackReferences(from, blob, clock);
   // A repack could not hold all of its extents in memory.
   if (references.length === CONVERT_EXTENTS_MAX) {
     return { ...empty, state: 'measured', liveBytes: empty.contentBytes, historyBytes: 0 };
@@ -62,8 +67,8 @@ export async function measure(from: Source, blob: BlobId, empty: Coverage, optio
     if ((await from.get(versionLinkKey(ino))) !== undefined) versions.add(ino);
     if ((at + 1) % CHANGE_STEP_ROWS === 0) await clock.yield();
   }
-  const all = coveredBytes(references.map(rangeOf));
-  const live = coveredBytes(present.filter(({ ino }) => !versions.has(ino)).map(rangeOf));
+  const all = coveredBytes(references.map(coveredBlobRange));
+  const live = coveredBytes(present.filter(({ ino }) => !versions.has(ino)).map(coveredBlobRange));
   const state = all.repeatedly === 0 && versions.size === 0 ? empty.state : 'measured';
   const coverage = { ...empty, state, liveBytes: live.once, historyBytes: all.once - live.once };
   const layout = location && compressedLayoutOf(location);
@@ -75,16 +80,16 @@ export async function measure(from: Source, blob: BlobId, empty: Coverage, optio
 }
 
 /** Returns undefined if the blob is not compressed. Reads and `check` report an encoding that is not valid. */
-function compressedLayoutOf(location: Location): Layout | undefined {
+function compressedLayoutOf(location: Location): EncodedBlobLayout | undefined {
   try {
-    return isCompressed(location) ? new Layout(location) : undefined;
+    return isCompressed(location) ? new EncodedBlobLayout(location) : undefined;
   } catch (thrown) {
     if (thrown instanceof Undecodable) return undefined;
     throw thrown;
   }
 }
 
-function storedRangeOf(layout: Layout, { extent }: BackReference): WeightedRange {
+function storedRangeOf(layout: EncodedBlobLayout, { extent }: BackReference): WeightedRange {
   const start = layout.storedBytesBefore(extent.blobOffset);
   const end = layout.storedBytesBefore(extent.blobOffset + extent.bytes);
   return { blobOffset: start, bytes: end - start, weight: 1 };

@@ -3,7 +3,7 @@
  * versions or other partitions. It works off two queues in the index: that of such blobs, and that of inodes which have
  * become or ceased to be an older version. One background task runs the survey, if that is needed, and then the meter.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Task } from '../../../base/tasks/task.js';
@@ -22,20 +22,20 @@ import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-
 import { extentOfRow } from '../content/content.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_SCAN_ROWS, MEASURE_DELAY_MS, MEASURE_SHARE, MEASURE_STEP_BLOBS } from '../limits.js';
-import { type Coverage, emptyCoverage } from '../transactions/blob-usage.js';
+import { type BlobCoverage, emptyBlobCoverage } from '../transactions/blob-usage.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { usageOf } from '../transactions/usage-change.js';
+import { readBlobUsage } from '../transactions/usage-change.js';
 import { measure } from './back-references.js';
-import { Survey, type SurveyOptions } from './survey.js';
+import { UsageSurveyor, type SurveyOptions } from './survey.js';
 
 export interface MeterOptions extends SurveyOptions, Pick<CoreDependencies, 'tasks'> {}
 
-export class Meter {
-  readonly survey: Survey;
+export class UsageMeter {
+  readonly survey: UsageSurveyor;
   readonly #task: Task;
 
   constructor(private readonly options: MeterOptions) {
-    this.survey = new Survey(options);
+    this.survey = new UsageSurveyor(options);
     this.#task = options.tasks.add({
       name: 'space-accounting',
       what: 'the accounting of space',
@@ -86,7 +86,7 @@ export class Meter {
       }
     }
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.unmeasuredBlob, MEASURE_STEP_BLOBS))) {
-      const decoded = rows.map(({ key }) => attempt(() => parseNumberKey(key))).filter((blob) => blob !== undefined);
+      const decoded = rows.map(({ key }) => tryDecode(() => parseNumberKey(key))).filter((blob) => blob !== undefined);
       for (const blob of decoded) {
         if (stopped()) return;
         await this.#measure(blob);
@@ -101,7 +101,7 @@ export class Meter {
    */
   async #queueBlobsOf(key: Buffer, pause: () => Promise<void>): Promise<void> {
     const { metadataStore, stopped } = this.options;
-    const ino = attempt(() => parseNumberKey(key));
+    const ino = tryDecode(() => parseNumberKey(key));
     while (ino !== undefined && !stopped()) {
       const { value: isDone } = await metadataStore.cleanUp((change) => queueStep(change, ino));
       await pause();
@@ -110,14 +110,14 @@ export class Meter {
   }
 
   async measureIfOutdated(blob: BlobId): Promise<void> {
-    const usage = await usageOf(this.options.metadataStore.index, blob);
+    const usage = await readBlobUsage(this.options.metadataStore.index, blob);
     if (usage?.state === 'outdated' && this.survey.isComplete) await this.#measure(blob);
   }
 
   async #measure(blob: BlobId): Promise<void> {
     const { metadataStore, clock } = this.options;
-    const location = await attempt(() => metadataStore.locations.find(blob));
-    const empty = location && emptyCoverage(location);
+    const location = await tryDecode(() => metadataStore.locations.find(blob));
+    const empty = location && emptyBlobCoverage(location);
     const options = { hasVersions: metadataStore.features.has('versions'), location, clock };
     // Other partitions cannot be asked within a transaction. They need not be if this one uses all of the blob or none
     // of it.
@@ -133,7 +133,7 @@ export class Meter {
       const coverage = await measure(change, blob, empty, options);
       const isShared = await this.#isShared(change, blob);
       const restBytes = Math.max(0, empty.contentBytes - ownBytesOf(coverage));
-      const shared: Coverage = {
+      const shared: BlobCoverage = {
         ...coverage,
         state: 'measured',
         elsewhereBytes: Math.min(restBytes, elsewhereBytes ?? Infinity),
@@ -162,11 +162,11 @@ export class Meter {
       for await (const rows of pages(metadataStore.index, range, clock)) {
         if (stopped()) return;
         const blobs = rows
-          .map(({ key }) => attempt(() => parseLoanKey(key)[element]))
+          .map(({ key }) => tryDecode(() => parseLoanKey(key)[element]))
           .filter((blob) => blob !== undefined);
         await metadataStore.cleanUp(async (change) => {
           for (const blob of blobs) {
-            if (isPartlyUsed(await usageOf(change, blob))) change.usage.outdate(blob);
+            if (isPartlyUsed(await readBlobUsage(change, blob))) change.usage.outdate(blob);
           }
         });
       }
@@ -174,9 +174,9 @@ export class Meter {
   }
 }
 
-const ownBytesOf = ({ liveBytes, historyBytes }: Coverage): number => liveBytes + historyBytes;
+const ownBytesOf = ({ liveBytes, historyBytes }: BlobCoverage): number => liveBytes + historyBytes;
 
-function isPartlyUsed(usage: Coverage | undefined): boolean {
+function isPartlyUsed(usage: BlobCoverage | undefined): boolean {
   return usage !== undefined && ownBytesOf(usage) > 0 && ownBytesOf(usage) < usage.contentBytes;
 }
 
@@ -184,8 +184,8 @@ function isPartlyUsed(usage: Coverage | undefined): boolean {
 async function queueStep(change: MetadataTransaction, ino: number): Promise<boolean> {
   const key = unmeasuredInodeKey(ino);
   const value = await change.get(key);
-  const generation = (await attempt(() => change.inode(ino)))?.generation ?? 0;
-  const offset = (value && attempt(() => decodeNumber(value))) ?? 0;
+  const generation = (await tryDecode(() => change.inode(ino)))?.generation ?? 0;
+  const offset = (value && tryDecode(() => decodeNumber(value))) ?? 0;
   const range = {
     start: extentKey(ino, generation, offset),
     end: extentKey(ino, generation + 1, 0),
@@ -193,7 +193,7 @@ async function queueStep(change: MetadataTransaction, ino: number): Promise<bool
   };
   const rows = value === undefined ? [] : await change.scan(range);
   for (const row of rows) {
-    const extent = attempt(() => extentOfRow(row));
+    const extent = tryDecode(() => extentOfRow(row));
     if (extent?.kind === 'blob' && extent.blob !== GIVEN_UP) change.usage.outdate(extent.blob);
   }
   const last = rows[CONVERT_SCAN_ROWS - 1];

@@ -10,7 +10,7 @@
  * not kept the rows.
  */
 import { Buffer } from 'node:buffer';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
 import type { Row, Transaction } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
@@ -29,7 +29,7 @@ import {
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_SCAN_ROWS } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { usageOf } from '../transactions/usage-change.js';
+import { readBlobUsage } from '../transactions/usage-change.js';
 
 interface Phase {
   readonly table: (typeof TABLES)[keyof typeof TABLES];
@@ -46,7 +46,7 @@ const firstKeyOf = (phase: Phase | undefined): string | null =>
   phase === undefined ? null : Buffer.of(phase.table).toString('hex');
 
 /** Returns undefined if the marker is absent or damaged. */
-export function usageSurveyOf(from: Pick<Transaction, 'get'>): Promise<UsageSurvey | undefined> {
+export function readUsageSurvey(from: Pick<Transaction, 'get'>): Promise<UsageSurvey | undefined> {
   return jsonSetting(from, usageSurveyKey(), usageSurveySchema);
 }
 
@@ -64,7 +64,7 @@ export interface SurveyOptions extends Pick<CoreDependencies, 'metadataStore' | 
   readonly previousEpoch?: number | undefined;
 }
 
-export class Survey {
+export class UsageSurveyor {
   /** See `UsageSurvey.next`. */
   #next = firstKeyOf(PHASES[0]);
 
@@ -77,7 +77,7 @@ export class Survey {
   /** Reads the marker. It must be called first. */
   async load(): Promise<void> {
     const { metadataStore, previousEpoch, epoch } = this.options;
-    const marker = await usageSurveyOf(metadataStore.index);
+    const marker = await readUsageSurvey(metadataStore.index);
     if (marker !== undefined && [previousEpoch ?? marker.epoch, epoch].includes(marker.epoch)) this.#next = marker.next;
     else if (await this.#isEmpty()) this.#next = null;
   }
@@ -126,7 +126,7 @@ export class Survey {
     if (phase === undefined) return this.#save(change, firstKeyOf(PHASES[0]));
     const rows = await change.scan({ ...tableRange(phase.table, CONVERT_SCAN_ROWS), start });
     // A damaged row is for `check` to report.
-    for (const row of rows) await attempt(() => phase.examine(change, row));
+    for (const row of rows) await tryDecode(() => phase.examine(change, row));
     const last = rows[CONVERT_SCAN_ROWS - 1];
     this.#save(change, last === undefined ? firstKeyOf(PHASES[at + 1]) : keyAfter(last.key).toString('hex'));
   }
@@ -151,7 +151,8 @@ async function examineExtent(change: MetadataTransaction, { key, value }: Row): 
   change.usage.noteFragment(ino, generation, extent);
   if (extent.kind !== 'blob' || extent.blob === GIVEN_UP) return;
   const referenceKey = backReferenceKey(ino, generation, extent);
-  const isKnown = (await change.get(referenceKey)) !== undefined && (await usageOf(change, extent.blob)) !== undefined;
+  const isKnown =
+    (await change.get(referenceKey)) !== undefined && (await readBlobUsage(change, extent.blob)) !== undefined;
   if (isKnown) return;
   change.put(referenceKey, encodeBackReference(extent));
   change.usage.outdate(extent.blob);

@@ -14,7 +14,7 @@ import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { sliceExtent } from '../../../metadata/index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -22,13 +22,13 @@ import { packableKey } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { isPackable } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { clearRange, dropContent, putExtent, type Step as Cleared, cutStep } from '../content/content.js';
+import { clearRange, dropContent, putExtent, type ContentStep as Cleared, cutStep } from '../content/content.js';
 import type { FreshExtent, FreshFile } from '../packing/fresh-files.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { withWriteBuffer } from '../inodes/active-inode.js';
 import { abortWriteBack, dropStagedBlobs } from '../content/staged-blobs.js';
-import type { Unsaved } from '../inodes/unsaved.js';
+import type { UnsavedFiles } from '../inodes/unsaved.js';
 import { YIELD_EXTENTS } from '../limits.js';
 import { CommitPlanner, type Prepared } from './commit-plan.js';
 import type { WriteBack } from './write-back.js';
@@ -77,7 +77,7 @@ export interface CommitterOptions extends Pick<
   /** Used to yield between the steps of a long commit. */
   readonly clock: Pick<Clock, 'yield'>;
   readonly writeBack: WriteBack;
-  readonly unsaved: Unsaved;
+  readonly unsaved: UnsavedFiles;
   /**
    * Called as an `onCommit` effect with the inline bytes that could be packed. `file` is set if they are all that the
    * file has.
@@ -160,7 +160,7 @@ export class Committer {
   #commitStored(run: Run): Awaitable<void> {
     const { active, writeBuffer } = run;
     if (writeBuffer.dead) return;
-    return when(this.#planner.prepare(writeBuffer, classOf(active.row)), (prepared) => {
+    return when(this.#planner.prepare(writeBuffer, inodeStorageClass(active.row)), (prepared) => {
       run.prepared = prepared;
       if (writeBuffer.dead) return;
       return this.#apply(active, writeBuffer, prepared);

@@ -5,7 +5,7 @@
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
-import type { Budget } from '../inodes/budget.js';
+import type { MemoryBudget } from '../inodes/budget.js';
 import type { Committer } from './commits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
@@ -22,7 +22,7 @@ const YIELD_INTERVAL_MS = 5;
 export class CommitScheduler {
   readonly #writeBack: WriteBack;
   readonly #committer: Committer;
-  readonly #budget: Budget;
+  readonly #budget: MemoryBudget;
   readonly #tasks: Supervisor;
   readonly #clock: Clock;
   readonly #settings: Pick<NamespaceSettings, 'commitIntervalMs'>;
@@ -39,7 +39,7 @@ export class CommitScheduler {
   constructor(
     writeBack: WriteBack,
     committer: Committer,
-    budget: Budget,
+    budget: MemoryBudget,
     tasks: Supervisor,
     clock: Clock,
     settings: Pick<NamespaceSettings, 'commitIntervalMs'>,

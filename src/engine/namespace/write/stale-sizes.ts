@@ -26,7 +26,7 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Ino } from '../api/namespace.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import { hasUnreportedError, PASSED_OVER, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
-import type { Unsaved } from '../inodes/unsaved.js';
+import type { UnsavedFiles } from '../inodes/unsaved.js';
 
 /**
  * A writer that continues this long after an error does so deliberately. By then the kernel has also sent all earlier
@@ -44,7 +44,7 @@ interface StaleSize {
    * counted it.
    */
   readonly kernelEnd: number;
-  /** The place of its record in `Unsaved`. A daemon that takes the mount over faces the same kernel cache. */
+  /** The place of its record in `UnsavedFiles`. A daemon that takes the mount over faces the same kernel cache. */
   readonly place: number;
   /** The monotonic time at which each handle received the error. After a takeover, the handles receive it again. */
   readonly reported: WeakMap<OpenFile, number>;
@@ -52,10 +52,10 @@ interface StaleSize {
 
 export class StaleSizes {
   readonly #lost = new Map<Ino, StaleSize>();
-  readonly #unsaved: Unsaved;
+  readonly #unsaved: UnsavedFiles;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
 
-  constructor(unsaved: Unsaved, clock: Pick<Clock, 'monotonicMs'>) {
+  constructor(unsaved: UnsavedFiles, clock: Pick<Clock, 'monotonicMs'>) {
     this.#unsaved = unsaved;
     this.#clock = clock;
   }

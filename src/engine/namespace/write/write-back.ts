@@ -19,23 +19,23 @@ import { must } from '../../../base/assert.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { StoredBlob } from '../../../data/storage/api/storage.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { WriteBuffer } from '../inodes/write-buffer.js';
 import { bypassesCache, Runs } from './runs.js';
 import { StaleSizes } from './stale-sizes.js';
-import type { Chunk, ChunkMemory } from '../inodes/memory.js';
+import type { DirtyChunk, ChunkMemory } from '../inodes/memory.js';
 import { privilegesLost } from '../api/modes.js';
-import type { Caller, Ino } from '../api/namespace.js';
+import type { FileCaller, Ino } from '../api/namespace.js';
 import {
   dateWriteBuffer,
   type GivenTimes,
   type ActiveInode,
   type OpenFile,
-  attributesOf,
+  statAttributes,
 } from '../inodes/active-inode.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import type { UnsavedFile } from '../inodes/unsaved-records.js';
-import type { Unsaved } from '../inodes/unsaved.js';
+import type { UnsavedFiles } from '../inodes/unsaved.js';
 import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
 
 export interface WriteBackOptions extends Pick<
@@ -43,7 +43,7 @@ export interface WriteBackOptions extends Pick<
   'metadataStore' | 'writer' | 'memory' | 'space' | 'clock' | 'log' | 'epoch' | 'tasks'
 > {
   readonly onInvalidate: (ino: Ino) => void;
-  readonly unsaved: Unsaved;
+  readonly unsaved: UnsavedFiles;
 }
 
 export class WriteBack {
@@ -135,12 +135,12 @@ export class WriteBack {
    * Copies `data` before it returns. It returns a promise if it has to wait for memory or space.
    * @throws OperatingError EFBIG, ENOSPC, EDQUOT; the error of a write-back that failed while it waited
    */
-  write(active: ActiveInode, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
+  write(active: ActiveInode, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
     if (data.length === 0) return 0;
     if (offset + data.length > FILE_BYTES_MAX) {
       throw new OperatingError('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
     }
-    const storageClass = classOf(active.row);
+    const storageClass = inodeStorageClass(active.row);
     if (this.#hasRoom(data.length, storageClass) || replacesMore(active, data.length)) {
       return this.#write(active, offset, data, caller);
     }
@@ -153,7 +153,7 @@ export class WriteBack {
     active: ActiveInode,
     offset: number,
     data: Uint8Array,
-    caller: Caller,
+    caller: FileCaller,
     refused?: OperatingError,
   ): Awaitable<number> {
     const error = refused ?? this.#reserve(active, offset, offset + data.length);
@@ -190,9 +190,9 @@ export class WriteBack {
    * A kernel that keeps the times itself shows ours only after the last close. A file that is written quickly is spared
    * that jump.
    */
-  #dateWrite(active: ActiveInode, { datesContent = false }: Caller): void {
+  #dateWrite(active: ActiveInode, { datesContent = false }: FileCaller): void {
     const now = this.#options.clock.now();
-    if (datesContent && Math.abs(now.seconds - attributesOf(active.row, active).mtime.seconds) <= 1) return;
+    if (datesContent && Math.abs(now.seconds - statAttributes(active.row, active).mtime.seconds) <= 1) return;
     active.staleTimes ||= datesContent;
     this.redate(active, now);
   }
@@ -200,7 +200,7 @@ export class WriteBack {
   /**
    * Handles a refused write up to `end`. Neither the uncommitted writes before it nor later ones may commit without it.
    */
-  refused(active: ActiveInode, end: number, error: OperatingError, caller?: Caller): void {
+  refused(active: ActiveInode, end: number, error: OperatingError, caller?: FileCaller): void {
     if (active.current === undefined) this.#reportError(active, error);
     else this.poison(active, active.current, error);
     // Only a cached write has changed the kernel's size before it arrives.
@@ -340,7 +340,7 @@ export class WriteBack {
   }
 
   /** Stores a full window while writing continues. */
-  #stageWindow(active: ActiveInode, writeBuffer: WriteBuffer, chunk: Chunk): void {
+  #stageWindow(active: ActiveInode, writeBuffer: WriteBuffer, chunk: DirtyChunk): void {
     writeBuffer.detach(chunk);
     chunk.state = 'storing';
     const start = (): Promise<void> => {
@@ -357,13 +357,17 @@ export class WriteBack {
     this.runs.add(writeBuffer, () => void (chunk.settled = start()));
   }
 
-  async #store(active: ActiveInode, writeBuffer: WriteBuffer, chunk: Chunk): Promise<void> {
+  async #store(active: ActiveInode, writeBuffer: WriteBuffer, chunk: DirtyChunk): Promise<void> {
     const { writer, metadataStore, epoch } = this.#options;
     if (writeBuffer.dead) return;
     let stored: StoredBlob | undefined;
     try {
       const data = must(chunk.buffer, 'a window being stored has memory').subarray(chunk.storedFrom - chunk.base);
-      stored = await writer.store(data, classOf(active.row), bypassesCache(writeBuffer, chunk.base, data.length));
+      stored = await writer.store(
+        data,
+        inodeStorageClass(active.row),
+        bypassesCache(writeBuffer, chunk.base, data.length),
+      );
       const { blob } = stored.location;
       if (writeBuffer.dead) {
         await writer.abandon(stored);

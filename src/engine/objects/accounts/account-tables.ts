@@ -1,5 +1,5 @@
 /** The account tables in memory: the committed rows, and a transaction's changes on top of them. */
-import type { Sealer } from '../../../base/crypto/stored-secrets.js';
+import type { SecretSealer } from '../../../base/crypto/stored-secrets.js';
 import * as rows from '../../../metadata/index/schema/account-rows.js';
 import {
   encodeProvider,
@@ -37,7 +37,7 @@ class StagedTable<T> {
   constructor(
     private readonly committed: Map<string, T>,
     private readonly keyOf: (name: string) => Buffer,
-    private readonly encode: (row: T, seal: Sealer) => Buffer,
+    private readonly encode: (row: T, seal: SecretSealer) => Buffer,
   ) {}
 
   /** The rows that the transaction writes. */
@@ -83,7 +83,7 @@ class StagedTable<T> {
     this.#changes.set(name, undefined);
   }
 
-  write(change: MetadataTransaction, seal: Sealer): void {
+  write(change: MetadataTransaction, seal: SecretSealer): void {
     for (const [name, row] of this.#changes) {
       if (row === undefined) change.delete(this.keyOf(name));
       else change.put(this.keyOf(name), this.encode(row, seal));
@@ -102,7 +102,7 @@ export type StagedTables = {
   readonly [Name in keyof Tables]: StagedTable<NonNullable<ReturnType<Tables[Name]['get']>>>;
 };
 
-function encodeSealedKey(key: AccessKey, seal: Sealer): Buffer {
+function encodeSealedKey(key: AccessKey, seal: SecretSealer): Buffer {
   return rows.encodeAccessKey({
     ...key,
     ...(key.unopened ?? { secret: seal(key.secret), tokenSecret: seal(key.tokenSecret) }),

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
-import { SEALED_MARK, type Sealer } from '../../../base/crypto/stored-secrets.js';
+import { SEALED_MARK, type SecretSealer } from '../../../base/crypto/stored-secrets.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import type { OptionalFeature } from '../../../data/disk/identity/features.js';
 import {
@@ -49,7 +49,7 @@ export function checkKeyId(id: string): void {
   if (!KEY_ID.test(id)) refuse('EINVAL', 'an access key has 3 to 128 letters, digits and characters of "+.@_-"');
 }
 
-export function checkName(kind: AccountKind | 'provider', name: string): void {
+export function checkAccountName(kind: AccountKind | 'provider', name: string): void {
   // The commands take lists of groups and policies with commas between them.
   const marks = kind === 'group' || kind === 'policy' ? '+=.@_-' : '+=,.@_-';
   if (!new RegExp(`^[\\w${marks}]{1,64}$`).test(name)) {
@@ -61,7 +61,7 @@ function checkLimit(count: number, limit: number, holder: string, items: string)
   if (count > limit) refuse('ENOSPC', `${holder} can have at most ${limit} ${items}`);
 }
 
-export function checkNotBuiltIn(name: string): void {
+export function refuseBuiltInPolicy(name: string): void {
   if (BUILT_IN_POLICY_NAMES.includes(name)) {
     refuse('EINVAL', `the policy "${name}" is built in, and cannot be replaced or deleted`);
   }
@@ -93,7 +93,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
     return this.tables.keys.written().some(({ unopened }) => unopened === undefined);
   }
 
-  write(change: MetadataTransaction, seal: Sealer): void {
+  write(change: MetadataTransaction, seal: SecretSealer): void {
     for (const table of Object.values(this.tables)) table.write(change, seal);
   }
 
@@ -133,7 +133,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
 
   #claimUserName(name: string, reuseName: boolean): void {
     const { users, deletedUsers } = this.tables;
-    checkName('user', name);
+    checkAccountName('user', name);
     if (deletedUsers.get(name) !== undefined) {
       if (!reuseName) {
         throw new OperatingError(
@@ -181,7 +181,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
   putGroup({ name, policies }: Group): Group {
     const before = this.group(name);
     if (before === undefined) {
-      checkName('group', name);
+      checkAccountName('group', name);
       checkLimit(this.tables.groups.size + 1, MAX.groups, 'a pool', 'groups');
     }
     return this.tables.groups.set(name, {
@@ -211,7 +211,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
     const holder = `the role "${name}"`;
     const before = this.role(name);
     if (before === undefined) {
-      checkName('role', name);
+      checkAccountName('role', name);
       checkLimit(this.tables.roles.size + 1, MAX.roles, 'a pool', 'roles');
     }
     if (
@@ -262,7 +262,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
     const { name, settings } = provider;
     const before = this.provider(name);
     if (before === undefined) {
-      checkName('provider', name);
+      checkAccountName('provider', name);
       checkLimit(this.tables.providers.size + 1, MAX.providers, 'a pool', 'providers');
     }
     const mapped = (each: Provider | undefined): string[] => each?.settings.groupMap.map(({ group }) => group) ?? [];
@@ -279,8 +279,8 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
   }
 
   putPolicy({ name, document }: StoredPolicy): StoredPolicy {
-    checkName('policy', name);
-    checkNotBuiltIn(name);
+    checkAccountName('policy', name);
+    refuseBuiltInPolicy(name);
     checkLimit(Buffer.byteLength(document), MAX.policyBytes, 'a policy', 'bytes');
     const policy = this.tables.policies.set(name, { name, document });
     const all = this.policies();
@@ -291,7 +291,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
   }
 
   deletePolicy(name: string): void {
-    checkNotBuiltIn(name);
+    refuseBuiltInPolicy(name);
     if (this.policy(name) === undefined) noSuch('policy', name);
     const holders = (all: readonly Group[]): string[] => referrers(all, 'policies', name);
     checkUnused(

@@ -22,10 +22,10 @@ import {
   type VersionId,
 } from '../../namespace/api/object-store.js';
 import { sealed } from '../content-draft.js';
-import { inodeOfVersion, newestOlder, olderVersion, type KeyChange } from '../history.js';
-import { findObject, summaryOf } from '../key-lookup.js';
+import { inodeOfVersion, newestOlder, olderVersion, type KeyTransaction } from '../history.js';
+import { findObject, summariseObject } from '../key-lookup.js';
 import { keyBytes } from '../keys.js';
-import { checkMetadata } from '../metadata.js';
+import { checkMetadataSize } from '../metadata.js';
 import type { PoolObjects } from '../pool-objects.js';
 
 /** Identifies the content of a version. A delete marker has no ETag. */
@@ -36,7 +36,7 @@ export interface VersionState {
 }
 
 /** A version or delete marker from another server that is to be appended to a key's history. */
-export interface Arrival {
+export interface ImportedVersion {
   readonly key: string;
   readonly modified: Time;
   /** The version's id at the source. */
@@ -61,12 +61,14 @@ function isSameState(a: VersionState | undefined, b: VersionState | undefined): 
 }
 
 /** @throws ObjectError ObjectChanged if a client has written to the key since the caller looked at it */
-async function checkUnchanged({ change, bucket, key }: KeyChange, arrival: Arrival): Promise<void> {
+async function checkUnchanged({ change, bucket, key }: KeyTransaction, arrival: ImportedVersion): Promise<void> {
   const older = async (row: Awaited<ReturnType<typeof newestOlder>>): Promise<VersionState | undefined> =>
     row &&
-    (row.deleted ? { version: row.version, modified: row.deleted } : summaryOf(key, await inodeOfVersion(change, row)));
+    (row.deleted
+      ? { version: row.version, modified: row.deleted }
+      : summariseObject(key, await inodeOfVersion(change, row)));
   const row = (await findObject(change, bucket.directory, key))?.row;
-  const current = row && { ...summaryOf(key, row), version: bucket.versioning === undefined ? 0 : row.version };
+  const current = row && { ...summariseObject(key, row), version: bucket.versioning === undefined ? 0 : row.version };
   const latest = current ?? (bucket.versioning && (await older(await newestOlder(change, bucket.directory, key))));
   const nullVersion = async (): Promise<VersionState | undefined> =>
     latest === undefined || latest.version === 0 ? latest : older(await olderVersion(change, bucket.directory, key, 0));
@@ -87,11 +89,11 @@ export class ImportedVersions {
   /** @throws ObjectError ObjectChanged */
   async put(
     bucket: Bucket,
-    arrival: Arrival,
+    arrival: ImportedVersion,
     draft: Draft,
     { parts, ...options }: ImportedContent,
   ): Promise<VersionState> {
-    checkMetadata(options.metadata);
+    checkMetadataSize(options.metadata);
     const content = await sealed(draft);
     return this.#commit(bucket, arrival, async (at) => {
       const { change, key, now } = at;
@@ -102,12 +104,12 @@ export class ImportedVersions {
       if (parts.length > 0) change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
       // Without versioning, a directory that exists would keep its own time.
       if (isDirectory(row.mode)) change.putInode({ ...row, btime: now });
-      return { ...summaryOf(key, row), modified: now };
+      return { ...summariseObject(key, row), modified: now };
     });
   }
 
   /** @throws ObjectError ObjectChanged */
-  addMarker(bucket: Bucket, arrival: Arrival): Promise<VersionState> {
+  addMarker(bucket: Bucket, arrival: ImportedVersion): Promise<VersionState> {
     return this.#commit(bucket, arrival, async (at) => {
       if (at.bucket.versioning === undefined) {
         throw new ObjectError('InvalidBucketState', 'a delete marker needs a bucket with versioning');
@@ -141,8 +143,8 @@ export class ImportedVersions {
 
   async #commit(
     given: Bucket,
-    arrival: Arrival,
-    body: (at: KeyChange) => Promise<VersionState>,
+    arrival: ImportedVersion,
+    body: (at: KeyTransaction) => Promise<VersionState>,
   ): Promise<VersionState> {
     const { changes } = this.objects;
     const key = keyBytes(arrival.key);

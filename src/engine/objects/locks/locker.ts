@@ -7,20 +7,20 @@ import { decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { encodeSetting, featureKey } from '../../../metadata/index/schema/pool-rows.js';
 import { orderRange, parseOrderKey } from '../../../metadata/index/schema/tables.js';
-import { hasLock, LockError, lockOf, withLock, type LockChange, addsLock } from '../../namespace/api/locks.js';
+import { hasLock, LockError, inodeLock, withLock, type LockChange, addsLock } from '../../namespace/api/locks.js';
 import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
 import type { FlushKernel, LockedFiles } from '../../namespace/files/locked-files.js';
 import type { ObjectChanges } from '../object-changes.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { LinkedLocks } from '../../namespace/transactions/linked-locks.js';
 import { changeLock } from '../../namespace/transactions/lock-changes.js';
 import { lockedBelowUntilMs } from '../../namespace/transactions/locked-entries.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
-import { NameSearch, type Place } from './name-search.js';
+import { NameSearch, type OrderPosition } from './name-search.js';
 
 export interface LockerOptions {
   readonly metadataStore: MetadataStore;
@@ -55,7 +55,7 @@ export interface LockStep {
 interface FileToLock {
   readonly ino: Ino;
   /** One of its names. */
-  readonly place: Place | undefined;
+  readonly place: OrderPosition | undefined;
 }
 
 type Outcome = 'changed' | 'unchanged' | 'gone' | 'busy' | LockError;
@@ -158,7 +158,7 @@ export class Locker {
 
   async #setOne(
     ino: Ino,
-    given: Place | undefined,
+    given: OrderPosition | undefined,
     lock: LockChange,
     run: Run,
     flush: FlushKernel | undefined,
@@ -228,7 +228,7 @@ async function apply(
   if (isBusy) return 'busy';
   // The hint selects the name that the locked entries record. An earlier lock keeps its choice.
   const keepsHint =
-    place === undefined || isDirectory(row.mode) || (hasLock(row) && (await nameOf(change, row)) !== undefined);
+    place === undefined || isDirectory(row.mode) || (hasLock(row) && (await findEntryName(change, row)) !== undefined);
   changeLock(change, keepsHint ? row : changedInode(row, place), wanted, now);
   return 'changed';
 }
@@ -239,7 +239,7 @@ async function apply(
  */
 function forTree(row: InodeRow, lock: LockChange): LockChange {
   const { retention, bypassGovernance } = lock;
-  const old = lockOf(row).retention;
+  const old = inodeLock(row).retention;
   if (!retention || old === undefined || bypassGovernance === true) return lock;
   const isStricter = old.untilMs >= retention.untilMs && (old.mode === 'compliance' || retention.mode === 'governance');
   // Setting it again makes a bucket's default retention lock the file itself.

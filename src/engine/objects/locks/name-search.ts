@@ -10,14 +10,14 @@ import { decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { orderKey, parseOrderKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { isDirectory } from '../../namespace/api/modes.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 
 /** Identifies a name by its order row. */
-export type Place = Pick<InodeRow, 'parent' | 'cookie'>;
+export type OrderPosition = Pick<InodeRow, 'parent' | 'cookie'>;
 
 export class NameSearch {
   /** A search begins where the last one ended, because `chattr -R` visits the entries of a directory in this order. */
-  #last: Place = { parent: 0, cookie: 0 };
+  #last: OrderPosition = { parent: 0, cookie: 0 };
 
   constructor(
     private readonly index: IndexStore,
@@ -25,8 +25,10 @@ export class NameSearch {
   ) {}
 
   /** Returns undefined if the row already leads to a name, or if the inode has none. */
-  async placeOf(row: InodeRow): Promise<Place | undefined> {
-    if (isDirectory(row.mode) || row.links === 0 || (await nameOf(this.index, row)) !== undefined) return undefined;
+  async placeOf(row: InodeRow): Promise<OrderPosition | undefined> {
+    if (isDirectory(row.mode) || row.links === 0 || (await findEntryName(this.index, row)) !== undefined) {
+      return undefined;
+    }
     const all = tableRange(TABLES.order, CHANGE_STEP_ROWS);
     const middle = orderKey(this.#last.parent, this.#last.cookie);
     for (const range of [

@@ -10,11 +10,11 @@ import {
   type ReplicationRow,
   REMOVAL,
 } from '../../../metadata/index/schema/outbox-rows.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket, Metadata } from '../../namespace/api/object-store.js';
-import { replicationRuleFor, rulesOf, selects } from '../../namespace/api/outbox.js';
-import { summaryOf } from '../key-lookup.js';
+import { findReplicationRule, readOutboxRules, selects } from '../../namespace/api/outbox.js';
+import { summariseObject } from '../key-lookup.js';
 import { toText } from '../keys.js';
 import { readMetadata } from '../metadata.js';
 import type { KeyEvent, KeyVersion } from '../../namespace/transactions/key-reports.js';
@@ -35,10 +35,10 @@ export const NOT_REPLICATED: ReplicationRow = { isReplica: false, copies: [] };
 /** A damaged row must not keep a version from being changed. At worst, the version is copied again. */
 export async function readReplication(from: Pick<MetadataTransaction, 'get'>, key: Buffer): Promise<ReplicationRow> {
   const value = await from.get(key);
-  return (value && attempt(() => decodeReplication({ value }))) ?? NOT_REPLICATED;
+  return (value && tryDecode(() => decodeReplication({ value }))) ?? NOT_REPLICATED;
 }
 
-export function tagsIn(metadata: Metadata): Map<string, string> {
+export function parseMetadataTags(metadata: Metadata): Map<string, string> {
   return new Map(new URLSearchParams(Buffer.from(metadata.get('tags') ?? '', 'latin1').toString()));
 }
 
@@ -58,7 +58,7 @@ export class Emitter {
 
   async raise(event: KeyEvent): Promise<void> {
     const { bucket, cause } = event;
-    const { notification, replication } = rulesOf(bucket);
+    const { notification, replication } = readOutboxRules(bucket);
     if (cause?.isReplica === true && bucket.versioning !== undefined && makesVersion(event)) {
       this.change.put(
         replicationKey(bucket.directory, event.key, event.version),
@@ -98,7 +98,7 @@ export class Emitter {
 
   /** Tells the targets of a bucket that changes will get no events. */
   drop(bucket: Bucket): void {
-    for (const target of new Set(rulesOf(bucket).notification.map((rule) => rule.target))) {
+    for (const target of new Set(readOutboxRules(bucket).notification.map((rule) => rule.target))) {
       if (this.#takes(target, bucket, false)) this.queues.drop(target);
     }
   }
@@ -123,7 +123,7 @@ export class Emitter {
   }
 
   #rowOf({ name, bucket, key, version, row, cause }: KeyEvent): EventRow {
-    const { size, etag } = row === undefined ? { size: 0, etag: '' } : summaryOf(key, row);
+    const { size, etag } = row === undefined ? { size: 0, etag: '' } : summariseObject(key, row);
     return {
       name,
       bucket: bucket.name,
@@ -166,12 +166,12 @@ export class Emitter {
   }
 
   async #newCopies({ bucket, row }: KeyEvent, key: string): Promise<CopyState[]> {
-    const { replication: rules } = rulesOf(bucket);
+    const { replication: rules } = readOutboxRules(bucket);
     const needsTags = row !== undefined && rules.some(({ tags }) => tags.length > 0);
-    const tags = row && tagsIn(needsTags ? await readMetadata(this.change, row) : new Map());
+    const tags = row && parseMetadataTags(needsTags ? await readMetadata(this.change, row) : new Map());
     return [...new Set(rules.map(({ target }) => target))]
       .filter(
-        (target) => this.#takes(target, bucket, true) && replicationRuleFor(rules, target, key, tags) !== undefined,
+        (target) => this.#takes(target, bucket, true) && findReplicationRule(rules, target, key, tags) !== undefined,
       )
       .map((target) => ({
         target,

@@ -14,7 +14,7 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { EventName } from '../../namespace/api/outbox.js';
 import { newestOlder, olderVersion } from '../history.js';
 import { findObject } from '../key-lookup.js';
-import { keyAt, type Place, placeOf, placeOfFile } from '../key-places.js';
+import { pathToObjectKey, type BucketPath, findBucketPath, placeOfFile } from '../key-places.js';
 import { readMetadata } from '../metadata.js';
 import type { Emitter } from './emitter.js';
 import { isObject } from './walks.js';
@@ -29,8 +29,8 @@ interface Renamed {
   readonly old: InodeRow | undefined;
   readonly row: InodeRow | undefined;
   /** The places of `old` and `row`. They differ if the transaction has moved or removed a directory above the name. */
-  readonly from: Place | undefined;
-  readonly to: Place | undefined;
+  readonly from: BucketPath | undefined;
+  readonly to: BucketPath | undefined;
 }
 
 export async function raiseFileEvents(options: Options, emitter: Emitter): Promise<void> {
@@ -60,8 +60,8 @@ async function renamedIn({ metadataStore, before, bucketAt }: Options, { change 
     if (was?.ino === entry?.ino) continue;
     const old = was && (await change.before(was.ino));
     const row = entry && (await change.inode(entry.ino));
-    const from = mayHaveKeys(old) ? await placeOf(before, bucketAt, parent, name) : undefined;
-    const to = mayHaveKeys(row) ? await placeOf(change, bucketAt, parent, name) : undefined;
+    const from = mayHaveKeys(old) ? await findBucketPath(before, bucketAt, parent, name) : undefined;
+    const to = mayHaveKeys(row) ? await findBucketPath(change, bucketAt, parent, name) : undefined;
     names.push({ parent, name, old, row, from, to });
   }
   return names;
@@ -75,7 +75,7 @@ async function left(
   if (old === undefined || !isObject(old)) return;
   await walks.overtake(emitter, parent, name, old);
   if (written.has(old.ino)) await written.announce(emitter, old, from);
-  const key = from && keyAt(from, isDirectory(old.mode));
+  const key = from && pathToObjectKey(from, isDirectory(old.mode));
   if (from === undefined || key === undefined) return;
   const { bucket } = from;
   // A rollback keeps no version, and neither does the rename of a file that nobody has seen.
@@ -127,7 +127,7 @@ async function attributesChanged(
     old.lockedUntilMs !== row.lockedUntilMs || ((old.flags ^ row.flags) & (INODE_COMPLIANCE | INODE_LEGAL_HOLD)) !== 0;
   const mayBeRetagged = ((old.flags | row.flags) & INODE_HAS_XATTRS) !== 0;
   const place = isRelocked || mayBeRetagged ? await placeOfFile(before, bucketAt, old) : undefined;
-  const key = place && keyAt(place);
+  const key = place && pathToObjectKey(place);
   if (place === undefined || key === undefined) return;
   const raise = (name: EventName): Promise<void> =>
     emitter.raise({ name, bucket: place.bucket, key, version: row.version, row });

@@ -8,14 +8,14 @@ import { replicationKey, type TargetRow } from '../../../metadata/index/schema/o
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import {
-  type BucketRules,
+  type OutboxRules,
   type EventRow,
   hasRules,
   NOTIFICATION_SETTING,
-  type Outbox,
+  type EventOutbox,
   REPLICATION_SETTING,
   type ReplicationStatus,
-  rulesOf,
+  readOutboxRules,
 } from '../../namespace/api/outbox.js';
 import type { BucketStore } from '../bucket-store.js';
 import type { BucketAt } from '../key-places.js';
@@ -41,7 +41,7 @@ export interface PoolOutboxOptions extends Pick<
   readonly objects: () => { readonly changes: ObjectChanges; readonly buckets: BucketStore };
 }
 
-export class PoolOutbox implements Outbox {
+export class PoolOutbox implements EventOutbox {
   /** What the delivery to the targets uses. */
   readonly delivery: TargetQueues;
   readonly #options: PoolOutboxOptions;
@@ -133,12 +133,12 @@ export class PoolOutbox implements Outbox {
     if (!metadataStore.features.has('outbox')) await objects().changes.first('outbox', async () => undefined);
   }
 
-  setRules(given: Bucket, edit: (old: BucketRules) => Partial<BucketRules>): Promise<BucketRules> {
+  setRules(given: Bucket, edit: (old: OutboxRules) => Partial<OutboxRules>): Promise<OutboxRules> {
     const { metadataStore, objects } = this.#options;
     const { changes, buckets } = objects();
     return buckets.change(given, async (change) => {
       const bucket = changes.checkBucket(given);
-      const wanted = edit(rulesOf(bucket));
+      const wanted = edit(readOutboxRules(bucket));
       const queues = new QueueChange(this.#queues, change);
       const find = (name: string): TargetRow | undefined => queues.get(name)?.target;
       const notification = wanted.notification && checkedNotification(bucket, wanted.notification, find);
@@ -154,14 +154,16 @@ export class PoolOutbox implements Outbox {
       }
       const isSame = settings.get(REPLICATION_SETTING) === bucket.settings.get(REPLICATION_SETTING);
       // Versions may still be pending from an earlier rule, and no scan has looked for them while there was none.
-      const named = new Set(rulesOf(bucket).replication.flatMap(({ target, enabled }) => (enabled ? target : [])));
+      const named = new Set(
+        readOutboxRules(bucket).replication.flatMap(({ target, enabled }) => (enabled ? target : [])),
+      );
       if (!isSame) {
         for (const { target, enabled, existing } of replication ?? []) {
           if (enabled && (existing || !named.has(target)) && find(target) !== undefined) queues.beginScan(target);
         }
       }
       queues.finish();
-      return rulesOf(buckets.putIn(change, { ...bucket, settings }));
+      return readOutboxRules(buckets.putIn(change, { ...bucket, settings }));
     });
   }
 
@@ -191,7 +193,7 @@ export class PoolOutbox implements Outbox {
     if (bucket === undefined) return false;
     // The targets are read first, because a scan marks the version before it ends.
     const targets = new Set(
-      rulesOf(bucket).replication.flatMap(({ target }) => this.#queues.committed.get(target)?.target ?? []),
+      readOutboxRules(bucket).replication.flatMap(({ target }) => this.#queues.committed.get(target)?.target ?? []),
     );
     if (targets.size === 0) return false;
     const { isReplica, copies } = await readReplication(index, replicationKey(directory, toBytes(key), version));

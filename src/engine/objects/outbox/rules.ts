@@ -10,7 +10,7 @@ import {
   isEventPattern,
   type NotificationRule,
   type ReplicationRule,
-  rulesOf,
+  readOutboxRules,
   type TargetRow,
 } from '../../namespace/api/outbox.js';
 import { RULE_ID_CHARS_MAX, RULES_MAX } from './limits.js';
@@ -29,7 +29,7 @@ export function rulesForScan(
   { bucket, key, version }: { readonly bucket: Bucket; readonly key: string; readonly version: number },
   isReplica: boolean,
 ): ReplicationRule[] {
-  return rulesOf(bucket).replication.filter(
+  return readOutboxRules(bucket).replication.filter(
     (rule) =>
       rule.enabled &&
       rule.target === name &&
@@ -106,7 +106,7 @@ export function checkedNotification(
     }
     if (events.length === 0 || events.length > RULES_MAX) refuse('EINVAL', `a rule needs 1 to ${RULES_MAX} events`);
   }
-  return checked(rules, usability(bucket, rulesOf(bucket).notification, find, false), 'notifications');
+  return checked(rules, usability(bucket, readOutboxRules(bucket).notification, find, false), 'notifications');
 }
 
 /** Returns the rules, each with an id. @throws OperatingError EINVAL; ObjectError InvalidBucketState */
@@ -123,7 +123,7 @@ export function checkedReplication(
       `Run "ostraka bucket set POOL ${bucket.name} --versioning".`,
     );
   }
-  const valid = checked(rules, usability(bucket, rulesOf(bucket).replication, find, true), 'replication');
+  const valid = checked(rules, usability(bucket, readOutboxRules(bucket).replication, find, true), 'replication');
   for (const { tags, delete_markers: markers, storage_class: storageClass = 'A' } of rules) {
     if (tags.length > 0 && markers) refuse('EINVAL', 'a rule that selects by tags cannot replicate delete markers');
     if (!/^\w{1,64}$/.test(storageClass)) refuse('EINVAL', `${shown(storageClass)} is not the name of a storage class`);
@@ -134,7 +134,7 @@ export function checkedReplication(
     const taken =
       other.directory === bucket.directory
         ? undefined
-        : rulesOf(other).replication.find(({ target }) => wanted.has(target));
+        : readOutboxRules(other).replication.find(({ target }) => wanted.has(target));
     if (taken !== undefined) {
       refuse(
         'EINVAL',

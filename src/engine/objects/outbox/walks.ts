@@ -11,7 +11,15 @@ import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import { findObject } from '../key-lookup.js';
-import { type BucketAt, keyAt, nameIn, type Place, placeOf, placeOfFile, type PlaceReader } from '../key-places.js';
+import {
+  type BucketAt,
+  pathToObjectKey,
+  findNameByHint,
+  type BucketPath,
+  findBucketPath,
+  placeOfFile,
+  type PlaceReader,
+} from '../key-places.js';
 import { KeyWalker } from '../key-walker.js';
 import { pastPrefix } from '../keys.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
@@ -31,7 +39,7 @@ export interface WalksOptions {
 
 export const isObject = (row: InodeRow): boolean => isRegular(row.mode) || (isDirectory(row.mode) && row.etag !== '');
 
-const below = (place: Place | undefined, names: readonly string[]): Place | undefined =>
+const below = (place: BucketPath | undefined, names: readonly string[]): BucketPath | undefined =>
   place && { bucket: place.bucket, names: [...place.names, ...names] };
 
 export class Walks {
@@ -64,8 +72,13 @@ export class Walks {
    * Notes that a directory has moved. If it leaves a tree that is still being walked, its keys had another name before
    * that too.
    */
-  async moved(emitter: Emitter, row: InodeRow, from: Place | undefined, to: Place | undefined): Promise<void> {
-    const name = await nameIn(this.#options.before, row);
+  async moved(
+    emitter: Emitter,
+    row: InodeRow,
+    from: BucketPath | undefined,
+    to: BucketPath | undefined,
+  ): Promise<void> {
+    const name = await findNameByHint(this.#options.before, row);
     const inherited = name === undefined ? [] : await this.#above(row.parent, name);
     const places = [from, ...inherited.map(({ walk, names }) => below(this.#origin(walk), names))];
     const origins = places
@@ -94,7 +107,7 @@ export class Walks {
     if (!isObject(row)) return;
     for (const { walk, names } of await this.#above(parent, name)) {
       if (names.join('/') + (isDirectory(row.mode) ? '/' : '') >= walk.next) {
-        await this.#announce(emitter, walk, names, row, await placeOf(before, bucketAt, parent, name));
+        await this.#announce(emitter, walk, names, row, await findBucketPath(before, bucketAt, parent, name));
       }
     }
   }
@@ -152,7 +165,7 @@ export class Walks {
     return rest === undefined ? raised : keys;
   }
 
-  async #top({ directory, files }: EventWalkRow): Promise<Place | undefined> {
+  async #top({ directory, files }: EventWalkRow): Promise<BucketPath | undefined> {
     const { before, bucketAt } = this.#options;
     const bucket = files && bucketAt(directory);
     if (bucket !== undefined) return { bucket, names: [] };
@@ -165,12 +178,12 @@ export class Walks {
     walk: EventWalkRow,
     names: readonly string[],
     row: InodeRow,
-    place: Place | undefined,
+    place: BucketPath | undefined,
   ): Promise<void> {
     // A newer file has had its own event, and never had the old name.
     if (row.ino > walk.serial) return;
     const origin = below(this.#origin(walk), names);
-    const [oldKey, newKey] = [origin, place].map((each) => each && keyAt(each, isDirectory(row.mode)));
+    const [oldKey, newKey] = [origin, place].map((each) => each && pathToObjectKey(each, isDirectory(row.mode)));
     if (
       origin &&
       oldKey !== undefined &&
@@ -183,7 +196,7 @@ export class Walks {
     }
   }
 
-  #origin({ from }: EventWalkRow): Place | undefined {
+  #origin({ from }: EventWalkRow): BucketPath | undefined {
     const bucket = from && this.#options.bucketAt(from.bucket);
     return bucket && { bucket, names: from.names };
   }
@@ -198,7 +211,7 @@ export class Walks {
       for (const serial of this.#movesOf.get(row.ino) ?? []) {
         const walk = this.#bySerial.get(serial);
         const names = [name];
-        for (const each of passed) names.unshift((await nameIn(before, each)) ?? '');
+        for (const each of passed) names.unshift((await findNameByHint(before, each)) ?? '');
         if (walk !== undefined) found.push({ walk, names });
       }
       if (row.parent === row.ino || passed.length >= DIRECTORY_DEPTH_MAX) break;

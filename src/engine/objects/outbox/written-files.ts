@@ -14,8 +14,8 @@ import { ignoreFailure } from '../../../base/errors.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import { olderVersion } from '../history.js';
-import { keyAt, type Place, placeOf } from '../key-places.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { pathToObjectKey, type BucketPath, findBucketPath } from '../key-places.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { Emitter } from './emitter.js';
 import { LINKED_FILES_MAX, QUIET_MS } from './limits.js';
@@ -82,7 +82,7 @@ export class WrittenFiles {
     const isNewVersion = row.version !== old.version;
     const place = written === undefined || isNewSession || isNewVersion ? await this.#placeOf(old) : undefined;
     if (place !== undefined && place !== 'linked') {
-      const key = isNewVersion ? keyAt(place) : undefined;
+      const key = isNewVersion ? pathToObjectKey(place) : undefined;
       // Even the empty state of a new file stays as a version if a client has seen it.
       const isKept =
         key !== undefined &&
@@ -98,7 +98,7 @@ export class WrittenFiles {
    * Raises the event that a file is waiting for, with its committed state.
    * @param lost the name that the transaction takes from it, if that is known
    */
-  async announce(emitter: Emitter, old: InodeRow, lost?: Place): Promise<void> {
+  async announce(emitter: Emitter, old: InodeRow, lost?: BucketPath): Promise<void> {
     const place = await this.#placeOf(old);
     await raiseCreated(emitter, place === 'linked' ? lost : place, old);
     if (place !== 'linked') this.#end(emitter.change, old.ino);
@@ -145,11 +145,11 @@ export class WrittenFiles {
   }
 
   /** Returns `linked` if the row does not lead to all names of the file. */
-  async #placeOf(row: InodeRow): Promise<Place | 'linked' | undefined> {
+  async #placeOf(row: InodeRow): Promise<BucketPath | 'linked' | undefined> {
     const { before, bucketAt } = this.#options;
     if (!hasName(row)) return undefined;
-    const name = row.links > 1 ? undefined : await nameOf(before, row);
-    return name === undefined ? 'linked' : placeOf(before, bucketAt, row.parent, name);
+    const name = row.links > 1 ? undefined : await findEntryName(before, row);
+    return name === undefined ? 'linked' : findBucketPath(before, bucketAt, row.parent, name);
   }
 
   #note(change: MetadataTransaction, ino: Ino): void {
@@ -168,11 +168,11 @@ export class WrittenFiles {
 
 export async function raiseCreated(
   emitter: Emitter,
-  place: Place | undefined,
+  place: BucketPath | undefined,
   row: InodeRow,
   isDir = false,
 ): Promise<void> {
-  const key = place && keyAt(place, isDir);
+  const key = place && pathToObjectKey(place, isDir);
   if (place && key !== undefined) {
     await emitter.raise({ name: 'ObjectCreated:Put', bucket: place.bucket, key, version: row.version, row });
   }

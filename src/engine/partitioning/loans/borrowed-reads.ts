@@ -8,7 +8,7 @@ import type { Loan } from '../../../base/data/location.js';
 import { decodeLoan, encodeLoan, usedKey } from '../../../metadata/index/schema/blob-rows.js';
 import { decodeLocation } from '../../../data/storage/format/location-codec.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
-import { readable, type Link, type LoanDependencies } from './dependencies.js';
+import { readable, type LoanPeerLink, type LoanDependencies } from './dependencies.js';
 import type { BlobSource } from '../../../data/storage/api/direct.js';
 
 export class BorrowedReads {
@@ -20,7 +20,7 @@ export class BorrowedReads {
 
   constructor(
     private readonly dependencies: LoanDependencies,
-    private readonly link: Link,
+    private readonly link: LoanPeerLink,
   ) {}
 
   async sourceOf(local: BlobId, loan: Loan): Promise<BlobSource | undefined> {

@@ -6,7 +6,7 @@
  *     ▲────────borrowed again─────────┘
  */
 import { Mutex } from '../../../base/async/mutex.js';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { FIRST_BORROWED, makeBlobId, type BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { asOperatingError, type OperatingError } from '../../../base/errors.js';
@@ -26,13 +26,13 @@ import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
 import { stagedBlobKey } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { decodeLocation } from '../../../data/storage/format/location-codec.js';
-import type { BlobOrigin, Claim, LoanRequest, Statement } from '../../namespace/api/loans.js';
+import type { BlobOrigin, Claim, LoanRequest, LoanStatement } from '../../namespace/api/loans.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { borrowedRow } from '../../namespace/transactions/locations.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { readable, requireLoans, type Link, type LoanDependencies } from './dependencies.js';
+import { readable, requireLoans, type LoanPeerLink, type LoanDependencies } from './dependencies.js';
 
-const lastSeen = ({ hint }: Claim): Location | undefined => attempt(() => decodeLocation(hint));
+const lastSeen = ({ hint }: Claim): Location | undefined => tryDecode(() => decodeLocation(hint));
 
 export class Borrower {
   /**
@@ -44,7 +44,7 @@ export class Borrower {
 
   constructor(
     private readonly dependencies: LoanDependencies,
-    private readonly link: Link,
+    private readonly link: LoanPeerLink,
   ) {}
 
   #locked<T>(lender: number, action: () => Promise<T>): Promise<T> {
@@ -186,11 +186,11 @@ export class Borrower {
     });
   }
 
-  statement(lender: number, after: BlobId): Promise<Statement> {
+  statement(lender: number, after: BlobId): Promise<LoanStatement> {
     return this.#locked(lender, () => this.#statement(lender, after));
   }
 
-  async #statement(lender: number, after: BlobId): Promise<Statement> {
+  async #statement(lender: number, after: BlobId): Promise<LoanStatement> {
     const { index } = this.dependencies.metadataStore;
     const claims: Claim[] = [];
     for (const { key, value } of await index.scan({

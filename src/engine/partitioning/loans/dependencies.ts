@@ -38,7 +38,7 @@ const unconnected = (): OperatingError =>
     hint: 'Try again while the cluster is running.',
   });
 
-export class Link {
+export class LoanPeerLink {
   #peers: LoanPeers | undefined;
   /** Each ends a call in progress, which may otherwise wait long for a leader. */
   readonly #aborts = new Set<(error: OperatingError) => void>();

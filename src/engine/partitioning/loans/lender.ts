@@ -1,7 +1,7 @@
 /** The lending side of a partition. A loan is a row that holds one ordinary reference to a blob. */
 import { Buffer } from 'node:buffer';
 import type { BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
 import { refuse } from '../../../base/errors.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import {
@@ -145,7 +145,7 @@ export class Lender {
       if (location === undefined || location.loan !== undefined) {
         refuse('EIO', `the partition that stored blob ${blob} no longer has it`);
       }
-      if (offset + bytes > contentBytesOf(location)) refuse('EIO', `the range lies past the end of blob ${blob}`);
+      if (offset + bytes > blobContentBytes(location)) refuse('EIO', `the range lies past the end of blob ${blob}`);
       const data = Buffer.allocUnsafeSlow(bytes);
       await storage.read(location, offset, data);
       return { data, hint: encodeLocation(location) };

@@ -19,13 +19,13 @@ import {
 import { unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { blobEpoch, decodeLocation, missingShards } from '../../../data/storage/format/location-codec.js';
-import type { LoanService, Loss } from '../../namespace/api/loans.js';
-import { borrowersOf } from '../../namespace/content/kept-blobs.js';
+import type { LoanService, BlobLoss } from '../../namespace/api/loans.js';
+import { listBorrowers } from '../../namespace/content/kept-blobs.js';
 import { lostBorrowed } from '../../namespace/read/unreadable-data.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { LOST_LOANS_MAX } from '../../namespace/limits.js';
 import type { Borrower } from './borrower.js';
-import { forEachPartition, readable, type Link, type LoanDependencies } from './dependencies.js';
+import { forEachPartition, readable, type LoanPeerLink, type LoanDependencies } from './dependencies.js';
 
 /** Returns the partitions from which an index borrows. */
 async function lendersOf(index: Pick<IndexStore, 'scan'>): Promise<number[]> {
@@ -45,7 +45,7 @@ export class Losses {
 
   constructor(
     private readonly dependencies: LoanDependencies,
-    private readonly link: Link,
+    private readonly link: LoanPeerLink,
     private readonly borrower: Borrower,
   ) {}
 
@@ -102,7 +102,7 @@ export class Losses {
         if (
           blob !== undefined &&
           bad.length > most &&
-          (await borrowersOf(metadataStore.index, blob)).includes(borrower)
+          (await listBorrowers(metadataStore.index, blob)).includes(borrower)
         ) {
           most = bad.length;
         }
@@ -121,7 +121,7 @@ export class Losses {
         .map(({ key }) => readable(this.dependencies, key, parseBlobKey))
         .filter((blob) => blob !== undefined);
       for (const blob of decoded) {
-        for (const borrower of await borrowersOf(metadataStore.index, blob)) {
+        for (const borrower of await listBorrowers(metadataStore.index, blob)) {
           const own = lost.get(borrower) ?? [];
           if (own.length < LOST_LOANS_MAX && (await this.#isLost(blob, undefined))) lost.set(borrower, [...own, blob]);
         }
@@ -152,7 +152,7 @@ export class Losses {
   }
 
   /** See `LoanService`. A damaged row can be repaired, so it is an error and no loss. */
-  async prove(blob: BlobId): Promise<Loss> {
+  async prove(blob: BlobId): Promise<BlobLoss> {
     const { metadataStore, pins } = this.dependencies;
     const { partition, proveLoss } = this.link.peers;
     if (blobEpoch(blob) < (await unverifiedLoansEpoch(metadataStore.index))) {

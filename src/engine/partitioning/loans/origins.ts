@@ -13,7 +13,11 @@ import type { LoanDependencies } from './dependencies.js';
  * A blob whose row is damaged or missing has an origin too, without a hint.
  * @param self the number of this partition
  */
-export async function originOf(dependencies: LoanDependencies, self: number, id: BlobId): Promise<BlobOrigin> {
+export async function describeBlobOrigin(
+  dependencies: LoanDependencies,
+  self: number,
+  id: BlobId,
+): Promise<BlobOrigin> {
   const { metadataStore } = dependencies;
   const { classes, locations } = metadataStore;
   const location = await locations.find(id).catch((error: unknown) => metadataStore.skipDamaged(`blob ${id}`, error));

@@ -19,15 +19,15 @@ import type {
   LoanPeers,
   Loans,
   LoanService,
-  Loss,
+  BlobLoss,
 } from '../../namespace/api/loans.js';
 import { abortWriteBack } from '../../namespace/content/staged-blobs.js';
 import { LOAN_ROUND_MS, LOAN_STEP_BLOBS, LOAN_POLL_MS } from '../limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Borrower } from './borrower.js';
 import { Lender } from './lender.js';
-import { originOf } from './origins.js';
-import { Link, type LoanDependencies } from './dependencies.js';
+import { describeBlobOrigin } from './origins.js';
+import { LoanPeerLink, type LoanDependencies } from './dependencies.js';
 import { Reconciler } from './reconciler.js';
 import { Losses } from './losses.js';
 import { BorrowedReads } from './borrowed-reads.js';
@@ -40,7 +40,7 @@ export class PoolLoans implements Loans {
   readonly losses: Losses;
   readonly #reconciler: Reconciler;
   readonly #reads: BorrowedReads;
-  readonly #link = new Link();
+  readonly #link = new LoanPeerLink();
   readonly #lender: Lender;
   readonly #borrower: Borrower;
   #task: Task | undefined;
@@ -60,7 +60,8 @@ export class PoolLoans implements Loans {
     const uses = new SharedUses(dependencies, link);
     const sharedSpace = new SharedSpace(dependencies, link);
     this.service = {
-      origins: async (blobs) => Promise.all(blobs.map((blob) => originOf(dependencies, link.peers.partition, blob))),
+      origins: async (blobs) =>
+        Promise.all(blobs.map((blob) => describeBlobOrigin(dependencies, link.peers.partition, blob))),
       update: (request) => this.#lender.update(request),
       statement: ({ lender, after }) => this.#borrower.statement(lender, after),
       isUndecided: () => isUndecided(metadataStore.index),
@@ -94,7 +95,7 @@ export class PoolLoans implements Loans {
   }
 
   /** See `LoanService.prove`. */
-  proveLoss({ lender, blob }: Loan): Promise<Loss> {
+  proveLoss({ lender, blob }: Loan): Promise<BlobLoss> {
     return this.#link.call(lender, 'prove', blob);
   }
 

@@ -7,8 +7,8 @@ import type { BlobId } from '../../../base/data/ids.js';
 import { isUndecided, unstatedLoansKey, unverifiedLoansKey } from '../../../metadata/index/schema/pool-rows.js';
 import type { Borrower } from './borrower.js';
 import type { Lender } from './lender.js';
-import { forEachPartition, type Link, type LoanDependencies } from './dependencies.js';
-import type { Statement } from '../../namespace/api/loans.js';
+import { forEachPartition, type LoanPeerLink, type LoanDependencies } from './dependencies.js';
+import type { LoanStatement } from '../../namespace/api/loans.js';
 
 /** The partitions with which a whole statement has been exchanged, and whether its borrower had decided. */
 type Exchanged = Map<number, 'undecided' | 'decided'>;
@@ -19,7 +19,7 @@ export class Reconciler {
 
   constructor(
     private readonly dependencies: LoanDependencies,
-    private readonly link: Link,
+    private readonly link: LoanPeerLink,
     private readonly lender: Lender,
     private readonly borrower: Borrower,
   ) {}
@@ -29,7 +29,10 @@ export class Reconciler {
     const { link, lender } = this;
     const fetch = async (borrower: number): Promise<void> => {
       for (let after: BlobId | undefined = 0; after !== undefined;) {
-        const statement: Statement = await link.call(borrower, 'statement', { lender: link.peers.partition, after });
+        const statement: LoanStatement = await link.call(borrower, 'statement', {
+          lender: link.peers.partition,
+          after,
+        });
         await lender.update(statement);
         after = statement.last;
       }

@@ -4,14 +4,14 @@
  */
 import { orElse } from '../../../base/errors.js';
 import { RECLAIM_ELSEWHERE_PAUSE_MS } from '../limits.js';
-import type { Link, LoanDependencies } from './dependencies.js';
+import type { LoanPeerLink, LoanDependencies } from './dependencies.js';
 
 export class SharedSpace {
   #notBeforeMs = -Infinity;
 
   constructor(
     private readonly dependencies: LoanDependencies,
-    private readonly link: Link,
+    private readonly link: LoanPeerLink,
   ) {}
 
   /** See `LoanService.reclaim`. The caller has found no room, whatever this partition's last measurement says. */

@@ -5,11 +5,11 @@ import { asOperatingError } from '../../../base/errors.js';
 import { borrowedIdKey, usedKey } from '../../../metadata/index/schema/blob-rows.js';
 import { decodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { BlobUses, LoanService } from '../../namespace/api/loans.js';
-import { borrowersOf, usesOf } from '../../namespace/content/kept-blobs.js';
+import { listBorrowers, countBlobUses } from '../../namespace/content/kept-blobs.js';
 import { coveredBytes } from '../../namespace/transactions/blob-usage.js';
-import { backReferencesOf, rangeOf } from '../../namespace/usage/back-references.js';
+import { readBackReferences, coveredBlobRange } from '../../namespace/usage/back-references.js';
 import { LOAN_POLL_MS } from '../limits.js';
-import type { Link, LoanDependencies } from './dependencies.js';
+import type { LoanPeerLink, LoanDependencies } from './dependencies.js';
 
 const bytesOf = ({ extents, bytes }: BlobUses): number => bytes ?? (extents === 0 ? 0 : Infinity);
 
@@ -19,7 +19,7 @@ export class SharedUses {
 
   constructor(
     private readonly dependencies: LoanDependencies,
-    private readonly link: Link,
+    private readonly link: LoanPeerLink,
   ) {}
 
   /** See `LoanService`. */
@@ -30,13 +30,13 @@ export class SharedUses {
     if (id === undefined || (await index.get(usedKey(id))) === undefined) {
       return { extents: 0, bytes: 0, borrowers: [] };
     }
-    const borrowers = await borrowersOf(index, id);
-    const extents = (await usesOf(index, id)) - borrowers.length;
-    const references = await backReferencesOf(index, id, this.dependencies.clock);
+    const borrowers = await listBorrowers(index, id);
+    const extents = (await countBlobUses(index, id)) - borrowers.length;
+    const references = await readBackReferences(index, id, this.dependencies.clock);
     // Some back references may be missing, or an upload may be about to add extents.
     return references.length < extents
       ? { extents, borrowers }
-      : { extents, bytes: coveredBytes(references.map(rangeOf)).once, borrowers };
+      : { extents, bytes: coveredBytes(references.map(coveredBlobRange)).once, borrowers };
   }
 
   /** Returns Infinity if a partition cannot be asked. */

@@ -5,7 +5,7 @@ import { storedName } from '../../../base/printable.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { ancestry } from '../../history/mirrors/admission.js';
 import { isRetained } from '../../history/mirrors/mirror-locks.js';
-import { rowAt } from '../../history/mirrors/tree-states.js';
+import { findPathRow } from '../../history/mirrors/tree-states.js';
 import type { RangeDependencies } from './dependencies.js';
 import { SpanRows } from './span-rows.js';
 
@@ -24,7 +24,7 @@ export interface BucketBackup extends BackupScope {
 }
 
 /** Returns those that copy some of the bucket, or will once it has arrived as `/NAME`. */
-export async function backupsOf(
+export async function listBucketBackups(
   { metadataStore, objects }: RangeDependencies,
   name: string,
   all: readonly BackupScope[],
@@ -35,7 +35,7 @@ export async function backupsOf(
       const directory = path.join('/');
       return { holdsBucket: directory === '' || directory === name, isInBucket: path[0] === name };
     }
-    const row = await rowAt(metadataStore, path.map(storedName)).catch((thrown: unknown) => {
+    const row = await findPathRow(metadataStore, path.map(storedName)).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'ENOTDIR')) throw thrown;
       return undefined;
     });

@@ -1,10 +1,16 @@
 /** Creates, updates and removes this partition's copy of a split bucket, and stores its layout. */
 import { isDeepStrictEqual } from 'node:util';
-import { gapsOf, intersection, overlaps, rangesOf, type Layout } from '../../../base/data/bucket-layout.js';
+import {
+  listPartitionGaps,
+  intersection,
+  overlaps,
+  listPartitionRanges,
+  type BucketLayout,
+} from '../../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
-import type { Range } from '../../../metadata/index/api/index-store.js';
+import type { IndexRange } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import {
   decodeLayoutRow,
@@ -16,19 +22,19 @@ import {
 import { changedInode, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { bucketOriginRange } from '../../../metadata/index/schema/origin-rows.js';
 import { restoredEpoch } from '../../../metadata/index/schema/pool-rows.js';
-import { ACCESS_SETTINGS, aclIdOf } from '../../namespace/api/access-settings.js';
+import { ACCESS_SETTINGS, bucketAclId } from '../../namespace/api/access-settings.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { REPLICATION_SETTING, rulesOf } from '../../namespace/api/outbox.js';
+import { REPLICATION_SETTING, readOutboxRules } from '../../namespace/api/outbox.js';
 import { BUCKETS_MAX } from '../../namespace/limits.js';
 import { ESCAPED_KEYS_DIRECTORY, isText, toBytes, toText } from '../../objects/keys.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { bucketAround } from '../../namespace/tree/bucket-directories.js';
 import { directory } from '../../namespace/tree/directories.js';
 import { makeDirectory } from '../../namespace/tree/entries.js';
 import { classNamed, moveStep, type RangeDependencies } from './dependencies.js';
 import type { SharedBucket } from './records.js';
-import { limitsOf } from './span-reader.js';
+import { readQuotaLimits } from './span-reader.js';
 import { removeEntry } from './span-removal.js';
 import { SpanRows } from './span-rows.js';
 
@@ -41,14 +47,14 @@ export class BucketCopies {
   ) {}
 
   describe(bucket: Bucket): SharedBucket {
-    return { bucket, quota: limitsOf(this.dependencies, bucket.directory) };
+    return { bucket, quota: readQuotaLimits(this.dependencies, bucket.directory) };
   }
 
   /**
    * Runs `start`, which begins a move, once no mount can write to the bucket.
    * @throws OperatingError if its keys cannot leave
    */
-  async release<T>(bucket: Bucket, layout: Layout, start: () => Promise<T>): Promise<T> {
+  async release<T>(bucket: Bucket, layout: BucketLayout, start: () => Promise<T>): Promise<T> {
     const { splitBuckets } = this.dependencies.metadataStore;
     const top = bucket.directory;
     const setStarting = (is: boolean): void => {
@@ -94,7 +100,7 @@ export class BucketCopies {
       const bucket = objects.changes.checkBucket(given);
       objects.buckets.putIn(change, {
         ...bucket,
-        settings: new Map(bucket.settings).set(ACCESS_SETTINGS.aclId, aclIdOf(bucket)),
+        settings: new Map(bucket.settings).set(ACCESS_SETTINGS.aclId, bucketAclId(bucket)),
       });
     });
   }
@@ -131,7 +137,7 @@ export class BucketCopies {
   }
 
   /** The directory is private until the first keys bring its attributes. */
-  async create({ bucket }: SharedBucket, layout: Layout): Promise<Bucket> {
+  async create({ bucket }: SharedBucket, layout: BucketLayout): Promise<Bucket> {
     const { objects, metadataStore } = this.dependencies;
     const { partition } = this;
     await objects.changes.first('bucket-ranges', async () => undefined);
@@ -169,7 +175,7 @@ export class BucketCopies {
     if (!encodeBucket(own).equals(encodeBucket(wanted))) {
       await objects.buckets.prepared(own, wanted, () => objects.changes.run(write));
     }
-    if (isDeepStrictEqual(quota, limitsOf(this.dependencies, own.directory))) return;
+    if (isDeepStrictEqual(quota, readQuotaLimits(this.dependencies, own.directory))) return;
     if (quota === undefined) await quotas.clear(own.directory);
     else await quotas.set(own.directory, { bytesMax: quota.bytesMax ?? null, inodesMax: quota.inodesMax ?? null });
   }
@@ -183,7 +189,7 @@ export class BucketCopies {
     // A scan begins after a key, which must be text.
     let after = start.slice(0, -1);
     while (!isText(after)) after = after.slice(0, -1);
-    for (const { target: name, enabled } of rulesOf(bucket).replication) {
+    for (const { target: name, enabled } of readOutboxRules(bucket).replication) {
       const target = enabled ? queues.get(name)?.target : undefined;
       if (target === undefined) continue;
       const position =
@@ -207,7 +213,7 @@ export class BucketCopies {
     const value = await metadataStore.index.get(key);
     if (layout === undefined || (value !== undefined && decodeLayoutRow({ key, value }).recovery === recovery)) return;
     const firsts = await Promise.all(
-      gapsOf(layout, partition).map((gap) => new SpanRows(this.dependencies, directory, gap).files().next()),
+      listPartitionGaps(layout, partition).map((gap) => new SpanRows(this.dependencies, directory, gap).files().next()),
     );
     if (firsts.every(({ done }) => done === true)) return;
     const snapshot = `moved-keys-${directory}-${recovery}`;
@@ -237,8 +243,10 @@ export class BucketCopies {
       const value = await change.get(key);
       const old = value && decodeLayoutRow({ key, value });
       if (old?.layout.generation === layout.generation && old.recovery === recovery) return;
-      const [gained] = gapsOf(old?.layout ?? layout, partition).flatMap((gap) =>
-        rangesOf(layout, partition).flatMap((range) => (overlaps(gap, range) ? intersection(gap, range) : [])),
+      const [gained] = listPartitionGaps(old?.layout ?? layout, partition).flatMap((gap) =>
+        listPartitionRanges(layout, partition).flatMap((range) =>
+          overlaps(gap, range) ? intersection(gap, range) : [],
+        ),
       );
       const arrivedAt = gained === undefined ? (old?.arrivedAt ?? 0) : change.counters.nextIno;
       change.put(key, encodeLayoutRow({ directory: bucket.directory, partition, layout, arrivedAt, recovery }));
@@ -253,7 +261,7 @@ export class BucketCopies {
     return this.#deleteRows(movedLinkRange(bucket.directory, CHANGE_STEP_ROWS));
   }
 
-  async #deleteRows(range: Range): Promise<void> {
+  async #deleteRows(range: IndexRange): Promise<void> {
     const { metadataStore, clock } = this.dependencies;
     for await (const rows of pages(metadataStore.index, range, clock)) {
       await metadataStore.cleanUp((change) => rows.forEach(({ key }) => change.delete(key)));
@@ -268,7 +276,7 @@ export class BucketCopies {
       dependencies.objects.buckets.removeIn(change, bucket);
       await removeEntry(dependencies, change, bucket.directory, [ESCAPED_KEYS_DIRECTORY]);
       const top = await directory(change, bucket.directory);
-      const name = await nameOf(change, top);
+      const name = await findEntryName(change, top);
       if (name !== undefined) await removeEntry(dependencies, change, top.parent, [name]);
     });
     dependencies.metadataStore.quotas.elsewhere.delete(bucket.directory);

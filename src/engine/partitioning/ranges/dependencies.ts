@@ -53,7 +53,7 @@ export function classNamed(classes: ClassNames, name: string): number {
     : (classes.numberOf(name) ?? refuse('EINVAL', `the other partition has no storage class "${name}"`, hint));
 }
 
-export function blobsOf(extents: readonly Extent[]): BlobId[] {
+export function listExtentBlobs(extents: readonly Extent[]): BlobId[] {
   return [
     ...new Set(extents.flatMap((extent) => (extent.kind === 'blob' && extent.blob !== GIVEN_UP ? extent.blob : []))),
   ];

@@ -4,12 +4,12 @@
  */
 import { refuse } from '../../../base/errors.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
-import type { Draft, Owner } from '../../namespace/api/object-store.js';
+import type { Draft, FileOwner } from '../../namespace/api/object-store.js';
 import type { SavedObject } from '../../namespace/api/snapshots.js';
 import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
 import { ContentDraft, sealed } from '../../objects/content-draft.js';
-import { blobsOf, classNamed, localExtent, type RangeDependencies } from './dependencies.js';
-import { bytesOf } from './records.js';
+import { listExtentBlobs, classNamed, localExtent, type RangeDependencies } from './dependencies.js';
+import { movedRecordBytes } from './records.js';
 import { ExtentReader } from './span-reader.js';
 
 export interface MovedDraft {
@@ -17,7 +17,7 @@ export interface MovedDraft {
   readonly extents: readonly Extent[];
   readonly storageClass: string;
   readonly isClassChosen: boolean;
-  readonly owner: Owner | undefined;
+  readonly owner: FileOwner | undefined;
 }
 
 /** Keeps the draft's blobs while `send` runs. @throws OperatingError EAGAIN if its extents do not fit in one message */
@@ -34,7 +34,7 @@ export async function sendDraft<T>(
   const storedExtents = row === undefined ? [] : reader.of(row);
   for await (const extent of storedExtents) {
     extents.push(extent);
-    bytes += bytesOf({ kind: 'extent', extent });
+    bytes += movedRecordBytes({ kind: 'extent', extent });
     if (extents.length > MOVE_BATCH_RECORDS || bytes > MOVE_BATCH_BYTES) {
       refuse('EAGAIN', 'the key has moved to another partition');
     }
@@ -58,7 +58,7 @@ export async function receiveDraft<T>(
   publish: (draft: Draft, lenders: ReadonlySet<number>) => Promise<T>,
 ): Promise<T> {
   const number = classNamed(dependencies.objects.classes, storageClass);
-  const borrowed = await dependencies.loans.borrow(from, blobsOf(extents));
+  const borrowed = await dependencies.loans.borrow(from, listExtentBlobs(extents));
   const draft = new ContentDraft(dependencies.objects.contentOptions, undefined);
   Object.assign(draft, { storageClass: number, chosenClass: isClassChosen ? number : undefined, owner });
   try {
@@ -77,7 +77,7 @@ export async function receiveDraft<T>(
  * Returns a draft that shares the data of an object in a snapshot.
  * @throws OperatingError EAGAIN if a blob has just been repacked
  */
-export async function draftOf(
+export async function createMovedDraft(
   dependencies: RangeDependencies,
   { extents, size, storageClass }: SavedObject,
 ): Promise<Draft> {

@@ -22,7 +22,7 @@ import {
   encodePart,
   encodeUpload,
   partKey,
-  partsIdOf,
+  uploadPartsId,
   uploadKey,
   type UploadRow,
 } from '../../../metadata/index/schema/object-rows.js';
@@ -32,27 +32,27 @@ import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import type { Bucket, Owner } from '../../namespace/api/object-store.js';
+import type { Bucket, FileOwner } from '../../namespace/api/object-store.js';
 import type { NamePlace } from '../../namespace/api/tree-changes.js';
 import { allocateInode, withExtents, withXattr } from '../../namespace/inodes/inode-writer.js';
 import { putVersion } from '../../objects/history.js';
 import { quotaOfKey, walk } from '../../objects/key-lookup.js';
 import { makeDirectories } from '../../objects/key-tree.js';
-import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf, toText } from '../../objects/keys.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedKeyPath, keyToPath, toText } from '../../objects/keys.js';
 import { readReplication } from '../../objects/outbox/emitter.js';
 import type { QueueChange } from '../../objects/outbox/queues.js';
 import { withAttributes } from '../../history/mirrors/node-attributes.js';
 import { MirrorLinks } from '../../history/mirrors/mirror-links.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { isOrdinaryPath, madePrivate } from '../../namespace/tree/private-paths.js';
-import { setQuotaIn } from '../../namespace/tree/quota-keeper.js';
+import { writeQuota } from '../../namespace/tree/quota-keeper.js';
 import { classNamed, type RangeDependencies } from './dependencies.js';
 import { PRESENT_GENERATION, type MovedInode, type MovedRecord } from './records.js';
 
 type RecordOf<Kind> = Extract<MovedRecord, { readonly kind: Kind }>;
 
 /** What one transaction leaves for the next. */
-export interface Cursor {
+export interface MoveCursor {
   /** The inode to which attributes and extents belong, or 0 if they are to be ignored. */
   ino: Ino;
   /** The file that has an orphan row, or 0. */
@@ -74,7 +74,7 @@ export class RecordStep {
     private readonly move: { readonly bucket: Bucket; readonly from: number },
     private readonly change: MetadataTransaction,
     private readonly now: Time,
-    private readonly cursor: Cursor,
+    private readonly cursor: MoveCursor,
   ) {
     this.#links = new MirrorLinks(dependencies, change, this.#top, 0);
     this.#queues = dependencies.outbox.queuesIn(change);
@@ -96,7 +96,7 @@ export class RecordStep {
     else await this.#replication(record);
   }
 
-  async end(): Promise<Cursor> {
+  async end(): Promise<MoveCursor> {
     const { change, cursor } = this;
     this.#queues.finish();
     if ((await change.inode(cursor.ino))?.links === 0) {
@@ -120,7 +120,7 @@ export class RecordStep {
   }
 
   /** Returns the place of a path, and makes its directories. */
-  async #placeOf(names: readonly string[], owner: Owner): Promise<NamePlace> {
+  async #placeOf(names: readonly string[], owner: FileOwner): Promise<NamePlace> {
     const { change, now } = this;
     const path = await walk(change, this.#top, names);
     if (path.entry !== undefined && path.parents.length < names.length) {
@@ -145,7 +145,7 @@ export class RecordStep {
 
   async #linkEscaped(row: InodeRow, names: readonly string[], parent: Ino): Promise<void> {
     if (names[0] === ESCAPED_KEYS_DIRECTORY) inTheWay(names);
-    const place = await this.#placeOf(escapedPathOf(names.join('/')), row);
+    const place = await this.#placeOf(escapedKeyPath(names.join('/')), row);
     if ((await this.#links.occupant(place)) !== undefined) inTheWay(names);
     const isOrdinary = await isOrdinaryPath(this.change, parent, this.#top);
     await this.#links.add(isOrdinary ? row : await madePrivate(this.change, row), place, row.links === 0);
@@ -180,7 +180,7 @@ export class RecordStep {
     dependencies.xattrs.changedBy(change, ino);
     change.putInode(changedInode(row, { flags: row.flags & ~INODE_HAS_XATTRS }));
     if (record.quota === undefined) return;
-    if (!(await setQuotaIn(change, dependencies.metadataStore.quotas.size, ino, record.quota))) {
+    if (!(await writeQuota(change, dependencies.metadataStore.quotas.size, ino, record.quota))) {
       refuse('EAGAIN', 'a quota is being cleared');
     }
     change.onCommit(() => dependencies.quotas.resume());
@@ -261,7 +261,7 @@ export class RecordStep {
     if (this.move.bucket.versioning === undefined) {
       refuse('EINVAL', 'the keys have older versions, so the bucket needs versioning');
     }
-    const { parents } = await walk(change, top, pathOf(top, row.key) ?? escapedPathOf(row.key));
+    const { parents } = await walk(change, top, keyToPath(top, row.key) ?? escapedKeyPath(row.key));
     const ino = inode === undefined ? 0 : await this.#hide(inode, row.key, parents.at(-1) ?? top);
     putVersion(change, { ...row, bucket: top, ino });
   }
@@ -276,7 +276,7 @@ export class RecordStep {
   async #part({ row, inode }: RecordOf<'part'>): Promise<void> {
     const upload = must(this.cursor.upload, 'an upload precedes its parts');
     const ino = await this.#hide({ ...inode, etag: '' }, upload.key, 0);
-    this.change.put(partKey(partsIdOf(upload), row.number), encodePart({ ...row, ino }));
+    this.change.put(partKey(uploadPartsId(upload), row.number), encodePart({ ...row, ino }));
   }
 
   async #replication({ key, version, row }: RecordOf<'replication'>): Promise<void> {

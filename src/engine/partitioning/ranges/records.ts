@@ -11,12 +11,12 @@ import type { VersionRow } from '../../../metadata/index/schema/version-rows.js'
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { NodeAttributes } from '../../namespace/api/tree-changes.js';
 
-export type Limits = Pick<QuotaRow, 'bytesMax' | 'inodesMax'>;
+export type MovedQuotaLimits = Pick<QuotaRow, 'bytesMax' | 'inodesMax'>;
 
 /** What every partition of a split bucket has a copy of. */
 export interface SharedBucket extends Record<TablesWith<'moved', 'setting'>, unknown> {
   readonly bucket: Bucket;
-  readonly quota: Limits | undefined;
+  readonly quota: MovedQuotaLimits | undefined;
 }
 
 export interface MovedInode extends NodeAttributes {
@@ -45,7 +45,7 @@ type Moved =
       readonly path: string;
       readonly inode: MovedInode;
       readonly isInSpan: boolean;
-      readonly quota: Limits | undefined;
+      readonly quota: MovedQuotaLimits | undefined;
     }
   | { readonly kind: 'file'; readonly size: number; readonly storageClass: string }
   /** An extended attribute of the last `directory` or `file`. */
@@ -61,11 +61,11 @@ type Moved =
   | { readonly kind: 'replication'; readonly key: string; readonly version: number; readonly row: ReplicationRow };
 
 /** Returns the size of those fields of a record that can be large. */
-export function bytesOf(record: MovedRecord): number {
+export function movedRecordBytes(record: MovedRecord): number {
   if (record.kind === 'xattr') return record.value.length;
   if (record.kind === 'extent') return record.extent.kind === 'inline' ? record.extent.bytes : 0;
   return ('path' in record ? record.path.length : 0) + ('inode' in record ? (record.inode?.parts.length ?? 0) : 0);
 }
 
-export const extentsIn = (records: readonly MovedRecord[]): Extent[] =>
+export const listMovedExtents = (records: readonly MovedRecord[]): Extent[] =>
   records.flatMap((each) => (each.kind === 'extent' ? each.extent : []));

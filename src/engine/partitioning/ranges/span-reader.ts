@@ -5,10 +5,10 @@ import type { BlobId } from '../../../base/data/ids.js';
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { decodePart, partRange, partsIdOf } from '../../../metadata/index/schema/object-rows.js';
+import { decodePart, partRange, uploadPartsId } from '../../../metadata/index/schema/object-rows.js';
 import { replicationKey } from '../../../metadata/index/schema/outbox-rows.js';
 import type { TablesWith } from '../../../metadata/index/schema/traits.js';
 import { ACCESS_ACL } from '../../namespace/api/acl.js';
@@ -17,21 +17,27 @@ import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
 import { walk } from '../../objects/key-lookup.js';
-import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, toText } from '../../objects/keys.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedKeyPath, toText } from '../../objects/keys.js';
 import { isMetadata } from '../../objects/metadata.js';
 import { readReplication } from '../../objects/outbox/emitter.js';
-import { attributesOf, xattrsOf } from '../../history/mirrors/node-attributes.js';
+import { readNodeAttributes, scanXattrs } from '../../history/mirrors/node-attributes.js';
 import { PRESENT, SavedState } from '../../history/snapshots/saved-state.js';
 import { isOrdinaryPath } from '../../namespace/tree/private-paths.js';
-import { blobsOf, moveStep, type RangeDependencies } from './dependencies.js';
-import { bytesOf, PRESENT_GENERATION, type Limits, type MovedInode, type MovedRecord } from './records.js';
+import { listExtentBlobs, moveStep, type RangeDependencies } from './dependencies.js';
+import {
+  movedRecordBytes,
+  PRESENT_GENERATION,
+  type MovedQuotaLimits,
+  type MovedInode,
+  type MovedRecord,
+} from './records.js';
 import { SpanRows } from './span-rows.js';
 
 type Records = AsyncGenerator<MovedRecord, void, undefined>;
 
 const NO_OBJECT = { etag: '', version: 0, object: Buffer.alloc(0), parts: Buffer.alloc(0) };
 
-export function limitsOf({ metadataStore }: RangeDependencies, directory: Ino): Limits | undefined {
+export function readQuotaLimits({ metadataStore }: RangeDependencies, directory: Ino): MovedQuotaLimits | undefined {
   const quota = metadataStore.quotas.get(directory);
   return quota === undefined || quota.state === 'clearing'
     ? undefined
@@ -53,7 +59,7 @@ export class ExtentReader {
     for (let start = 0; start < row.size && isRegular(row.mode);) {
       const run = await metadataStore.exclusively(async () => {
         const found = await this.live.extents(row, { start, end: row.size });
-        for (const blob of blobsOf(found.extents)) {
+        for (const blob of listExtentBlobs(found.extents)) {
           if ((await metadataStore.locations.find(blob)) === undefined) this.#lost.add(blob);
         }
         return found;
@@ -66,7 +72,7 @@ export class ExtentReader {
   /** @throws OperatingError EAGAIN if a blob was replaced since it was read */
   async hold(extents: readonly Extent[]): Promise<HeldBlobs> {
     const { metadataStore, loans } = this.dependencies;
-    const blobs = blobsOf(extents).filter((blob) => !this.#lost.has(blob));
+    const blobs = listExtentBlobs(extents).filter((blob) => !this.#lost.has(blob));
     const { value } = await metadataStore.change(async (change) => {
       for (const blob of blobs) {
         if ((await metadataStore.locations.find(blob)) === undefined) {
@@ -110,7 +116,7 @@ export class SpanReader {
           batch = [];
           bytes = 0;
         }
-        bytes += bytesOf(record);
+        bytes += movedRecordBytes(record);
         batch.push(record);
         if (batch.length % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
       }
@@ -127,7 +133,7 @@ export class SpanReader {
 
   async #inode(row: InodeRow): Promise<MovedInode> {
     return {
-      ...(await attributesOf(this.extents.live, row, this.dependencies.metadataStore.classes)),
+      ...(await readNodeAttributes(this.extents.live, row, this.dependencies.metadataStore.classes)),
       writer: row.writer,
     };
   }
@@ -152,7 +158,7 @@ export class SpanReader {
     for await (const { key, row } of this.#rows.escaped()) {
       if (above !== undefined) yield* this.#directory(`${ESCAPED_KEYS_DIRECTORY}/`, await this.#row(above.ino), false);
       above = undefined;
-      yield* this.#named(escapedPathOf(key).join('/'), row);
+      yield* this.#named(escapedKeyPath(key).join('/'), row);
     }
   }
 
@@ -164,17 +170,21 @@ export class SpanReader {
       path,
       inode,
       isInSpan,
-      quota: path === '' ? undefined : limitsOf(this.dependencies, row.ino),
+      quota: path === '' ? undefined : readQuotaLimits(this.dependencies, row.ino),
     };
-    for await (const xattr of xattrsOf(this.extents.live, row)) {
+    for await (const xattr of scanXattrs(this.extents.live, row)) {
       if (isInSpan || !isMetadata(xattr.name)) yield { kind: 'xattr', ...xattr };
     }
   }
 
   async *#file(row: InodeRow): AsyncGenerator<MovedRecord, MovedInode, undefined> {
     this.files++;
-    yield { kind: 'file', size: row.size, storageClass: this.dependencies.metadataStore.classes.nameOf(classOf(row)) };
-    for await (const xattr of xattrsOf(this.extents.live, row)) yield { kind: 'xattr', ...xattr };
+    yield {
+      kind: 'file',
+      size: row.size,
+      storageClass: this.dependencies.metadataStore.classes.nameOf(inodeStorageClass(row)),
+    };
+    for await (const xattr of scanXattrs(this.extents.live, row)) yield { kind: 'xattr', ...xattr };
     for await (const extent of this.extents.of(row)) yield { kind: 'extent', extent };
     return this.#inode(row);
   }
@@ -220,7 +230,7 @@ export class SpanReader {
         row: upload,
         storageClass: upload.storageClass === undefined ? undefined : classes.nameOf(upload.storageClass),
       };
-      for await (const rows of pages(index, partRange(partsIdOf(upload), CHANGE_STEP_ROWS))) {
+      for await (const rows of pages(index, partRange(uploadPartsId(upload), CHANGE_STEP_ROWS))) {
         for (const row of rows.map(decodePart)) {
           yield { kind: 'part', row, inode: yield* this.#file(await this.#row(row.ino)) };
         }

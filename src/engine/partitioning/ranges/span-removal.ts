@@ -1,6 +1,6 @@
 /** Deletes the rows in a span of keys that belongs to another partition. Snapshots keep what they show. */
 import { must } from '../../../base/assert.js';
-import { covers, holds, type KeySpan } from '../../../base/data/bucket-layout.js';
+import { coversSpan, holds, type KeySpan } from '../../../base/data/bucket-layout.js';
 import { CHANGE_STEP_BYTES } from '../../../base/limits.js';
 import { changedInode, INODE_HAD_NAMES } from '../../../metadata/index/schema/inode-row.js';
 import { replicationKey } from '../../../metadata/index/schema/outbox-rows.js';
@@ -10,7 +10,7 @@ import type { Bucket } from '../../namespace/api/object-store.js';
 import { MOVE_REMOVALS } from '../limits.js';
 import { deleteVersion } from '../../objects/history.js';
 import { walk } from '../../objects/key-lookup.js';
-import { escapedPathOf } from '../../objects/keys.js';
+import { escapedKeyPath } from '../../objects/keys.js';
 import { replaceMetadata } from '../../objects/metadata.js';
 import { endUpload } from '../../objects/multipart.js';
 import { MirrorLinks } from '../../history/mirrors/mirror-links.js';
@@ -59,7 +59,7 @@ function directoryRemoval(
   return async (change) => {
     // The digit 0 follows the slash.
     if (
-      covers(span, { start: key, end: `${path}0` }) &&
+      coversSpan(span, { start: key, end: `${path}0` }) &&
       (await removeEntry(dependencies, change, top, path.split('/')))
     ) {
       return;
@@ -104,7 +104,7 @@ async function* removals(
   for (const directory of open.reverse()) yield directoryRemoval(dependencies, top, span, directory);
   for await (const { key } of rows.escaped()) {
     yield async (change) => {
-      const names = escapedPathOf(key);
+      const names = escapedKeyPath(key);
       while (names.length > 0) {
         const isRemoved = await removeEntry(dependencies, change, top, names);
         if (!isRemoved) break;

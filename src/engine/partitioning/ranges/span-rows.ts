@@ -4,8 +4,8 @@
  */
 import { holds, KEYS_END, type KeySpan } from '../../../base/data/bucket-layout.js';
 import { CHANGE_STEP_ROWS, KEY_BYTES_MAX } from '../../../base/limits.js';
-import type { Range, Row } from '../../../metadata/index/api/index-store.js';
-import { keyOf } from '../../../metadata/index/kv/keys.js';
+import type { IndexRange, Row } from '../../../metadata/index/api/index-store.js';
+import { startKey } from '../../../metadata/index/kv/keys.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeUpload, type UploadRow } from '../../../metadata/index/schema/object-rows.js';
@@ -71,9 +71,9 @@ export class SpanRows {
 
   async *#table<T>(table: number, decode: (row: Row) => T): AsyncGenerator<T, void, undefined> {
     const { directory, span, dependencies } = this;
-    const at = (key: string): Buffer => keyOf(table).number(directory).text(key).number(0).end();
-    const all = keyOf(table).number(directory).range(CHANGE_STEP_ROWS);
-    const range: Range = { ...all, start: at(span.start), end: span.end === KEYS_END ? all.end : at(span.end) };
+    const at = (key: string): Buffer => startKey(table).number(directory).text(key).number(0).end();
+    const all = startKey(table).number(directory).range(CHANGE_STEP_ROWS);
+    const range: IndexRange = { ...all, start: at(span.start), end: span.end === KEYS_END ? all.end : at(span.end) };
     for await (const rows of pages(dependencies.metadataStore.index, range, dependencies.clock)) {
       yield* rows.map(decode);
     }

@@ -4,14 +4,14 @@
  */
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { blobsOf, localExtent, moveStep, type RangeDependencies } from './dependencies.js';
-import { RecordStep, type Cursor } from './record-step.js';
-import { bytesOf, extentsIn, type MovedRecord } from './records.js';
+import { listExtentBlobs, localExtent, moveStep, type RangeDependencies } from './dependencies.js';
+import { RecordStep, type MoveCursor } from './record-step.js';
+import { movedRecordBytes, listMovedExtents, type MovedRecord } from './records.js';
 
 export class SpanWriter {
   /** The partitions that store the blobs of the records so far. */
   readonly lenders = new Set<number>();
-  #cursor: Cursor = { ino: 0, orphan: 0 };
+  #cursor: MoveCursor = { ino: 0, orphan: 0 };
 
   constructor(
     private readonly dependencies: RangeDependencies,
@@ -26,7 +26,7 @@ export class SpanWriter {
   async add(records: readonly MovedRecord[], nextId: number): Promise<void> {
     const { loans, writeBack, clock, objects } = this.dependencies;
     await writeBack.room();
-    const borrowed = await loans.borrow(this.from, blobsOf(extentsIn(records)));
+    const borrowed = await loans.borrow(this.from, listExtentBlobs(listMovedExtents(records)));
     try {
       for (const lender of borrowed.lenders) this.lenders.add(lender);
       const left = records.map((record) =>
@@ -49,7 +49,7 @@ export class SpanWriter {
       const step = new RecordStep(this.dependencies, this, change, now, { ...this.#cursor });
       let written = 0;
       for (const record of records) {
-        if (written > 0 && change.entryBytes + bytesOf(record) > CHANGE_STEP_BYTES) break;
+        if (written > 0 && change.entryBytes + movedRecordBytes(record) > CHANGE_STEP_BYTES) break;
         await step.apply(record);
         written++;
       }

@@ -4,7 +4,7 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { decodeLocationRow, BORROWED, decodeLoan, parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
-import { classOf, decodeClassWalk, decodeConversion } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass, decodeClassWalk, decodeConversion } from '../../../metadata/index/schema/class-rows.js';
 import { decodeInode } from '../../../metadata/index/schema/inode-row.js';
 import { decodeUpload } from '../../../metadata/index/schema/object-rows.js';
 import { parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
@@ -19,7 +19,7 @@ const USES: readonly (readonly [Table, string, (row: Row) => number | undefined]
   [
     TABLES.inode,
     'files, directories or older versions have this class',
-    ({ key, value }) => classOf(decodeInode(parseNumberKey(key), value)),
+    ({ key, value }) => inodeStorageClass(decodeInode(parseNumberKey(key), value)),
   ],
   [TABLES.upload, 'an unfinished multipart upload has this class', (row) => decodeUpload(row).storageClass],
   [TABLES.conversion, 'data is waiting to be converted to this class', (row) => decodeConversion(row).storageClass],

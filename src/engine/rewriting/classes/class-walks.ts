@@ -3,10 +3,10 @@
  * they set the class in inode rows and fill the queue of conversions. Changes are applied in the order in which they
  * were made, so the later of two wins.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import {
-  classOf,
+  inodeStorageClass,
   classWalkKey,
   decodeClassWalk,
   encodeClassWalk,
@@ -30,12 +30,12 @@ import { decodeVersionLink, versionLinkKey } from '../../../metadata/index/schem
 import { isDirectory, isRegular, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import { CONVERT_SCAN_ROWS, DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import { walk } from '../../objects/key-lookup.js';
-import { escapedPathOf, pathOf } from '../../objects/keys.js';
+import { escapedKeyPath, keyToPath } from '../../objects/keys.js';
 import { lastSavedInode } from '../../namespace/packing/extent-class.js';
-import { conversionOf, queueConversion, queuedConversion } from '../../namespace/transactions/class-watch.js';
+import { buildConversionRow, queueConversion, queuedConversion } from '../../namespace/transactions/class-watch.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { blobUserOf, locationOf } from '../../namespace/packing/blob-users.js';
+import { tryDecodeBlobUser, findBlobLocation } from '../../namespace/packing/blob-users.js';
 
 /** The older versions or saved rows of one step. Each needs a lookup of its path. */
 const PATH_ROWS = 64;
@@ -114,7 +114,9 @@ export class WalkStep {
   /** The transaction queues the conversion by itself. */
   async #mark(ino: number, storageClass: number): Promise<InodeRow | undefined> {
     const row = await this.#inode(ino);
-    if (row !== undefined && classOf(row) !== storageClass) this.change.putInode(withClass(row, storageClass));
+    if (row !== undefined && inodeStorageClass(row) !== storageClass) {
+      this.change.putInode(withClass(row, storageClass));
+    }
     return row;
   }
 
@@ -146,7 +148,7 @@ export class WalkStep {
         const { ino, bucket, key } = decodeVersionLink(row);
         const isBelow =
           (await this.#isBelow(bucket, top)) ||
-          (await walk(this.change, bucket, pathOf(bucket, key) ?? escapedPathOf(key))).parents.includes(top);
+          (await walk(this.change, bucket, keyToPath(bucket, key) ?? escapedKeyPath(key))).parents.includes(top);
         if (isBelow) await this.#mark(ino, storageClass);
       });
     }
@@ -166,7 +168,7 @@ export class WalkStep {
       if (((await this.#inode(ino))?.links ?? 0) > 0) continue;
       const row = await this.#lastSaved(ino);
       if (row !== undefined && isRegular(row.mode) && (await this.#isBelow(row.parent, top))) {
-        queueConversion(this.change, { ...conversionOf(row), storageClass });
+        queueConversion(this.change, { ...buildConversionRow(row), storageClass });
       }
     }
     return rows.length < PATH_ROWS ? undefined : Math.max(cursor, ...inodes) + 1;
@@ -202,13 +204,13 @@ export class WalkStep {
     const cut = last && inodeOfExtent(last.key, cursor);
     const isLarge = cut !== undefined && rows.every(({ key }) => inodeOfExtent(key, cursor) === cut);
     const wrongBytes = new Map<number, number>(isLarge ? [[cut, 1]] : []);
-    const decoded = rows.map((row) => blobUserOf(metadataStore, row)).filter((user) => user !== undefined);
+    const decoded = rows.map((row) => tryDecodeBlobUser(metadataStore, row)).filter((user) => user !== undefined);
     for (const { ino, extent } of decoded) {
       const row = await this.#inode(ino);
-      const location = await locationOf(metadataStore, extent.blob);
+      const location = await findBlobLocation(metadataStore, extent.blob);
       if (
         location !== undefined &&
-        !change.classes.matches(location, row !== undefined && row.links > 0 ? classOf(row) : undefined)
+        !change.classes.matches(location, row !== undefined && row.links > 0 ? inodeStorageClass(row) : undefined)
       ) {
         wrongBytes.set(ino, (wrongBytes.get(ino) ?? 0) + extent.bytes);
       }
@@ -216,7 +218,9 @@ export class WalkStep {
     for (const [ino, bytes] of wrongBytes) {
       const row = await this.#inode(ino);
       const storageClass =
-        row !== undefined && row.links > 0 ? classOf(row) : (await queuedConversion(change, ino))?.storageClass;
+        row !== undefined && row.links > 0
+          ? inodeStorageClass(row)
+          : (await queuedConversion(change, ino))?.storageClass;
       // The sample stands for the whole of a large file.
       queueConversion(change, {
         ino,
@@ -230,5 +234,5 @@ export class WalkStep {
 
 /** A damaged key counts as one of the inode `otherwise`. */
 function inodeOfExtent(key: Buffer, otherwise: number): number {
-  return attempt(() => parseExtentKey(key).ino) ?? otherwise;
+  return tryDecode(() => parseExtentKey(key).ino) ?? otherwise;
 }

@@ -13,24 +13,29 @@ import type { Location } from '../../../base/data/location.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { classOf, conversionKey } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass, conversionKey } from '../../../metadata/index/schema/class-rows.js';
 import { extentKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import type { Space } from '../../namespace/content/space.js';
+import type { PoolSpace } from '../../namespace/content/space.js';
 import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS, PACK_BYTES_MAX, PACK_EXTENTS_MAX } from '../../namespace/limits.js';
 import { CONVERT_FREE_SHARE } from '../limits.js';
 import { queuedConversion } from '../../namespace/transactions/class-watch.js';
-import { BlobRewriter, sourceOf, type RewriterOptions, type Source } from '../../namespace/packing/blob-rewriter.js';
+import {
+  BlobRewriter,
+  buildRepackSource,
+  type RewriterOptions,
+  type RepackSource,
+} from '../../namespace/packing/blob-rewriter.js';
 import {
   BlobBatch,
-  blobUserOf,
-  locationOf,
-  referencesTo,
+  tryDecodeBlobUser,
+  findBlobLocation,
+  countReferences,
   unchangedUsers,
   type BlobUser,
 } from '../../namespace/packing/blob-users.js';
 
 export interface ConverterOptions extends RewriterOptions {
-  readonly space: Space;
+  readonly space: PoolSpace;
 }
 
 /** Lets the caller pace, pause or end a pass. Both functions may wait or throw. */
@@ -99,7 +104,7 @@ class Pass {
   /** The classes that can take no blob now. */
   readonly #blocked = new Set<number>();
   /** The sources that wait for a common blob, by class. */
-  readonly #packs = new Map<number, Source[]>();
+  readonly #packs = new Map<number, RepackSource[]>();
   #batch: BlobBatch;
   /** The inodes whose blobs are all in the batch, or converted. */
   #files: number[] = [];
@@ -151,7 +156,7 @@ class Pass {
       const row = await metadataStore.inode(ino);
       const wanted =
         row !== undefined && row.links > 0
-          ? classOf(row)
+          ? inodeStorageClass(row)
           : (await queuedConversion(metadataStore.index, ino))?.storageClass;
       return wanted === undefined ? undefined : metadataStore.classes.get(wanted).number;
     } catch (error) {
@@ -170,9 +175,9 @@ class Pass {
       limit: CONVERT_SCAN_ROWS,
     })) {
       await this.#count(rows.length);
-      const decoded = rows.map((row) => blobUserOf(metadataStore, row)).filter((user) => user !== undefined);
+      const decoded = rows.map((row) => tryDecodeBlobUser(metadataStore, row)).filter((user) => user !== undefined);
       for (const user of decoded) {
-        const location = await locationOf(metadataStore, user.extent.blob);
+        const location = await findBlobLocation(metadataStore, user.extent.blob);
         if (location !== undefined && !classes.matches(location, wanted)) {
           yield { user, storageClass: classes.get(wanted ?? location.storageClass).number };
         }
@@ -196,12 +201,12 @@ class Pass {
     const { metadataStore, storage } = this.options;
     await this.control.pause();
     const users = await unchangedUsers(metadataStore, found, this.control.pause);
-    const location = await locationOf(metadataStore, blob);
+    const location = await findBlobLocation(metadataStore, blob);
     if (location === undefined) return;
     this.result.metWeakBlob ||= location.m < metadataStore.classes.get(location.storageClass).m;
     // An extent that is left behind would no longer share its data with the others, so the next pass searches once
     // more.
-    const isComplete = users.length >= Math.min(await referencesTo(metadataStore, blob), CONVERT_EXTENTS_MAX);
+    const isComplete = users.length >= Math.min(await countReferences(metadataStore, blob), CONVERT_EXTENTS_MAX);
     if (!isComplete && this.raced.size < CONVERT_EXTENTS_MAX) {
       this.raced.add(blob);
       if (!this.racedBefore.has(blob)) return;
@@ -209,13 +214,13 @@ class Pass {
     const packBytesMax = Math.min(PACK_BYTES_MAX, storage.blobBytesMax);
     for (const [storageClass, own] of await this.#byClass(location, users)) {
       if (metadataStore.classes.matches(location, storageClass)) continue;
-      const source = sourceOf(blob, own);
+      const source = buildRepackSource(blob, own);
       if (source.bytes >= packBytesMax) {
         await this.#store([source], storageClass);
         continue;
       }
       const pack = [...(this.#packs.get(storageClass) ?? []), source];
-      const sum = (of: (each: Source) => number): number => pack.reduce((total, each) => total + of(each), 0);
+      const sum = (of: (each: RepackSource) => number): number => pack.reduce((total, each) => total + of(each), 0);
       const fits = sum(({ bytes }) => bytes) <= packBytesMax && sum((each) => each.users.length) <= PACK_EXTENTS_MAX;
       if (!fits) await this.#storePack(storageClass);
       this.#packs.set(storageClass, fits ? pack : [source]);
@@ -240,7 +245,7 @@ class Pass {
     }
     const covered = [...groups].map(([storageClass, group]) => ({
       storageClass,
-      spans: sourceOf(location.blob, group).spans,
+      spans: buildRepackSource(location.blob, group).spans,
     }));
     for (const user of indifferent) {
       const { blobOffset, bytes } = user.extent;
@@ -260,7 +265,7 @@ class Pass {
   }
 
   /** A class that cannot take the blob is skipped for the rest of the pass. */
-  async #store(sources: readonly Source[], storageClass: number): Promise<void> {
+  async #store(sources: readonly RepackSource[], storageClass: number): Promise<void> {
     if (this.#blocked.has(storageClass)) return;
     const bytes = sources.reduce((sum, source) => sum + source.bytes, 0);
     const rewritten = await this.#checkRoom(storageClass, bytes)

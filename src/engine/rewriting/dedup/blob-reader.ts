@@ -1,14 +1,14 @@
 /** Reads and hashes the blobs of a batch. It works one blob ahead of its caller. */
 import type { BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import { sourceOf } from '../../namespace/packing/blob-rewriter.js';
-import { locationOf, type BlobUser } from '../../namespace/packing/blob-users.js';
+import { buildRepackSource } from '../../namespace/packing/blob-rewriter.js';
+import { findBlobLocation, type BlobUser } from '../../namespace/packing/blob-users.js';
 import { Chunker, type EligibleUser } from './chunker.js';
 import type { Hashed } from './matcher.js';
 import { readBlob, usersLeft, type DedupDependencies } from './dependencies.js';
-import type { Scope } from './scope.js';
+import type { DedupScope } from './scope.js';
 
 export interface ReadBlob {
   readonly location: Location;
@@ -27,7 +27,7 @@ export class BlobReader {
 
   constructor(
     private readonly dependencies: DedupDependencies,
-    private readonly scope: Scope,
+    private readonly scope: DedupScope,
   ) {
     this.#chunker = new Chunker(dependencies);
   }
@@ -58,7 +58,7 @@ export class BlobReader {
 
   async #read(blob: BlobId, users: readonly BlobUser[], buffer: Buffer): Promise<ReadBlob | undefined> {
     const { metadataStore } = this.dependencies;
-    const location = await locationOf(metadataStore, blob);
+    const location = await findBlobLocation(metadataStore, blob);
     if (location === undefined) return undefined;
     const read = await this.#hash(location, users, buffer).catch((error: unknown) =>
       metadataStore.skipDamaged(`blob ${blob}`, error),
@@ -73,7 +73,7 @@ export class BlobReader {
   /** Returns undefined if the blob or its rows are damaged. @throws DecodeError */
   async #hash(location: Location, users: readonly BlobUser[], buffer: Buffer): Promise<ReadBlob | undefined> {
     const { blob, storageClass = 0 } = location;
-    const source = sourceOf(blob, users);
+    const source = buildRepackSource(blob, users);
     const eligible: EligibleUser[] = [];
     let isFinished = true;
     let covered = 0;
@@ -88,7 +88,7 @@ export class BlobReader {
       covered = end;
     }
     if (eligible.length === 0) return { location, isFinished };
-    const data = buffer.subarray(0, contentBytesOf(location));
+    const data = buffer.subarray(0, blobContentBytes(location));
     if ((source.spans.at(-1)?.end ?? 0) > data.length || !(await readBlob(this.dependencies, blob, 0, data))) {
       return undefined;
     }

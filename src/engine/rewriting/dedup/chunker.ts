@@ -8,8 +8,8 @@ import { checksum } from '../../../base/native/checksums.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { chunkHashKey } from '../../../metadata/index/schema/dedup-rows.js';
 import { parseExtentKey } from '../../../metadata/index/schema/tables.js';
-import { extentsBackFrom } from '../../namespace/content/content.js';
-import { slices, type Span } from '../../namespace/content/saved-ranges.js';
+import { readExtentsBackwards } from '../../namespace/content/content.js';
+import { slices, type OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { DEDUP_CACHE_MAX, DEDUP_READ_FACTOR_MAX } from '../limits.js';
 import { DEDUP_CHUNKS_PER_BLOB, FRAGMENTS_MIN } from '../../namespace/limits.js';
 import type { BlobUser } from '../../namespace/packing/blob-users.js';
@@ -87,7 +87,7 @@ export class Chunker {
   /** The repacker cannot join such an extent with others, and a sparse copy of the file has the same one. */
   async #liesBetweenHoles({ key, extent }: BlobUser): Promise<boolean> {
     const end = extent.offset + extent.bytes + 1;
-    const near = await extentsBackFrom(
+    const near = await readExtentsBackwards(
       this.dependencies.metadataStore.index,
       parseExtentKey(key),
       extent.offset,
@@ -101,14 +101,24 @@ export class Chunker {
    * Returns undefined if the chunk is unreadable, has too many extents, or is much larger than this part. Holes count
    * as zeros.
    */
-  async #hashAcrossExtents(user: BlobUser, data: Buffer, chunk: Span, partBytes: number): Promise<Buffer | undefined> {
+  async #hashAcrossExtents(
+    user: BlobUser,
+    data: Buffer,
+    chunk: OffsetSpan,
+    partBytes: number,
+  ): Promise<Buffer | undefined> {
     const content = parseExtentKey(user.key);
     const name = `${content.ino} ${content.generation} ${chunk.start}`;
     const known = this.#hashes.get(name);
     if (known !== undefined) return Buffer.from(known, 'latin1');
     const extents = slices(
-      (await extentsBackFrom(this.dependencies.metadataStore.index, content, chunk.start, chunk.end, FRAGMENTS_MIN)) ??
-        [],
+      (await readExtentsBackwards(
+        this.dependencies.metadataStore.index,
+        content,
+        chunk.start,
+        chunk.end,
+        FRAGMENTS_MIN,
+      )) ?? [],
       [chunk],
     );
     const last = extents.at(-1);

@@ -3,15 +3,19 @@
  * has no overlaps.
  */
 import { partitionPoint } from '../../../base/data/sorted.js';
-import type { Copy } from '../../../metadata/index/schema/dedup-rows.js';
-import type { Span } from '../../namespace/content/saved-ranges.js';
+import type { DuplicateRange } from '../../../metadata/index/schema/dedup-rows.js';
+import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 
 /**
  * Returns the parts of the copies that lie in a span, shifted so that the span begins at `origin`. Adjacent parts are
  * joined.
  */
-export function copiesIn(copies: readonly Copy[], span: Span, origin = span.start): Copy[] {
-  const found: Copy[] = [];
+export function sliceCopies(
+  copies: readonly DuplicateRange[],
+  span: OffsetSpan,
+  origin = span.start,
+): DuplicateRange[] {
+  const found: DuplicateRange[] = [];
   const shift = origin - span.start;
   for (
     let at = firstEndingAfter(copies, span.start), copy = copies[at];
@@ -31,18 +35,19 @@ export function copiesIn(copies: readonly Copy[], span: Span, origin = span.star
   return found;
 }
 
-function firstEndingAfter(copies: readonly Copy[], offset: number): number {
+function firstEndingAfter(copies: readonly DuplicateRange[], offset: number): number {
   return partitionPoint(copies.length, (at) => (copies[at]?.end ?? 0) <= offset);
 }
 
 /** Returns the range of its blob that a copy takes. */
-export const storedSpan = ({ start, end, blobOffset }: Copy): Span => ({
+export const storedSpan = ({ start, end, blobOffset }: DuplicateRange): OffsetSpan => ({
   start: blobOffset,
   end: blobOffset + end - start,
 });
 
-export const inOrder = (copies: readonly Copy[]): Copy[] => copies.toSorted((a, b) => a.start - b.start);
+export const inOrder = (copies: readonly DuplicateRange[]): DuplicateRange[] =>
+  copies.toSorted((a, b) => a.start - b.start);
 
 /** Adds a copy in the place of those that it overlaps. */
-export const withCopy = (copies: readonly Copy[], added: Copy): Copy[] =>
+export const withDuplicate = (copies: readonly DuplicateRange[], added: DuplicateRange): DuplicateRange[] =>
   inOrder([...copies.filter(({ start, end }) => end <= added.start || start >= added.end), added]);

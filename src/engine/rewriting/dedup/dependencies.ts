@@ -1,25 +1,25 @@
 /** What the files of this folder share: the components that they use, and the description of a run. */
 import type { BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { blobKey } from '../../../metadata/index/schema/tables.js';
 import type { ShardDamage } from '../../../data/storage/api/storage.js';
-import type { Space } from '../../namespace/content/space.js';
+import type { PoolSpace } from '../../namespace/content/space.js';
 import type { RewriterOptions } from '../../namespace/packing/blob-rewriter.js';
-import { referencesTo } from '../../namespace/packing/blob-users.js';
+import { countReferences } from '../../namespace/packing/blob-users.js';
 
 export interface DedupDependencies extends RewriterOptions {
-  readonly space: Space;
+  readonly space: PoolSpace;
 }
 
 /** Why data is left for a later run. */
-export type Obstacle = 'unhealthy' | 'full' | 'changing';
+export type DedupObstacle = 'unhealthy' | 'full' | 'changing';
 
 /** The figures of a run. Parity does not count. */
 export interface DedupTotals {
   readBytes: number;
   freedBytes: number;
-  readonly leftBytes: Record<Obstacle, number>;
+  readonly leftBytes: Record<DedupObstacle, number>;
 }
 
 export interface DedupRun {
@@ -51,7 +51,7 @@ export async function readBlob(
 ): Promise<boolean> {
   const reading = pins.with(blob, async () => {
     const location = await metadataStore.locations.find(blob);
-    if (location === undefined || offset + out.length > contentBytesOf(location)) return false;
+    if (location === undefined || offset + out.length > blobContentBytes(location)) return false;
     await metadataStore.locations.read(storage, location, offset, out);
     return true;
   });
@@ -60,5 +60,5 @@ export async function readBlob(
 
 /** Returns how many extents and write-backs refer to one of this pool's own blobs, which may be gone. */
 export async function usersLeft(metadataStore: DedupDependencies['metadataStore'], blob: BlobId): Promise<number> {
-  return (await metadataStore.index.get(blobKey(blob))) === undefined ? 0 : referencesTo(metadataStore, blob);
+  return (await metadataStore.index.get(blobKey(blob))) === undefined ? 0 : countReferences(metadataStore, blob);
 }

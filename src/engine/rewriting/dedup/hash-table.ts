@@ -11,25 +11,25 @@ import {
   encodeCopies,
   examinedKey,
   FINISHED,
-  type Copy,
+  type DuplicateRange,
 } from '../../../metadata/index/schema/dedup-rows.js';
 import { blobKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import type { Row } from '../../../metadata/index/api/index-store.js';
 import { DEDUP_STALE_SHARE } from '../limits.js';
 import { FRAGMENTS_MIN } from '../../namespace/limits.js';
-import { withCopy } from './copies.js';
+import { withDuplicate } from './copies.js';
 import type { DedupDependencies } from './dependencies.js';
 
 /** A part of the chunk whose row has this key. */
-export interface ChunkPart extends Copy {
+export interface ChunkPart extends DuplicateRange {
   readonly key: Buffer;
 }
 
 export class HashTable {
   constructor(private readonly dependencies: DedupDependencies) {}
 
-  async copiesOf(key: Buffer): Promise<Copy[]> {
+  async copiesOf(key: Buffer): Promise<DuplicateRange[]> {
     return this.#decoded(decodeCopies, await this.dependencies.metadataStore.index.get(key)) ?? [];
   }
 
@@ -60,7 +60,7 @@ export class HashTable {
       const isLast = at + CHANGE_STEP_ROWS >= chunks.length;
       await metadataStore.change(async (change) => {
         for (const chunk of chunks.slice(at, at + CHANGE_STEP_ROWS)) {
-          const copies = withCopy(this.#decoded(decodeCopies, await change.get(chunk.key)) ?? [], chunk);
+          const copies = withDuplicate(this.#decoded(decodeCopies, await change.get(chunk.key)) ?? [], chunk);
           change.put(chunk.key, encodeCopies(copies.length > FRAGMENTS_MIN ? [chunk] : copies));
         }
         if (isLast) change.put(examinedKey(blob), encodeNumber(mark));

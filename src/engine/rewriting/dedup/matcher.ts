@@ -1,16 +1,16 @@
 /** Finds the ranges of a blob that are stored elsewhere too. A hash only proposes an original; the bytes decide. */
 import type { BlobId } from '../../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import type { Copy } from '../../../metadata/index/schema/dedup-rows.js';
-import { bytesOfSpans, without } from '../../namespace/content/saved-ranges.js';
-import type { Source } from '../../namespace/packing/blob-rewriter.js';
-import { copiesIn, inOrder, storedSpan, withCopy } from './copies.js';
+import type { DuplicateRange } from '../../../metadata/index/schema/dedup-rows.js';
+import { bytesOfSpans, subtractSpans } from '../../namespace/content/saved-ranges.js';
+import type { RepackSource } from '../../namespace/packing/blob-rewriter.js';
+import { sliceCopies, inOrder, storedSpan, withDuplicate } from './copies.js';
 import type { ChunkPart, HashTable } from './hash-table.js';
 import { hasSameBytes, type Originals } from './originals.js';
 import type { DedupRun } from './dependencies.js';
 
 /** A blob that was read and hashed. */
-export interface Hashed extends Source {
+export interface Hashed extends RepackSource {
   readonly storageClass: number;
   readonly data: Buffer;
   readonly chunks: readonly ChunkPart[];
@@ -28,43 +28,46 @@ export class Matcher {
    * which then has no original itself.
    * @param stays returns false for a copy that is about to be dropped
    */
-  async propose({ blob, users, storageClass, chunks }: Hashed, stays: (copy: Copy) => boolean): Promise<Copy[]> {
-    const proposed: Copy[] = [];
+  async propose(
+    { blob, users, storageClass, chunks }: Hashed,
+    stays: (copy: DuplicateRange) => boolean,
+  ): Promise<DuplicateRange[]> {
+    const proposed: DuplicateRange[] = [];
     const isFit = new Map([[blob, false]]);
-    const own = new Map<string, Copy[]>();
+    const own = new Map<string, DuplicateRange[]>();
     for (const [at, chunk] of chunks.entries()) {
       const name = chunk.key.toString('latin1');
-      let known: Copy[] = [];
+      let known: DuplicateRange[] = [];
       for (const copy of own.get(name) ?? (await this.table.copiesOf(chunk.key))) {
         if (!isFit.has(copy.blob)) {
           isFit.set(copy.blob, await this.#isFit(copy.blob, storageClass, users.length, chunk));
         }
         if (own.has(name) || (isFit.get(copy.blob) === true && stays(copy))) known.push(copy);
       }
-      const found = copiesIn(known, chunk, chunk.blobOffset);
+      const found = sliceCopies(known, chunk, chunk.blobOffset);
       proposed.push(...found);
-      for (const part of unmatched([chunk], found)) known = withCopy(known, part);
+      for (const part of unmatched([chunk], found)) known = withDuplicate(known, part);
       own.set(name, known);
       if ((at + 1) % CHANGE_STEP_ROWS === 0) await this.run.pause();
     }
     return proposed;
   }
 
-  async #isFit(blob: BlobId, storageClass: number, references: number, chunk: Copy): Promise<boolean> {
+  async #isFit(blob: BlobId, storageClass: number, references: number, chunk: DuplicateRange): Promise<boolean> {
     const verdict = await this.originals.judge(blob, storageClass, references);
     if (verdict === 'unhealthy') await this.#passOver(blob, [chunk]);
     return verdict === 'fit';
   }
 
   /** Returns the proposed copies that are intact and have the same bytes, in order. */
-  async confirm({ blob, data, storageClass }: Hashed, proposed: readonly Copy[]): Promise<Copy[]> {
-    const groups = new Map<BlobId, Copy[]>();
+  async confirm({ blob, data, storageClass }: Hashed, proposed: readonly DuplicateRange[]): Promise<DuplicateRange[]> {
+    const groups = new Map<BlobId, DuplicateRange[]>();
     for (const copy of proposed) {
       const group = groups.get(copy.blob);
       if (group === undefined) groups.set(copy.blob, [copy]);
       else group.push(copy);
     }
-    const confirmed: Copy[] = [];
+    const confirmed: DuplicateRange[] = [];
     for (const [original, copies] of groups) {
       if (confirmed.length > 0) await this.run.pause();
       const same =
@@ -82,20 +85,20 @@ export class Matcher {
    * The examined blob becomes the original instead. A later run then finds the duplicates in the other one, once that
    * is healed.
    */
-  async #passOver(blob: BlobId, copies: readonly Copy[]): Promise<void> {
+  async #passOver(blob: BlobId, copies: readonly DuplicateRange[]): Promise<void> {
     this.run.totals.leftBytes.unhealthy += bytesOfSpans(copies);
     await this.table.record(blob, this.run.number);
   }
 }
 
 /** Returns what remains of the parts of chunks in a blob without some of its ranges. */
-export function unmatched(chunks: readonly ChunkPart[], duplicates: readonly Copy[]): ChunkPart[] {
+export function unmatched(chunks: readonly ChunkPart[], duplicates: readonly DuplicateRange[]): ChunkPart[] {
   return chunks.flatMap((chunk) => {
-    const found = copiesIn(duplicates, storedSpan(chunk), chunk.start);
+    const found = sliceCopies(duplicates, storedSpan(chunk), chunk.start);
     // Most chunks are matched entirely or not at all.
     if (found.length === 0) return chunk;
     if (bytesOfSpans(found) === chunk.end - chunk.start) return [];
-    return without([chunk], found).map((part) => ({
+    return subtractSpans([chunk], found).map((part) => ({
       ...part,
       blobOffset: chunk.blobOffset + part.start - chunk.start,
     }));

@@ -3,12 +3,12 @@ import { LRUCache } from 'lru-cache';
 import { isBorrowed, type BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { orElse } from '../../../base/errors.js';
-import type { Copy } from '../../../metadata/index/schema/dedup-rows.js';
+import type { DuplicateRange } from '../../../metadata/index/schema/dedup-rows.js';
 import { blobKey, endangeredKey } from '../../../metadata/index/schema/tables.js';
-import { ownUsesOf } from '../../namespace/content/kept-blobs.js';
+import { countOwnBlobUses } from '../../namespace/content/kept-blobs.js';
 import { DEDUP_CACHE_MAX, DEDUP_VERIFIED_MS } from '../limits.js';
 import { DEDUP_REFERENCES_MAX } from '../../namespace/limits.js';
-import { locationOf } from '../../namespace/packing/blob-users.js';
+import { findBlobLocation } from '../../namespace/packing/blob-users.js';
 import { endangeredShards } from '../../namespace/transactions/locations.js';
 import { storedSpan } from './copies.js';
 import { readBlob, type DedupDependencies, type DedupRun } from './dependencies.js';
@@ -35,9 +35,9 @@ export class Originals {
   async judge(blob: BlobId, storageClass: number, references = -Infinity): Promise<'fit' | 'unfit' | 'unhealthy'> {
     const { metadataStore } = this.dependencies;
     const hasRow = !isBorrowed(blob) && (await metadataStore.index.get(blobKey(blob))) !== undefined;
-    const location = hasRow ? await locationOf(metadataStore, blob) : undefined;
+    const location = hasRow ? await findBlobLocation(metadataStore, blob) : undefined;
     if (location === undefined || !metadataStore.classes.matches(location, storageClass)) return 'unfit';
-    const uses = await ownUsesOf(metadataStore, blob).catch(orElse(0));
+    const uses = await countOwnBlobUses(metadataStore, blob).catch(orElse(0));
     if (uses === 0 || uses + references > DEDUP_REFERENCES_MAX) return 'unfit';
     return (await this.seemsHealthy(location)) ? 'fit' : 'unhealthy';
   }
@@ -46,7 +46,7 @@ export class Originals {
    * Returns the copies whose bytes equal their range of `data`, or undefined if the blob is not intact.
    * @param copies all in this blob
    */
-  async compare(blob: BlobId, copies: readonly Copy[], data: Buffer): Promise<Copy[] | undefined> {
+  async compare(blob: BlobId, copies: readonly DuplicateRange[], data: Buffer): Promise<DuplicateRange[] | undefined> {
     const { windows } = this.dependencies;
     const start = copies.reduce((least, { blobOffset }) => Math.min(least, blobOffset), Infinity);
     const end = copies.reduce((most, copy) => Math.max(most, storedSpan(copy).end), 0);
@@ -88,6 +88,6 @@ export class Originals {
 }
 
 /** @param stored the content of the copy's blob */
-export function hasSameBytes(copy: Copy, stored: Buffer, data: Buffer): boolean {
+export function hasSameBytes(copy: DuplicateRange, stored: Buffer, data: Buffer): boolean {
   return stored.subarray(copy.blobOffset, storedSpan(copy).end).equals(data.subarray(copy.start, copy.end));
 }

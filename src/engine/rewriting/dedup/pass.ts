@@ -5,27 +5,27 @@
  */
 import { LRUCache } from 'lru-cache';
 import type { BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { FINISHED, type Copy } from '../../../metadata/index/schema/dedup-rows.js';
+import { FINISHED, type DuplicateRange } from '../../../metadata/index/schema/dedup-rows.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { blobKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import { borrowersOf } from '../../namespace/content/kept-blobs.js';
-import { bytesOfSpans, without } from '../../namespace/content/saved-ranges.js';
+import { listBorrowers } from '../../namespace/content/kept-blobs.js';
+import { bytesOfSpans, subtractSpans } from '../../namespace/content/saved-ranges.js';
 import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS } from '../../namespace/limits.js';
 import { DEDUP_CACHE_MAX, DEDUP_SHARE_MIN } from '../limits.js';
-import { BlobBatch, blobUserOf, locationOf, type BlobUser } from '../../namespace/packing/blob-users.js';
+import { BlobBatch, tryDecodeBlobUser, findBlobLocation, type BlobUser } from '../../namespace/packing/blob-users.js';
 import { BlobReader, type ReadBlob } from './blob-reader.js';
 import type { HashTable } from './hash-table.js';
 import { Matcher, unmatched, type Hashed } from './matcher.js';
 import { Originals } from './originals.js';
-import { usersLeft, type DedupDependencies, type DedupRun, type Obstacle } from './dependencies.js';
+import { usersLeft, type DedupDependencies, type DedupRun, type DedupObstacle } from './dependencies.js';
 import { Replacements } from './replacements.js';
-import { Scope } from './scope.js';
+import { DedupScope } from './scope.js';
 
-export class Pass {
-  readonly #scope: Scope;
+export class DedupPass {
+  readonly #scope: DedupScope;
   readonly #originals: Originals;
   readonly #matcher: Matcher;
   readonly #reader: BlobReader;
@@ -40,7 +40,7 @@ export class Pass {
     private readonly table: HashTable,
     private readonly run: DedupRun,
   ) {
-    this.#scope = new Scope(dependencies.metadataStore);
+    this.#scope = new DedupScope(dependencies.metadataStore);
     this.#originals = new Originals(dependencies, run);
     this.#matcher = new Matcher(table, this.#originals, run);
     this.#reader = new BlobReader(dependencies, this.#scope);
@@ -90,7 +90,7 @@ export class Pass {
       yield: pause,
     })) {
       yield rows
-        .map((row) => blobUserOf(metadataStore, row, (blob) => blob >= first && blob < below))
+        .map((row) => tryDecodeBlobUser(metadataStore, row, (blob) => blob >= first && blob < below))
         .filter((user) => user !== undefined);
     }
   }
@@ -131,7 +131,7 @@ export class Pass {
       const obstacle = await this.#obstacleOf(location);
       if (obstacle === undefined) {
         first = Math.min(first, blob);
-        bytes = bytes + contentBytesOf(location);
+        bytes = bytes + blobContentBytes(location);
       }
       // The first scan has counted what the second one must leave.
       else if (!this.#hasReopened) {
@@ -146,16 +146,16 @@ export class Pass {
   async #due(blob: BlobId): Promise<Location | undefined> {
     const { metadataStore } = this.dependencies;
     const users = (await this.table.isDue(blob, this.run.number)) ? await usersLeft(metadataStore, blob) : 0;
-    return users === 0 || users > CONVERT_EXTENTS_MAX ? undefined : locationOf(metadataStore, blob);
+    return users === 0 || users > CONVERT_EXTENTS_MAX ? undefined : findBlobLocation(metadataStore, blob);
   }
 
-  async #obstacleOf(location: Location): Promise<Obstacle | undefined> {
+  async #obstacleOf(location: Location): Promise<DedupObstacle | undefined> {
     if (!(await this.#originals.seemsHealthy(location))) return 'unhealthy';
     return this.dependencies.metadataStore.classes.matches(location, undefined) ? undefined : 'changing';
   }
 
-  #leave(location: Location, obstacle: Obstacle): void {
-    this.run.totals.leftBytes[obstacle] += contentBytesOf(location);
+  #leave(location: Location, obstacle: DedupObstacle): void {
+    this.run.totals.leftBytes[obstacle] += blobContentBytes(location);
   }
 
   async #examineAll(batch: BlobBatch): Promise<void> {
@@ -166,7 +166,7 @@ export class Pass {
       if (hashed === undefined) await this.table.record(location.blob, isFinished ? FINISHED : number);
       else await this.#examine(read, hashed);
       totals.readBytes += hashed?.data.length ?? 0;
-      await pause(contentBytesOf(location));
+      await pause(blobContentBytes(location));
     }
     for (const replacements of this.#replacements.values()) await replacements.apply();
     this.#replacements.clear();
@@ -178,20 +178,20 @@ export class Pass {
     const waiting =
       this.#replacements.get(storageClass) ??
       new Replacements({ ...dependencies, table, originals: this.#originals }, run, storageClass);
-    const isWorthIt = (copies: readonly Copy[]): boolean => bytesOfSpans(copies) >= bytes * DEDUP_SHARE_MIN;
+    const isWorthIt = (copies: readonly DuplicateRange[]): boolean => bytesOfSpans(copies) >= bytes * DEDUP_SHARE_MIN;
     // A blob that another partition has borrowed would keep its space.
     const isLent =
       dependencies.metadataStore.features.has('loans') &&
-      (await borrowersOf(dependencies.metadataStore.index, blob)).length > 0;
+      (await listBorrowers(dependencies.metadataStore.index, blob)).length > 0;
     const found = await this.#matcher.propose(hashed, (copy) => waiting.keeps(copy));
     const proposed = await this.#preferCompressed(location, found, waiting);
     const duplicates = isLent || !isWorthIt(proposed) ? proposed : await this.#matcher.confirm(hashed, proposed);
     const chunks = unmatched(hashed.chunks, duplicates);
     if (isLent || !isWorthIt(duplicates)) return table.record(blob, isFinished ? FINISHED : run.number, chunks);
 
-    const unique = without(spans, duplicates);
+    const unique = subtractSpans(spans, duplicates);
     const uniqueBytes = bytesOfSpans(unique);
-    let obstacle: Obstacle | undefined;
+    let obstacle: DedupObstacle | undefined;
     if (waiting.refersTo(blob)) {
       obstacle = 'changing';
     } else if (uniqueBytes !== 0 && !run.dryRun) {
@@ -216,12 +216,16 @@ export class Pass {
    * Drops the uncompressed originals if they take more space than the whole examined blob. That blob becomes the
    * original instead, and the others are examined again.
    */
-  async #preferCompressed({ bytes }: Location, proposed: Copy[], waiting: Replacements): Promise<Copy[]> {
+  async #preferCompressed(
+    { bytes }: Location,
+    proposed: DuplicateRange[],
+    waiting: Replacements,
+  ): Promise<DuplicateRange[]> {
     if (bytesOfSpans(proposed) <= bytes) return proposed;
     const plain = new Set<BlobId>();
     for (const blob of new Set(proposed.map((copy) => copy.blob))) {
-      const location = waiting.has(blob) ? undefined : await locationOf(this.dependencies.metadataStore, blob);
-      if (location !== undefined && location.bytes >= contentBytesOf(location)) plain.add(blob);
+      const location = waiting.has(blob) ? undefined : await findBlobLocation(this.dependencies.metadataStore, blob);
+      if (location !== undefined && location.bytes >= blobContentBytes(location)) plain.add(blob);
     }
     if (bytesOfSpans(proposed.filter(({ blob }) => plain.has(blob))) <= bytes) return proposed;
     for (const blob of plain) await this.table.reopen(blob);
@@ -233,7 +237,7 @@ export class Pass {
    * Says why a new blob cannot be stored. On a full pool, the space of the blobs that were replaced so far is freed
    * first.
    */
-  async #lackOfRoom(storageClass: number, bytes: number): Promise<Obstacle | undefined> {
+  async #lackOfRoom(storageClass: number, bytes: number): Promise<DedupObstacle | undefined> {
     const { storage, space } = this.dependencies;
     const { freedBytes } = this.run.totals;
     if (!storage.storesInFullAs(storageClass)) return 'unhealthy';

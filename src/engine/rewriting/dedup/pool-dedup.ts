@@ -3,7 +3,7 @@ import { savingKey, savingSchema, type Saving } from '../../../metadata/index/sc
 import { encodeSetting, jsonSetting } from '../../../metadata/index/schema/pool-rows.js';
 import { HashTable } from './hash-table.js';
 import type { DedupDependencies, DedupRun } from './dependencies.js';
-import { Pass } from './pass.js';
+import { DedupPass } from './pass.js';
 import { countSavedBytes } from './saving.js';
 
 export class PoolDedup {
@@ -24,11 +24,11 @@ export class PoolDedup {
   /** Only one pass may run at a time. */
   async pass(run: DedupRun): Promise<void> {
     const { totals } = run;
-    await new Pass(this.dependencies, this.#table, run).all();
+    await new DedupPass(this.dependencies, this.#table, run).all();
     if (totals.leftBytes.full === 0 || totals.freedBytes <= 0) return;
     // The freed space may suffice for the blobs that found no room. A new number makes all that was left due again.
     Object.assign(totals.leftBytes, { unhealthy: 0, full: 0, changing: 0 });
-    await new Pass(this.dependencies, this.#table, {
+    await new DedupPass(this.dependencies, this.#table, {
       ...run,
       number: this.dependencies.metadataStore.index.headPosition + 1,
     }).all();

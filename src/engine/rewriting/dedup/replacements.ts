@@ -6,14 +6,14 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import type { BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf, type Location } from '../../../base/data/location.js';
-import { FINISHED, type Copy } from '../../../metadata/index/schema/dedup-rows.js';
-import { bytesOfSpans, type Span } from '../../namespace/content/saved-ranges.js';
+import { blobContentBytes, type Location } from '../../../base/data/location.js';
+import { FINISHED, type DuplicateRange } from '../../../metadata/index/schema/dedup-rows.js';
+import { bytesOfSpans, type OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import { DEDUP_SHARE_MIN, DEDUP_WAITING_BYTES_MAX } from '../limits.js';
 import { PACK_BYTES_MAX, PACK_EXTENTS_MAX } from '../../namespace/limits.js';
 import { BlobRewriter, type Moved } from '../../namespace/packing/blob-rewriter.js';
-import { referencesTo, unchangedUsers, type BlobUser } from '../../namespace/packing/blob-users.js';
-import { copiesIn, inOrder, storedSpan } from './copies.js';
+import { countReferences, unchangedUsers, type BlobUser } from '../../namespace/packing/blob-users.js';
+import { sliceCopies, inOrder, storedSpan } from './copies.js';
 import type { ChunkPart, HashTable } from './hash-table.js';
 import type { Originals } from './originals.js';
 import { usersLeft, type DedupDependencies, type DedupRun } from './dependencies.js';
@@ -25,9 +25,9 @@ export interface Replacement {
   /**
    * The ranges of the blob that have an original, which may be among the unique ranges of this or another waiting blob.
    */
-  readonly duplicates: readonly Copy[];
+  readonly duplicates: readonly DuplicateRange[];
   /** All other ranges that extents cover. */
-  readonly unique: readonly Span[];
+  readonly unique: readonly OffsetSpan[];
   /** The chunks in those. */
   readonly chunks: readonly ChunkPart[];
   /** False if a later run must look at the unique data again. */
@@ -39,7 +39,7 @@ export class Replacements {
   bytes = 0;
   readonly #rewriter: BlobRewriter;
   /** Each comes with the places of its unique ranges in the new blob, whose id is not known yet. */
-  readonly #waiting = new Map<BlobId, Replacement & { readonly places: readonly Copy[] }>();
+  readonly #waiting = new Map<BlobId, Replacement & { readonly places: readonly DuplicateRange[] }>();
   readonly #originals = new Set<BlobId>();
   readonly #data: Buffer[] = [];
   #extents = 0;
@@ -74,15 +74,15 @@ export class Replacements {
   }
 
   /** Returns false if the copy lies in a waiting blob, and will not be part of the new one. */
-  keeps(copy: Copy): boolean {
+  keeps(copy: DuplicateRange): boolean {
     const places = this.#waiting.get(copy.blob)?.places;
-    return places === undefined || bytesOfSpans(copiesIn(places, storedSpan(copy))) === copy.end - copy.start;
+    return places === undefined || bytesOfSpans(sliceCopies(places, storedSpan(copy))) === copy.end - copy.start;
   }
 
   /** @param data the content of the blob, of which the unique ranges are copied */
   add(replacement: Replacement, data: Buffer): void {
     const { location, users, duplicates, unique } = replacement;
-    const places: Copy[] = [];
+    const places: DuplicateRange[] = [];
     for (const { start, end } of unique) {
       places.push({ start, end, blob: 0, blobOffset: this.bytes });
       this.#data.push(Buffer.from(data.subarray(start, end)));
@@ -103,7 +103,7 @@ export class Replacements {
     const waiting = [...this.#waiting.values()];
     await this.#rewriter.withNewBlob(this.#data, this.storageClass, async ({ blob, bytes }) => {
       await this.#replaceAll(blob);
-      if ((await referencesTo(this.dependencies.metadataStore, blob)) === 1) return;
+      if ((await countReferences(this.dependencies.metadataStore, blob)) === 1) return;
       this.run.totals.freedBytes -= bytes;
       const chunks = waiting.flatMap((each) =>
         each.chunks.flatMap((part) => this.#moved(part, blob).map((copy) => ({ ...part, ...copy }))),
@@ -117,11 +117,11 @@ export class Replacements {
   }
 
   /** Returns where the bytes of a copy are once the waiting blobs are replaced. */
-  #moved(copy: Copy, fresh: BlobId): Copy[] {
+  #moved(copy: DuplicateRange, fresh: BlobId): DuplicateRange[] {
     const places = this.#waiting.get(copy.blob)?.places;
     return places === undefined
       ? [copy]
-      : copiesIn(places, storedSpan(copy), copy.start).map((place) => ({ ...place, blob: fresh }));
+      : sliceCopies(places, storedSpan(copy), copy.start).map((place) => ({ ...place, blob: fresh }));
   }
 
   async #replaceAll(fresh: BlobId): Promise<void> {
@@ -134,14 +134,14 @@ export class Replacements {
       if ((await this.#areIntact(copies, fresh)) && (await this.#replace(location.blob, users, inOrder(copies)))) {
         totals.freedBytes += location.bytes;
       } else {
-        totals.leftBytes.changing += contentBytesOf(location);
+        totals.leftBytes.changing += blobContentBytes(location);
         await this.dependencies.table.record(location.blob, number);
       }
     }
   }
 
   /** The run may have been paused for days since the comparison. */
-  async #areIntact(copies: readonly Copy[], fresh: BlobId): Promise<boolean> {
+  async #areIntact(copies: readonly DuplicateRange[], fresh: BlobId): Promise<boolean> {
     for (const blob of new Set(copies.map((copy) => copy.blob))) {
       if (blob !== fresh && !(await this.dependencies.originals.isIntact(blob))) return false;
     }
@@ -149,7 +149,7 @@ export class Replacements {
   }
 
   /** Returns false if the blob still has extents. None is moved if some have appeared or changed since the search. */
-  async #replace(blob: BlobId, found: readonly BlobUser[], copies: readonly Copy[]): Promise<boolean> {
+  async #replace(blob: BlobId, found: readonly BlobUser[], copies: readonly DuplicateRange[]): Promise<boolean> {
     const { metadataStore, clock } = this.dependencies;
     const users = await unchangedUsers(metadataStore, found, () => clock.yield());
     if (users.length === (await usersLeft(metadataStore, blob))) {
@@ -170,9 +170,9 @@ export class Replacements {
   }
 }
 
-function movedBy(copies: readonly Copy[], user: BlobUser): Moved {
+function movedBy(copies: readonly DuplicateRange[], user: BlobUser): Moved {
   const { offset, bytes, blobOffset: start } = user.extent;
-  const found = copiesIn(copies, { start, end: start + bytes }, offset);
+  const found = sliceCopies(copies, { start, end: start + bytes }, offset);
   assert(bytesOfSpans(found) === bytes, 'every byte of an extent has a new place');
   return {
     user,

@@ -3,12 +3,12 @@
  * is the length of its extents less its own, in the proportion in which the blob is compressed.
  */
 import type { BlobId } from '../../../base/data/ids.js';
-import { contentBytesOf } from '../../../base/data/location.js';
+import { blobContentBytes } from '../../../base/data/location.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { referencesKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { CONVERT_SCAN_ROWS } from '../../namespace/limits.js';
 import { DEDUP_COUNTED_BLOBS_MAX } from '../limits.js';
-import { blobExtentOf, locationOf, referencesTo } from '../../namespace/packing/blob-users.js';
+import { tryDecodeBlobExtent, findBlobLocation, countReferences } from '../../namespace/packing/blob-users.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
 interface Counted {
@@ -24,9 +24,9 @@ export async function countSavedBytes(metadataStore: MetadataStore, pause: () =>
   /** A blob whose extents were not all seen bears their share of its size. */
   const settle = async (blob: BlobId, { references, extents, bytes }: Counted): Promise<void> => {
     counted.delete(blob);
-    const location = await locationOf(metadataStore, blob);
+    const location = await findBlobLocation(metadataStore, blob);
     if (location === undefined || location.bytes === 0 || references === 0) return;
-    const saved = location.bytes * (bytes / contentBytesOf(location) - extents / references);
+    const saved = location.bytes * (bytes / blobContentBytes(location) - extents / references);
     savedBytes += extents < references ? saved : Math.max(0, saved);
   };
   const settleAll = async (): Promise<void> => {
@@ -36,10 +36,14 @@ export async function countSavedBytes(metadataStore: MetadataStore, pause: () =>
     }
   };
   for await (const rows of pages(index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause })) {
-    const decoded = rows.map((row) => blobExtentOf(metadataStore, row)).filter((extent) => extent !== undefined);
+    const decoded = rows.map((row) => tryDecodeBlobExtent(metadataStore, row)).filter((extent) => extent !== undefined);
     for (const { blob, bytes } of decoded) {
       if (!counted.has(blob) && (await index.get(referencesKey(blob))) === undefined) continue;
-      const seen = counted.get(blob) ?? { references: await referencesTo(metadataStore, blob), extents: 0, bytes: 0 };
+      const seen = counted.get(blob) ?? {
+        references: await countReferences(metadataStore, blob),
+        extents: 0,
+        bytes: 0,
+      };
       counted.set(blob, seen);
       seen.bytes += bytes;
       seen.extents++;

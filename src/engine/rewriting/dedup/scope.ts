@@ -1,7 +1,7 @@
 /** Decides whose extents a run may deduplicate. */
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { decodeDirent } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeInode, hasName, ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
@@ -11,7 +11,7 @@ import { decodeVersionLink, versionLinkKey } from '../../../metadata/index/schem
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import { walk } from '../../objects/key-lookup.js';
-import { escapedPathOf, pathOf } from '../../objects/keys.js';
+import { escapedKeyPath, keyToPath } from '../../objects/keys.js';
 import type { BlobUser } from '../../namespace/packing/blob-users.js';
 import { lastSavedInode } from '../../namespace/packing/extent-class.js';
 import { IdSet } from '../../../base/data/id-set.js';
@@ -23,7 +23,7 @@ import type { MetadataStore } from '../../namespace/transactions/metadata-store.
  */
 export type Eligibility = { readonly when: 'now'; readonly endsFile: boolean } | { readonly when: 'later' | 'never' };
 
-export class Scope {
+export class DedupScope {
   /** The inodes that have a name below the directory. It is undefined if the run covers the whole pool. */
   #named: IdSet | undefined;
 
@@ -65,7 +65,7 @@ export class Scope {
     if (value !== undefined) {
       const { bucket, key } = decodeVersionLink({ key: linkKey, value });
       if (named.has(bucket)) return true;
-      return (await walk(metadataStore, bucket, pathOf(bucket, key) ?? escapedPathOf(key))).parents.some((parent) =>
+      return (await walk(metadataStore, bucket, keyToPath(bucket, key) ?? escapedKeyPath(key))).parents.some((parent) =>
         named.has(parent),
       );
     }
@@ -91,7 +91,7 @@ export class Scope {
     if (hasCustomerKey(row)) return { when: 'never' };
     const isCurrent =
       generation === row.generation && (hasName(row) || (await index.get(versionLinkKey(ino))) !== undefined);
-    const hasOtherClass = live !== undefined && classes.get(classOf(live)).number !== storageClass;
+    const hasOtherClass = live !== undefined && classes.get(inodeStorageClass(live)).number !== storageClass;
     if (!(isSaved || isCurrent) || hasOtherClass || !(await this.includes(ino))) return { when: 'later' };
     return { when: 'now', endsFile: isCurrent && extent.offset + extent.bytes === row.size };
   }

@@ -41,11 +41,11 @@ export interface SsoReturn {
   readonly query: string;
 }
 
-export type Role = 'operator' | 'user';
+export type ConsoleRole = 'operator' | 'user';
 
 export interface SessionReport {
   readonly pool: string;
-  readonly role: Role;
+  readonly role: ConsoleRole;
   /** The name of the S3 user or the person, or null for an operator who has used a link. */
   readonly user: string | null;
   readonly ticket: string;

@@ -4,12 +4,12 @@
  */
 import type * as v from 'valibot';
 import type { WebToken } from '../../s3/sso/web-token.js';
-import type { Role } from './messages.js';
+import type { ConsoleRole } from './messages.js';
 
-export interface Session {
+export interface ConsoleSession {
   /** Tells sessions apart. It is no secret. */
   readonly id: number;
-  readonly role: Role;
+  readonly role: ConsoleRole;
   /** The access key with which a user has signed in, or the user's name of a person. */
   readonly keyId: string | undefined;
   /** Tells that key from a later one with the same id. */
@@ -32,8 +32,8 @@ export interface Actor extends Partial<LocalUser> {
   readonly address: string;
 }
 
-export interface Call {
-  readonly session: Session;
+export interface ConsoleCall {
+  readonly session: ConsoleSession;
   readonly actor: Actor;
   /** The partition of a cluster that the operator has chosen. */
   readonly partition: number;
@@ -55,7 +55,7 @@ export interface Call {
 }
 
 /** A file to send. */
-export interface Content {
+export interface ServedFile {
   /** The name under which the browser saves it, which also decides its type. */
   readonly name: string;
   readonly size: number;
@@ -67,17 +67,17 @@ export interface Content {
   close(): Promise<void>;
 }
 
-export type Answer = { readonly json: unknown } | { readonly content: Content };
+export type ConsoleAnswer = { readonly json: unknown } | { readonly content: ServedFile };
 
-export interface Route {
+export interface ConsoleRoute {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   /** The exact path, such as /api/files/list. Arguments are in the query or the body. */
   readonly path: string;
-  readonly access: Role;
+  readonly access: ConsoleRole;
   /** The route only reads content, so a ticket in the URL may replace the token. */
   readonly content?: true;
   /** The route works on a tree, so in a cluster the leader of the chosen partition runs it. */
   readonly ofPartition?: true;
   /** @throws OperatingError, whose code, message and hint the browser receives */
-  run(call: Call): Promise<Answer>;
+  run(call: ConsoleCall): Promise<ConsoleAnswer>;
 }

@@ -8,6 +8,6 @@ export function newSecret(random: Random): string {
 }
 
 /** Secrets are stored and compared as digests, so the time of a comparison reveals nothing about them. */
-export function digestOf(secret: string): string {
+export function digestSecret(secret: string): string {
   return createHash('sha256').update(secret).digest('hex');
 }

@@ -4,10 +4,10 @@ import type { PathStore } from '../../../engine/namespace/api/path-store.js';
 import type { SnapshotStore } from '../../../engine/namespace/api/snapshots.js';
 import type { S3Response } from '../../s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
-import type { SiteRequest, Site } from '../../s3/api/site.js';
+import type { SiteRequest, HttpSite } from '../../s3/api/site.js';
 import type { RequestUri } from '../../s3/protocol/request-uri.js';
 import type { ArchiveSource, BackupSelection } from './archive-source.js';
-import type { Actor, LocalUser, Session } from './route.js';
+import type { Actor, LocalUser, ConsoleSession } from './route.js';
 
 export interface AuditedAction {
   readonly operation: string;
@@ -16,7 +16,7 @@ export interface AuditedAction {
 }
 
 /** Says with which key the daemon signs for a user. */
-export type Signer = Pick<Session, 'web'> & { readonly keyId: string };
+export type SigningChoice = Pick<ConsoleSession, 'web'> & { readonly keyId: string };
 
 export interface OperatorPassword {
   /** A number that changes with the password. */
@@ -28,7 +28,7 @@ export interface OperatorPassword {
 /** What the daemon does for the console. */
 export interface ConsoleBackend {
   /** The admin API. Closing it interrupts its requests. */
-  readonly api: Pick<Site, 'answer'> & { close(): void };
+  readonly api: Pick<HttpSite, 'answer'> & { close(): void };
   readonly operator?: OperatorPassword;
   /**
    * Runs a request of the control protocol for the operator. A paged task ends when `connection` aborts.
@@ -44,7 +44,7 @@ export interface ConsoleBackend {
     | undefined;
   /** Presigns a download with a user's own key. @throws OperatingError */
   share(
-    signer: Signer,
+    signer: SigningChoice,
     wanted: { readonly bucket: string; readonly key: string; readonly seconds: number },
   ): Promise<unknown>;
   /**
@@ -52,7 +52,7 @@ export interface ConsoleBackend {
    * @throws S3Error
    */
   readonly forward?:
-    ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
+    ((request: SiteRequest, signer: SigningChoice, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
   /** Opens files of a point in one of the pool's backups. The caller must close the result. */
   openBackup(selection: BackupSelection): Promise<ArchiveSource>;
   /** Resolves when the line is durable. */

@@ -11,10 +11,10 @@ import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../engine/namespace/api/modes.js';
-import type { Path } from '../../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../../engine/namespace/api/path-store.js';
 import type { ArchiveEntry, ArchiveSource } from '../api/archive-source.js';
-import type { Content } from '../api/route.js';
-import { savedName, shownPath, textOf } from './parameters.js';
+import type { ServedFile } from '../api/route.js';
+import { savedName, formatAuditPath, bytesToText } from './parameters.js';
 
 /** The library keeps about 1 KiB for each entry, and passes over all earlier entries for each new one. */
 const ENTRIES_MAX = 50_000;
@@ -30,7 +30,7 @@ const STEP_ENTRIES = 100;
 const RECORD_BYTES_MAX = 84;
 
 interface Member {
-  readonly path: Path;
+  readonly path: PoolPath;
   /** The member's path in the archive. */
   readonly name: string;
   readonly type: number;
@@ -39,7 +39,7 @@ interface Member {
 
 export interface ArchiveRequest {
   /** The directory that the top of the archive stands for. */
-  readonly top: Path;
+  readonly top: PoolPath;
   /** Without its extension. It has one character for each byte. */
   readonly name: string;
   /** If the source has nothing but one regular file, that is sent as it is. */
@@ -51,9 +51,9 @@ export interface ArchiveRequest {
  * ZIP takes only UTF-8, and its readers take a backslash for a separator, and a leading "C:" for a drive. Such bytes
  * become %XX.
  */
-function memberName(path: Path): string {
+function memberName(path: PoolPath): string {
   const escaped = (character: string): string => `%${(character.charCodeAt(0) & 0xff).toString(16).toUpperCase()}`;
-  return textOf(path.join('/'))
+  return bytesToText(path.join('/'))
     .replace(/[\\\p{Cs}]/gu, escaped)
     .replace(/^([a-z]):/i, '$1%3A');
 }
@@ -77,7 +77,7 @@ export class Archives {
   }
 
   /** @throws OperatingError ENOENT, ENOTDIR, E2BIG, EAGAIN; EIO or ENOKEY for a file that is known to be unreadable */
-  async open(request: ArchiveRequest): Promise<Content> {
+  async open(request: ArchiveRequest): Promise<ServedFile> {
     const { ZipFile } = (await import('yazl')).default;
     const { source, members, close } = await this.#list(request);
     const [first] = members;
@@ -134,21 +134,21 @@ export class Archives {
   }
 
   /** Leaves out devices, sockets and named pipes, which have no content. */
-  async #members(source: ArchiveSource, top: Path): Promise<Member[]> {
+  async #members(source: ArchiveSource, top: PoolPath): Promise<Member[]> {
     const members = new Map<string, Member>();
     let pathsBytes = 0;
     for await (const { path, type, details } of source.entries()) {
       if (path.length === top.length || (type !== S_IFDIR && type !== S_IFREG && type !== S_IFLNK)) continue;
       const name = memberName(path.slice(top.length));
-      if (details === undefined) refuse('EIO', `${shownPath(path)} is damaged`);
+      if (details === undefined) refuse('EIO', `${formatAuditPath(path)} is damaged`);
       if (details.hasCustomerKey) {
-        refuse('ENOKEY', `${shownPath(path)} is encrypted with a key that only its S3 client has`);
+        refuse('ENOKEY', `${formatAuditPath(path)} is encrypted with a key that only its S3 client has`);
       }
       if (Buffer.byteLength(name) > PATH_BYTES_MAX) {
         refuse('ENAMETOOLONG', 'the folder has a path that is too long for an archive');
       }
       if (members.has(name)) {
-        refuse('EEXIST', `${shownPath(path)} would get the name of another file in the archive`);
+        refuse('EEXIST', `${formatAuditPath(path)} would get the name of another file in the archive`);
       }
       pathsBytes += Buffer.byteLength(name) + top.length;
       if (members.size >= ENTRIES_MAX || pathsBytes > PATHS_BYTES_MAX) tooLarge();
@@ -209,7 +209,7 @@ class Archive {
     });
   }
 
-  async *#pieces(path: Path, size: number): AsyncGenerator<Uint8Array, void, undefined> {
+  async *#pieces(path: PoolPath, size: number): AsyncGenerator<Uint8Array, void, undefined> {
     try {
       yield* this.source.read(path, size);
     } catch (thrown) {

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { S_IFDIR } from '../../../engine/namespace/api/modes.js';
-import type { Path, PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { PoolPath, PathStore } from '../../../engine/namespace/api/path-store.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { ArchiveEntry, ArchiveSource } from '../api/archive-source.js';
 
@@ -14,7 +14,7 @@ export class FolderSource implements ArchiveSource {
   constructor(
     private readonly paths: Pick<PathStore, 'list' | 'open'>,
     private readonly clock: Pick<Clock, 'yield'>,
-    private readonly top: Path,
+    private readonly top: PoolPath,
     private readonly snapshot: Snapshot | undefined,
   ) {}
 
@@ -35,7 +35,7 @@ export class FolderSource implements ArchiveSource {
     }
   }
 
-  async *read(path: Path, size: number): AsyncGenerator<Buffer, void, undefined> {
+  async *read(path: PoolPath, size: number): AsyncGenerator<Buffer, void, undefined> {
     const reader = await this.paths.open(path, this.snapshot);
     try {
       if (reader.size !== size) refuse('ESTALE', 'the file has changed since it was listed');

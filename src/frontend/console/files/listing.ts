@@ -2,12 +2,12 @@
 import { refuse } from '../../../base/errors.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../engine/namespace/api/modes.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
-import type { Path, PathEntry, PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { PoolPath, PathEntry, PathStore } from '../../../engine/namespace/api/path-store.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
-import { keyAt } from '../../../engine/objects/key-places.js';
+import { pathToObjectKey } from '../../../engine/objects/key-places.js';
 import { toBytes, toText } from '../../../engine/objects/keys.js';
-import type { BucketPlace, EntryReport, ListingReport } from './messages.js';
-import { escapedOf, textOf } from './parameters.js';
+import type { EnclosingBucket, EntryReport, ListingReport } from './messages.js';
+import { escapeBytes, bytesToText } from './parameters.js';
 
 /** The entries of a page. They fill several screens, and a slow browser draws them without delay. */
 const PAGE_ENTRIES = 100;
@@ -20,27 +20,27 @@ const TYPES: Readonly<Partial<Record<number, EntryReport['type']>>> = {
 
 /** The strings have one character for each byte. */
 export interface ListRequest {
-  readonly path: Path;
+  readonly path: PoolPath;
   readonly prefix: string;
   readonly after: string;
 }
 
 function entryReport({ name, ino, type, details }: PathEntry): EntryReport {
   return {
-    name: textOf(name),
+    name: bytesToText(name),
     type: TYPES[type] ?? 'special',
     ino,
     size: details?.size,
     modified_at: details?.modified.seconds,
     protection: details?.protection,
     customer_key: details?.hasCustomerKey === true ? true : undefined,
-    target: details?.target === undefined ? undefined : textOf(details.target),
+    target: details?.target === undefined ? undefined : bytesToText(details.target),
   };
 }
 
-async function bucketPlace(paths: PathStore, path: Path): Promise<BucketPlace | undefined> {
+async function bucketPlace(paths: PathStore, path: PoolPath): Promise<EnclosingBucket | undefined> {
   const place = await paths.bucketOf(path);
-  const prefix = place?.names.length === 0 ? '' : place && keyAt(place, true);
+  const prefix = place?.names.length === 0 ? '' : place && pathToObjectKey(place, true);
   if (place === undefined || prefix === undefined) return undefined;
   return { name: place.bucket.name, prefix: toText(prefix), versioned: place.bucket.versioning !== undefined };
 }
@@ -52,7 +52,7 @@ export async function listDirectory(
 ): Promise<ListingReport> {
   const { ino, entries, next } = await paths.list(path, { prefix, after, limit: PAGE_ENTRIES }, snapshot);
   const bucket = snapshot === undefined ? await bucketPlace(paths, path) : undefined;
-  return { ino, bucket, entries: entries.map(entryReport), next: next && escapedOf(next) };
+  return { ino, bucket, entries: entries.map(entryReport), next: next && escapeBytes(next) };
 }
 
 /**
@@ -78,5 +78,5 @@ export async function listWithDeleted(
   });
   const directories = prefixes.map((key): EntryReport => ({ name: key.slice(start, -1), type: 'directory' }));
   const entries = [...directories, ...files].filter(({ name }) => name !== '');
-  return { bucket: place, entries, next: next && escapedOf(toBytes(next.key)) };
+  return { bucket: place, entries, next: next && escapeBytes(toBytes(next.key)) };
 }

@@ -25,7 +25,7 @@ export interface EntryReport {
 }
 
 /** The bucket that a directory is in. */
-export interface BucketPlace {
+export interface EnclosingBucket {
   readonly name: string;
   /** The keys of the directory's files begin with this. */
   readonly prefix: string;
@@ -34,7 +34,7 @@ export interface BucketPlace {
 
 export interface ListingReport {
   readonly ino?: number | undefined;
-  readonly bucket?: BucketPlace | undefined;
+  readonly bucket?: EnclosingBucket | undefined;
   readonly entries: readonly EntryReport[];
   /** The value of `after` for the next page. The last page has none. */
   readonly next?: string | undefined;
@@ -44,7 +44,7 @@ export interface TagsReport {
   readonly tags: readonly (readonly [key: string, value: string])[];
 }
 
-export interface UploadReport {
+export interface StartedUploadReport {
   readonly id: string;
 }
 

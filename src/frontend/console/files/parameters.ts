@@ -2,44 +2,44 @@
 import { Buffer } from 'node:buffer';
 import { refuse } from '../../../base/errors.js';
 import { decodeName, printable, unescapeName } from '../../../base/printable.js';
-import type { Path } from '../../../engine/namespace/api/path-store.js';
-import type { Call } from '../api/route.js';
+import type { PoolPath } from '../../../engine/namespace/api/path-store.js';
+import type { ConsoleCall } from '../api/route.js';
 
-export function required({ query }: Call, name: string): string {
+export function required({ query }: ConsoleCall, name: string): string {
   return query.get(name) ?? refuse('EINVAL', `the parameter ${name} is missing`);
 }
 
-export function count(call: Call, name: string): number {
+export function count(call: ConsoleCall, name: string): number {
   const text = required(call, name);
   return /^\d{1,15}$/.test(text) ? Number(text) : refuse('EINVAL', `the parameter ${name} is not a whole number`);
 }
 
 /** Returns a string with one character for each byte. */
-export function bytesOf(escaped = ''): string {
+export function unescapeBytes(escaped = ''): string {
   if (/%(?![\da-f]{2})/i.test(escaped)) refuse('EINVAL', 'a percent sign in a name must be written as %25');
   return unescapeName(escaped);
 }
 
-export function escapedOf(bytes: string): string {
+export function escapeBytes(bytes: string): string {
   return bytes.replace(/[^\w.-]/g, (byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 }
 
-export function textOf(bytes: string): string {
+export function bytesToText(bytes: string): string {
   return decodeName(Buffer.from(bytes, 'latin1'));
 }
 
 /** The path store checks the names. */
-export function pathOf(call: Call, parameter = 'path'): Path {
+export function parsePathParameter(call: ConsoleCall, parameter = 'path'): PoolPath {
   const text = required(call, parameter);
-  return text === '' ? [] : text.split('/').map((name) => bytesOf(name));
+  return text === '' ? [] : text.split('/').map((name) => unescapeBytes(name));
 }
 
 /** Returns a path as the audit log shows it. */
-export function shownPath(path: Path): string {
-  return `/${printable(textOf(path.join('/')))}`;
+export function formatAuditPath(path: PoolPath): string {
+  return `/${printable(bytesToText(path.join('/')))}`;
 }
 
 /** Returns the name under which a browser saves a file. */
-export function savedName(path: Path): string {
-  return textOf(path.at(-1) ?? '').replace(/\p{Cs}/gu, '\ufffd');
+export function savedName(path: PoolPath): string {
+  return bytesToText(path.at(-1) ?? '').replace(/\p{Cs}/gu, '\ufffd');
 }

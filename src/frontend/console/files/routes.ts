@@ -12,13 +12,13 @@ import type { Snapshot, SnapshotStore } from '../../../engine/namespace/api/snap
 import { parseVersionId } from '../../../engine/namespace/api/version-ids.js';
 import { objectTags } from '../../s3/protocol/tags.js';
 import type { BackupSelection } from '../api/archive-source.js';
-import type { Answer, Call, Route } from '../api/route.js';
+import type { ConsoleAnswer, ConsoleCall, ConsoleRoute } from '../api/route.js';
 import type { ConsoleBackend } from '../api/server.js';
 import { type ArchiveRequest, Archives } from './archives.js';
 import { FolderSource } from './folder-source.js';
 import { listDirectory, listWithDeleted } from './listing.js';
-import type { RemovalReport, TagsReport, UploadReport } from './messages.js';
-import { bytesOf, count, pathOf, required, savedName, shownPath } from './parameters.js';
+import type { RemovalReport, TagsReport, StartedUploadReport } from './messages.js';
+import { unescapeBytes, count, parsePathParameter, required, savedName, formatAuditPath } from './parameters.js';
 import { Uploads } from './uploads.js';
 
 /** The entries that one request removes. The browser repeats the request, so it can show progress and stop. */
@@ -32,16 +32,16 @@ export interface FileRoutesOptions {
 }
 
 /** `names` are entries of the directory `path`, separated by slashes. Without any, the directory is meant. */
-function selectionOf(call: Call): BackupSelection {
-  const top = pathOf(call);
-  const names = [...new Set(pathOf(call, 'names'))];
+function selectionOf(call: ConsoleCall): BackupSelection {
+  const top = parsePathParameter(call);
+  const names = [...new Set(parsePathParameter(call, 'names'))];
   if (names.length > INCLUDED_PATHS_MAX) refuse('E2BIG', `more than ${INCLUDED_PATHS_MAX} entries are selected`);
   const paths = names.length === 0 ? [top] : names.map((name) => [...top, name]);
   return { backup: required(call, 'backup'), point: required(call, 'point'), paths };
 }
 
 export class FileRoutes {
-  readonly routes: readonly Route[];
+  readonly routes: readonly ConsoleRoute[];
   readonly #namespace: FileRoutesOptions['namespace'];
   readonly #uploads: Uploads;
   readonly #archives: Archives;
@@ -51,11 +51,14 @@ export class FileRoutes {
     this.#namespace = namespace;
     this.#uploads = new Uploads(namespace.paths, clock, random);
     this.#archives = new Archives(clock);
-    const route = (method: Route['method'], name: string, run: Route['run']): Route => {
+    const route = (method: ConsoleRoute['method'], name: string, run: ConsoleRoute['run']): ConsoleRoute => {
       return { method, path: `/api/files/${name}`, access: 'operator', ofPartition: true, run };
     };
-    const json = (method: Route['method'], name: string, run: (call: Call) => Promise<unknown>): Route =>
-      route(method, name, async (call) => ({ json: (await run(call)) ?? {} }));
+    const json = (
+      method: ConsoleRoute['method'],
+      name: string,
+      run: (call: ConsoleCall) => Promise<unknown>,
+    ): ConsoleRoute => route(method, name, async (call) => ({ json: (await run(call)) ?? {} }));
     this.routes = [
       json('GET', 'list', (call) => this.#list(call)),
       json('GET', 'tags', (call) => this.#tags(call)),
@@ -80,7 +83,7 @@ export class FileRoutes {
     return this.#uploads.close();
   }
 
-  #snapshot({ query }: Call): Snapshot | undefined {
+  #snapshot({ query }: ConsoleCall): Snapshot | undefined {
     const name = query.get('snapshot');
     if (name === undefined) return undefined;
     return (
@@ -88,12 +91,12 @@ export class FileRoutes {
     );
   }
 
-  #list(call: Call): Promise<unknown> {
+  #list(call: ConsoleCall): Promise<unknown> {
     const { paths, objects } = this.#namespace;
     const request = {
-      path: pathOf(call),
-      prefix: bytesOf(call.query.get('prefix')),
-      after: bytesOf(call.query.get('after')),
+      path: parsePathParameter(call),
+      prefix: unescapeBytes(call.query.get('prefix')),
+      after: unescapeBytes(call.query.get('after')),
     };
     if (request.prefix.length > NAME_BYTES_MAX || request.after.length > KEY_BYTES_MAX) {
       refuse('ENAMETOOLONG', 'the filter or the start of the page is longer than any name');
@@ -103,13 +106,13 @@ export class FileRoutes {
       : listDirectory(paths, request, this.#snapshot(call));
   }
 
-  async #tags(call: Call): Promise<TagsReport> {
-    return { tags: objectTags(await this.#namespace.paths.metadata(pathOf(call), this.#snapshot(call))) };
+  async #tags(call: ConsoleCall): Promise<TagsReport> {
+    return { tags: objectTags(await this.#namespace.paths.metadata(parsePathParameter(call), this.#snapshot(call))) };
   }
 
-  async #content(call: Call): Promise<Answer> {
-    const path = pathOf(call);
-    call.audit('file-download', { path: shownPath(path), snapshot: call.query.get('snapshot') });
+  async #content(call: ConsoleCall): Promise<ConsoleAnswer> {
+    const path = parsePathParameter(call);
+    call.audit('file-download', { path: formatAuditPath(path), snapshot: call.query.get('snapshot') });
     const reader = await this.#namespace.paths.open(path, this.#snapshot(call));
     const name = savedName(path);
     return {
@@ -117,26 +120,26 @@ export class FileRoutes {
     };
   }
 
-  async #archive(call: Call): Promise<Answer> {
-    const path = pathOf(call);
-    call.audit('folder-download', { path: shownPath(path), snapshot: call.query.get('snapshot') });
+  async #archive(call: ConsoleCall): Promise<ConsoleAnswer> {
+    const path = parsePathParameter(call);
+    call.audit('folder-download', { path: formatAuditPath(path), snapshot: call.query.get('snapshot') });
     return { content: await this.#archives.open(this.#folderRequest(call)) };
   }
 
-  #folderRequest(call: Call): ArchiveRequest {
-    const top = pathOf(call);
+  #folderRequest(call: ConsoleCall): ArchiveRequest {
+    const top = parsePathParameter(call);
     const source = new FolderSource(this.#namespace.paths, this.options.clock, top, this.#snapshot(call));
     return { top, name: top.at(-1) ?? 'files', openSource: async () => source };
   }
 
-  async #fromBackup(call: Call): Promise<Answer> {
+  async #fromBackup(call: ConsoleCall): Promise<ConsoleAnswer> {
     const { backup, point, paths } = selectionOf(call);
-    call.audit('backup-download', { backup, point, paths: paths.map(shownPath) });
+    call.audit('backup-download', { backup, point, paths: paths.map(formatAuditPath) });
     return { content: await this.#archives.open(this.#backupRequest(call)) };
   }
 
-  #backupRequest(call: Call): ArchiveRequest {
-    const top = pathOf(call);
+  #backupRequest(call: ConsoleCall): ArchiveRequest {
+    const top = parsePathParameter(call);
     const selection = selectionOf(call);
     const isSingle = selection.paths.length === 1;
     const named = (isSingle ? selection.paths[0] : undefined) ?? top;
@@ -148,7 +151,7 @@ export class FileRoutes {
     };
   }
 
-  async #version(call: Call): Promise<Answer> {
+  async #version(call: ConsoleCall): Promise<ConsoleAnswer> {
     const { objects } = this.#namespace;
     const name = required(call, 'bucket');
     const key = required(call, 'key');
@@ -177,47 +180,47 @@ export class FileRoutes {
     throw needsCustomerKey();
   }
 
-  #upload(call: Call): ReturnType<Uploads['get']> {
+  #upload(call: ConsoleCall): ReturnType<Uploads['get']> {
     return this.#uploads.get(call.session.id, required(call, 'id'));
   }
 
   /** An upload gets its line in the audit log when it is refused or finished. */
-  async #beginUpload(call: Call): Promise<UploadReport> {
+  async #beginUpload(call: ConsoleCall): Promise<StartedUploadReport> {
     const request = {
-      path: pathOf(call),
+      path: parsePathParameter(call),
       bytes: count(call, 'size'),
       overwrite: call.query.get('overwrite') === 'true',
     };
     try {
       return { id: await this.#uploads.begin(call.session.id, request) };
     } catch (error) {
-      call.audit('file-upload', { ...request, path: shownPath(request.path) });
+      call.audit('file-upload', { ...request, path: formatAuditPath(request.path) });
       throw error;
     }
   }
 
-  #finishUpload(call: Call): Promise<void> {
+  #finishUpload(call: ConsoleCall): Promise<void> {
     const upload = this.#upload(call);
-    call.audit('file-upload', { path: shownPath(upload.path), bytes: upload.bytes, overwrite: upload.overwrite });
+    call.audit('file-upload', { path: formatAuditPath(upload.path), bytes: upload.bytes, overwrite: upload.overwrite });
     return this.#uploads.finish(upload);
   }
 
-  #makeDirectory(call: Call): Promise<void> {
-    const path = pathOf(call);
-    call.audit('file-mkdir', { path: shownPath(path) });
+  #makeDirectory(call: ConsoleCall): Promise<void> {
+    const path = parsePathParameter(call);
+    call.audit('file-mkdir', { path: formatAuditPath(path) });
     return this.#namespace.paths.makeDirectory(path);
   }
 
-  #rename(call: Call): Promise<void> {
-    const path = pathOf(call);
-    const to = pathOf(call, 'to');
-    call.audit('file-rename', { path: shownPath(path), to: shownPath(to) });
+  #rename(call: ConsoleCall): Promise<void> {
+    const path = parsePathParameter(call);
+    const to = parsePathParameter(call, 'to');
+    call.audit('file-rename', { path: formatAuditPath(path), to: formatAuditPath(to) });
     return this.#namespace.paths.rename(path, count(call, 'ino'), to);
   }
 
-  #remove(call: Call): Promise<RemovalReport> {
-    const path = pathOf(call);
-    call.audit('file-delete', { path: shownPath(path) });
+  #remove(call: ConsoleCall): Promise<RemovalReport> {
+    const path = parsePathParameter(call);
+    call.audit('file-delete', { path: formatAuditPath(path) });
     return this.#namespace.paths.remove(path, count(call, 'ino'), REMOVALS_MAX);
   }
 }

@@ -8,7 +8,7 @@ import type { Cancel, Clock, Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { allSettled, OperatingError, refuse } from '../../../base/errors.js';
 import type { Draft } from '../../../engine/namespace/api/object-store.js';
-import type { Path, PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { PoolPath, PathStore } from '../../../engine/namespace/api/path-store.js';
 
 /**
  * A browser sends a few files at a time. Each upload may hold a buffer of one blob, and S3 needs its share of those.
@@ -19,7 +19,7 @@ export const UPLOAD_IDLE_MS = 10 * 60_000;
 const ID_BYTES = 16;
 
 export interface NewUpload {
-  readonly path: Path;
+  readonly path: PoolPath;
   readonly bytes: number;
   readonly overwrite: boolean;
 }

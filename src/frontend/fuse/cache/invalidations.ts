@@ -3,7 +3,7 @@
  * kernel, which may in turn wait for us. Only a few therefore run at once, and repeated requests for one inode are
  * merged.
  */
-import { Condition } from '../../../base/async/waiting.js';
+import { ConditionVariable } from '../../../base/async/waiting.js';
 
 /** The most notifications in flight. */
 const IN_FLIGHT_MAX = 4;
@@ -13,7 +13,7 @@ export class Invalidations {
   /** In order of arrival. The number of open inodes bounds its size. */
   readonly #waiting = new Set<number>();
   readonly #running = new Set<number>();
-  readonly #idle = new Condition();
+  readonly #idle = new ConditionVariable();
 
   /** @param send never rejects */
   constructor(send: (ino: number) => Promise<void>) {

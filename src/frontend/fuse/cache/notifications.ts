@@ -4,7 +4,7 @@
  * meantime.
  */
 import type { Buffer } from 'node:buffer';
-import { Condition } from '../../../base/async/waiting.js';
+import { ConditionVariable } from '../../../base/async/waiting.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoNumber } from '../../../base/errors.js';
 
@@ -31,8 +31,8 @@ export class Notifications {
    * progress.
    */
   readonly #threads = new Semaphore(IN_FLIGHT_MAX);
-  readonly #begun = new Condition();
-  readonly #idle = new Condition();
+  readonly #begun = new ConditionVariable();
+  readonly #idle = new ConditionVariable();
 
   /** @param send resolves to an errno or 0 */
   constructor(send: (message: Buffer) => Promise<number>) {

@@ -10,10 +10,10 @@
  * a stale size for the file, which the notification could change.
  */
 import { opensForWrite, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
-import type { Handle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import { FUSE_OUTBOX_BYTES } from '../../limits.js';
 import type { RequestMeters } from '../session/meters.js';
-import type { Outbox } from '../session/outbox.js';
+import type { ReplyOutbox } from '../session/outbox.js';
 
 /** The largest file that is primed. */
 export const PRIMED_BYTES_MAX = FUSE_OUTBOX_BYTES / 2;
@@ -24,12 +24,12 @@ const INODE_BITS = 2 ** 20;
 
 export class Priming {
   readonly #namespace: Namespace;
-  readonly #outbox: Outbox;
+  readonly #outbox: ReplyOutbox;
   readonly #meters: RequestMeters;
   /** Inodes that have been opened since the kernel learned of them. It probably has their pages. */
   readonly #cached = new Uint8Array(INODE_BITS / 8);
 
-  constructor(namespace: Namespace, outbox: Outbox, meters: RequestMeters) {
+  constructor(namespace: Namespace, outbox: ReplyOutbox, meters: RequestMeters) {
     this.#meters = meters;
     this.#namespace = namespace;
     this.#outbox = outbox;
@@ -39,7 +39,7 @@ export class Priming {
    * Call this before answering the OPEN, while the inode cannot go away and the handle is unused.
    * @param flags as for open(2)
    */
-  opened(ino: Ino, handle: Handle, flags: number): void {
+  opened(ino: Ino, handle: OpenHandle, flags: number): void {
     if (this.#mark(ino, true) || opensForWrite(flags) || truncatesOnOpen(flags)) return;
     const content = this.#namespace.contentAtHand(ino, handle, PRIMED_BYTES_MAX);
     if (content === undefined) return;

@@ -13,7 +13,7 @@ import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import { decodeRead } from '../wire/decode.js';
 import { encodeRetrieve } from '../wire/encode.js';
 import { IN_HEADER_BYTES, Opcode, PAGE_BYTES, RETRIEVE_IN_BYTES } from '../wire/protocol.js';
-import { Request } from '../wire/request.js';
+import { FuseRequest } from '../wire/request.js';
 
 /**
  * Room for the kernel's sixteen background writes and one request from each program on the mount. Beyond it, retrieval
@@ -63,7 +63,7 @@ export class Retrieval {
   #isBeingRead(ino: Ino, start: number, end: number): boolean {
     return this.#held.some((message) => {
       if (opcodeOf(message) !== Opcode.READ) return false;
-      const request = new Request(message, 0, message.length);
+      const request = new FuseRequest(message, 0, message.length);
       const { offset, bytes } = decodeRead(request);
       return request.ino === ino && offset < end && offset + bytes > start;
     });

@@ -15,8 +15,8 @@ import type { Clock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
 import { OperatingError, orElse } from '../../../base/errors.js';
 import { opensForWrite, opensWriteOnly } from '../../../engine/namespace/api/modes.js';
-import type { Handle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
-import { type WriteCall, writeCallOf } from '../session/readers.js';
+import type { OpenHandle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
+import { type WriteCall, inspectWriteCall } from '../session/readers.js';
 import { encodeStoreByte } from '../wire/encode.js';
 
 /**
@@ -92,7 +92,7 @@ export class StaleFiles {
    * write replaces them.
    * @throws OperatingError as `StaleFile.checkPadding` does
    */
-  checkFill(ino: Ino, handle: Handle, start: number, end: number, { range }: WriteCall): void {
+  checkFill(ino: Ino, handle: OpenHandle, start: number, end: number, { range }: WriteCall): void {
     const lacksBefore = this.lacks(ino, start, Math.min(end, range?.start ?? end));
     const lacksAfter = this.lacks(ino, Math.max(start, range?.end ?? end), end);
     if (lacksBefore || lacksAfter) this.#options.namespace.staleFile?.(ino)?.checkPadding(handle);
@@ -120,6 +120,6 @@ export function wrongSizeError(): OperatingError {
  */
 export async function writeBehindRead(flags: number, thread: number): Promise<WriteCall | undefined> {
   if (!opensForWrite(flags)) return undefined;
-  const call = await writeCallOf(thread, flags);
+  const call = await inspectWriteCall(thread, flags);
   return call ?? (opensWriteOnly(flags) ? { range: undefined } : undefined);
 }

@@ -10,9 +10,9 @@ import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { errnoNumber, OperatingError, isErrno } from '../../../base/errors.js';
 import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
 import { privilegesLost, S_ISGID, XATTR_CREATE } from '../../../engine/namespace/api/modes.js';
-import type { Attributes, Caller, Ino, Namespace, Handle } from '../../../engine/namespace/api/namespace.js';
+import type { Attributes, FileCaller, Ino, Namespace, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import { isReading } from '../session/readers.js';
-import { unorderedValidity, type Context, type Operation } from './context.js';
+import { unorderedValidity, type FuseContext, type FuseOperation } from './context.js';
 import {
   decodeGetattr,
   decodeGetxattr,
@@ -31,14 +31,14 @@ import {
   STATFS_OUT_BYTES,
   STATX_OUT_BYTES,
 } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 import { isVirtual, refuseVirtual, virtualValue } from '../session/virtual-attributes.js';
 
 /**
  * Returns an inode's mode without the set-id bits that a write, truncation or change of owner by this caller must
  * clear, or undefined if there are none. HANDLE_KILLPRIV_V2 makes this our job.
  */
-function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): Awaitable<number | undefined> {
+function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: FileCaller): Awaitable<number | undefined> {
   return when(namespace.getattr(ino), (attributes) => {
     const lost = privilegesLost(attributes, caller);
     return lost === 0 ? undefined : attributes.mode & ~lost;
@@ -49,7 +49,7 @@ function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): 
  * Clears the set-id bits before an operation whose reply carries no attributes, and tells the kernel, which would
  * otherwise keep showing its cached mode.
  */
-export async function clearPrivileges(context: Context, request: Request, ino = request.ino): Promise<void> {
+export async function clearPrivileges(context: FuseContext, request: FuseRequest, ino = request.ino): Promise<void> {
   const { namespace } = context;
   const mode = await modeWithoutPrivileges(namespace, ino, request);
   // The kernel's flusher may have sent the times of this operation already, and would not send them again.
@@ -59,7 +59,7 @@ export async function clearPrivileges(context: Context, request: Request, ino = 
   if (mode !== undefined || request.isResent()) await context.dropAttributes(ino);
 }
 
-export function attributeOperations(context: Context): Map<number, Operation> {
+export function attributeOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox, validity, staleFiles } = context;
 
   /** Passes attributes on once the kernel's own size of the file is no longer being raised. */
@@ -71,7 +71,7 @@ export function attributeOperations(context: Context): Map<number, Operation> {
     return when(attributes, (found) => when(staleFiles.raised(ino), () => answer(found)));
   }
 
-  function getattr(request: Request): Awaitable<void> {
+  function getattr(request: FuseRequest): Awaitable<void> {
     const { flags, handle } = decodeGetattr(request);
     const found =
       (flags & GetattrFlag.HANDLE) === 0 ? namespace.getattr(request.ino) : attributesByHandle(request, handle);
@@ -81,7 +81,7 @@ export function attributeOperations(context: Context): Map<number, Operation> {
   }
 
   /** A descriptor whose writes a lock, a full pool or a full quota refuses can still read and seek. */
-  function attributesByHandle({ ino, pid }: Request, handle: Handle): Awaitable<Attributes> {
+  function attributesByHandle({ ino, pid }: FuseRequest, handle: OpenHandle): Awaitable<Attributes> {
     const refuseWriter = async (thrown: unknown): Promise<Attributes> => {
       if (!(await isReading(pid))) throw thrown;
       return namespace.getattr(ino);
@@ -99,14 +99,14 @@ export function attributeOperations(context: Context): Map<number, Operation> {
     }
   }
 
-  function statx(request: Request): Awaitable<void> {
+  function statx(request: FuseRequest): Awaitable<void> {
     decodeStatx(request);
     return whenSized(request.ino, namespace.getattr(request.ino), (attributes) => {
       encodeStatx(outbox.memory, outbox.reserve(request, STATX_OUT_BYTES), attributes, validity);
     });
   }
 
-  function setattr(request: Request): Awaitable<void> {
+  function setattr(request: FuseRequest): Awaitable<void> {
     const { change: asked, handle, killPrivileges } = decodeSetattr(request);
     const kills = (killPrivileges || asked.uid !== undefined || asked.gid !== undefined) && asked.mode === undefined;
     return when(kills ? modeWithoutPrivileges(namespace, request.ino, request) : undefined, (mode) => {
@@ -117,26 +117,26 @@ export function attributeOperations(context: Context): Map<number, Operation> {
     });
   }
 
-  function readlink(request: Request): Awaitable<void> {
+  function readlink(request: FuseRequest): Awaitable<void> {
     request.exactly(0);
     return when(namespace.readlink(request.ino), (target) => {
       outbox.pieces(request, [target]);
     });
   }
 
-  async function statfs(request: Request): Promise<void> {
+  async function statfs(request: FuseRequest): Promise<void> {
     request.exactly(0);
     const status = await namespace.statfs(request.ino);
     encodeStatfs(outbox.memory, outbox.reserve(request, STATFS_OUT_BYTES), status);
   }
 
-  async function syncfs(request: Request): Promise<void> {
+  async function syncfs(request: FuseRequest): Promise<void> {
     request.exactly(8);
     await namespace.syncAll();
     outbox.done(request);
   }
 
-  return new Map<number, Operation>([
+  return new Map<number, FuseOperation>([
     [Opcode.GETATTR, getattr],
     [Opcode.STATX, statx],
     [Opcode.SETATTR, setattr],
@@ -149,10 +149,10 @@ export function attributeOperations(context: Context): Map<number, Operation> {
 const ENODATA = errnoNumber('ENODATA');
 
 /** Extended attributes. */
-export function xattrOperations(context: Context): Map<number, Operation> {
+export function xattrOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox } = context;
 
-  function setxattr(request: Request): Awaitable<void> {
+  function setxattr(request: FuseRequest): Awaitable<void> {
     const { name, value, flags, killSetGroup } = decodeSetxattr(request, context.kernel().extendsSetxattr);
     refuseVirtual(name);
     const copy = Buffer.from(value);
@@ -168,20 +168,20 @@ export function xattrOperations(context: Context): Map<number, Operation> {
     );
   }
 
-  function note(request: Request, name: string): Awaitable<void> {
+  function note(request: FuseRequest, name: string): Awaitable<void> {
     return when(namespace.getxattr(request.ino, name), (value) => {
       context.state.note(request.number(), value === undefined ? 0 : 1, 0);
     });
   }
 
-  function clearSetGroup(request: Request): Awaitable<Attributes> {
+  function clearSetGroup(request: FuseRequest): Awaitable<Attributes> {
     return when(namespace.getattr(request.ino), ({ mode }) =>
       namespace.setattr(request.ino, { mode: mode & ~S_ISGID }, request),
     );
   }
 
   /** Answers with a value for a buffer of `room` bytes. If `room` is 0, the caller wants only the length. */
-  function sized(request: Request, value: Buffer, room: number): void {
+  function sized(request: FuseRequest, value: Buffer, room: number): void {
     if (room === 0) {
       encodeSize(outbox.memory, outbox.reserve(request, GETXATTR_OUT_BYTES), value.length);
     } else if (value.length > room) {
@@ -191,7 +191,7 @@ export function xattrOperations(context: Context): Map<number, Operation> {
     }
   }
 
-  function getxattr(request: Request): Awaitable<void> {
+  function getxattr(request: FuseRequest): Awaitable<void> {
     const { name, bytes } = decodeGetxattr(request);
     const { ino } = request;
     return when(
@@ -203,7 +203,7 @@ export function xattrOperations(context: Context): Map<number, Operation> {
     );
   }
 
-  function listxattr(request: Request): Awaitable<void> {
+  function listxattr(request: FuseRequest): Awaitable<void> {
     const bytes = decodeListxattr(request);
     // Only root sees trusted.*, as on other file systems.
     const hidden = (name: string): boolean => isVirtual(name) || (request.uid !== 0 && name.startsWith('trusted.'));
@@ -213,7 +213,7 @@ export function xattrOperations(context: Context): Map<number, Operation> {
     });
   }
 
-  function removexattr(request: Request): Awaitable<void> {
+  function removexattr(request: FuseRequest): Awaitable<void> {
     const name = decodeXattrName(request);
     refuseVirtual(name);
     return when(note(request, name), () =>
@@ -223,7 +223,7 @@ export function xattrOperations(context: Context): Map<number, Operation> {
     );
   }
 
-  return new Map<number, Operation>([
+  return new Map<number, FuseOperation>([
     [Opcode.SETXATTR, setxattr],
     [Opcode.GETXATTR, getxattr],
     [Opcode.LISTXATTR, listxattr],

@@ -5,29 +5,29 @@ import type { Describe } from '../../api/mount.js';
 import type { OutdatedCaches } from '../cache/outdated-caches.js';
 import type { Validity } from '../wire/encode.js';
 import type { MountState } from '../session/mount-state.js';
-import type { Outbox } from '../session/outbox.js';
+import type { ReplyOutbox } from '../session/outbox.js';
 import type { Priming } from '../cache/priming.js';
 import type { StaleFiles } from '../cache/stale-files.js';
 import type { RequestMeters } from '../session/meters.js';
 import type { KernelFeatures } from '../wire/kernel-features.js';
-import type { Request } from '../wire/request.js';
-import type { Retries } from '../session/retries.js';
+import type { FuseRequest } from '../wire/request.js';
+import type { LookupRetries } from '../session/retries.js';
 
 /**
  * Answers one request, by putting a reply into the outbox or by throwing. It must finish using the request's memory
  * before it returns or first awaits.
  */
-export type Operation = (request: Request) => Awaitable<void>;
+export type FuseOperation = (request: FuseRequest) => Awaitable<void>;
 
-export interface Context {
+export interface FuseContext {
   readonly namespace: Namespace;
-  readonly outbox: Outbox;
+  readonly outbox: ReplyOutbox;
   readonly meters: RequestMeters;
   readonly validity: Validity;
   /** Tracks open files, among other things, so that they can be released if the mount ends without RELEASE requests. */
   readonly state: MountState;
   /** The threads that are retrying a path after ESTALE. */
-  readonly retries: Retries;
+  readonly retries: LookupRetries;
   /** Must be informed of every file that is opened. */
   readonly priming: Priming;
   readonly staleFiles: StaleFiles;
@@ -62,6 +62,6 @@ export interface Context {
  * Returns the validity for a reply whose attributes the kernel applies even if a notification has overtaken it
  * (SETATTR, LINK, MKDIR). While the object store is in use, the kernel may not cache those.
  */
-export function unorderedValidity({ validity, outdated }: Context): Validity {
+export function unorderedValidity({ validity, outdated }: FuseContext): Validity {
   return outdated.inUse ? { ...validity, attributeSeconds: 0 } : validity;
 }

@@ -7,27 +7,27 @@ import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { DirectoryEntry } from '../../../engine/namespace/api/namespace.js';
 import { FUSE_READDIR_BYTES_MAX } from '../../limits.js';
-import type { Context, Operation } from './context.js';
+import type { FuseContext, FuseOperation } from './context.js';
 import { decodeFsync, decodeRead } from '../wire/decode.js';
-import { direntBytes, encodeDirent, encodeOpen } from '../wire/encode.js';
+import { direntBytes, encodeReaddirEntry, encodeOpen } from '../wire/encode.js';
 import { Opcode, OPEN_OUT_BYTES } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /** Buffers kept for the next listing. */
 const SPARE_BUFFERS_MAX = 4;
 
-export function directoryOperations(context: Context): Map<number, Operation> {
+export function directoryOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox, validity } = context;
   const spare: Buffer[] = [];
 
-  function list(request: Request, plus: boolean): Awaitable<void> {
+  function list(request: FuseRequest, plus: boolean): Awaitable<void> {
     const { offset, bytes } = decodeRead(request);
     const buffer = spare.pop() ?? Buffer.allocUnsafe(FUSE_READDIR_BYTES_MAX);
     const limit = Math.min(bytes, buffer.length);
     let at = 0;
     const room = (entry: DirectoryEntry): boolean => {
       if (at + direntBytes(entry.name.length, plus) > limit) return false;
-      at = encodeDirent(buffer, at, entry, plus, validity);
+      at = encodeReaddirEntry(buffer, at, entry, plus, validity);
       return true;
     };
     return withFinally(
@@ -41,14 +41,14 @@ export function directoryOperations(context: Context): Map<number, Operation> {
     );
   }
 
-  async function fsyncdir(request: Request): Promise<void> {
+  async function fsyncdir(request: FuseRequest): Promise<void> {
     decodeFsync(request);
     request.brief = true;
     await namespace.fsyncdir(request.ino);
     outbox.done(request);
   }
 
-  return new Map<number, Operation>([
+  return new Map<number, FuseOperation>([
     [Opcode.READDIR, (request) => list(request, false)],
     [Opcode.READDIRPLUS, (request) => list(request, true)],
     [Opcode.FSYNCDIR, fsyncdir],
@@ -56,8 +56,8 @@ export function directoryOperations(context: Context): Map<number, Operation> {
 }
 
 /** Answers OPENDIR without the flag that lets the kernel cache the listing. The handle is not used. */
-export function uncachedDirectories({ outbox }: Context): Map<number, Operation> {
-  return new Map<number, Operation>([
+export function uncachedDirectories({ outbox }: FuseContext): Map<number, FuseOperation> {
+  return new Map<number, FuseOperation>([
     [Opcode.OPENDIR, (request) => void encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), 0, 0)],
     [Opcode.RELEASEDIR, (request) => outbox.done(request)],
   ]);

@@ -3,13 +3,13 @@ import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs/promises';
 import { assert } from '../../../base/assert.js';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
 import { createsExclusively, opensForWrite } from '../../../engine/namespace/api/modes.js';
-import type { Attributes, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { Attributes, OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
-import type { Context, Operation } from './context.js';
+import type { FuseContext, FuseOperation } from './context.js';
 import { writeBehindRead, wrongSizeError } from '../cache/stale-files.js';
 import { isControlInode } from '../session/control-directory.js';
 import type { WriteCall } from '../session/readers.js';
@@ -38,13 +38,13 @@ import {
   WRITE_OUT_BYTES,
   WriteFlag,
 } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /**
  * Returns the flags that tell the kernel how to cache a file that is being opened. All descriptors of a file get the
  * page cache, or none does: ../README.md explains why FOPEN_DIRECT_IO must not be mixed with it.
  */
-function cachingOf(context: Context, ino: Ino): number {
+function cachingOf(context: FuseContext, ino: Ino): number {
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless some were refused.
   const mayHoldRefusedWrites = context.namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino);
@@ -55,7 +55,7 @@ function cachingOf(context: Context, ino: Ino): number {
  * Corrects the kernel's size of a file that is being opened after a failed write. Returns false if the size may stay
  * too small.
  */
-function correctSize(context: Context, ino: Ino): Awaitable<boolean> {
+function correctSize(context: FuseContext, ino: Ino): Awaitable<boolean> {
   // Without the write-back cache, the kernel asks for the size again once it has dropped the attributes.
   if (context.awaitsInvalidation(ino) && !context.kernel().ownsSizes) {
     return context.dropAttributes(ino).then(() => true);
@@ -69,15 +69,15 @@ function correctSize(context: Context, ino: Ino): Awaitable<boolean> {
  * Makes the kernel send a GETATTR before the first write. That request may refuse the write, and its answer has the
  * short validity after which a writer notices a dead daemon.
  */
-function announceWrites(context: Context, ino: Ino, flags: number): Awaitable<void> {
+function announceWrites(context: FuseContext, ino: Ino, flags: number): Awaitable<void> {
   return opensForWrite(flags) && context.kernel().ownsSizes ? context.dropAttributes(ino) : undefined;
 }
 
 /** The operations that create and release file handles. */
-export function openOperations(context: Context): Map<number, Operation> {
+export function openOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox, validity, state, priming } = context;
 
-  function open(request: Request): Awaitable<void> {
+  function open(request: FuseRequest): Awaitable<void> {
     const { flags, openFlags } = decodeOpen(request);
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
     const opened = when(cleared, () => namespace.open(request.ino, flags, request));
@@ -89,7 +89,12 @@ export function openOperations(context: Context): Map<number, Operation> {
   }
 
   /** A writer gets its handle even if the size is wrong, because it may be about to replace the content. */
-  function answerOpen(request: Request, handle: Handle, flags: number, hasCorrectSize: boolean): Awaitable<void> {
+  function answerOpen(
+    request: FuseRequest,
+    handle: OpenHandle,
+    flags: number,
+    hasCorrectSize: boolean,
+  ): Awaitable<void> {
     if (!hasCorrectSize && !opensForWrite(flags)) {
       return when(namespace.release(request.ino, handle), () => {
         throw wrongSizeError();
@@ -103,7 +108,7 @@ export function openOperations(context: Context): Map<number, Operation> {
     encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(context, request.ino));
   }
 
-  function create(request: Request): Awaitable<void> {
+  function create(request: FuseRequest): Awaitable<void> {
     const asked = decodeCreate(request);
     const { name, mode, flags } = asked;
     let created: Made;
@@ -125,7 +130,7 @@ export function openOperations(context: Context): Map<number, Operation> {
    * replaced. The object store is still waiting for this directory's lock, so that is a valid order of the two calls.
    */
   function notCreated(
-    request: Request,
+    request: FuseRequest,
     { name, mode, flags }: ReturnType<typeof decodeCreate>,
     thrown: unknown,
   ): Awaitable<void> {
@@ -139,14 +144,14 @@ export function openOperations(context: Context): Map<number, Operation> {
   }
 
   /** O_TMPFILE. */
-  function createUnnamed(request: Request): Awaitable<void> {
+  function createUnnamed(request: FuseRequest): Awaitable<void> {
     const { mode, flags } = decodeTmpfile(request);
     return made(request, flags, true, namespace.createUnnamed(request.ino, mode, flags, request));
   }
 
-  type Made = Awaitable<{ attributes: Attributes; handle: Handle }>;
+  type Made = Awaitable<{ attributes: Attributes; handle: OpenHandle }>;
 
-  function made(request: Request, flags: number, unnamed: boolean, file: Made): Awaitable<void> {
+  function made(request: FuseRequest, flags: number, unnamed: boolean, file: Made): Awaitable<void> {
     return when(file, ({ attributes, handle }) => {
       state.opened(handle, attributes.ino, flags, unnamed, request.number());
       priming.created(attributes.ino);
@@ -155,7 +160,7 @@ export function openOperations(context: Context): Map<number, Operation> {
     });
   }
 
-  function release(request: Request): Awaitable<void> {
+  function release(request: FuseRequest): Awaitable<void> {
     const handle = decodeClose(request);
     // The handle stays recorded until writes made through mmap are committed, because a daemon that takes over in
     // between needs it.
@@ -170,7 +175,7 @@ export function openOperations(context: Context): Map<number, Operation> {
     });
   }
 
-  return new Map<number, Operation>([
+  return new Map<number, FuseOperation>([
     [Opcode.OPEN, open],
     [Opcode.CREATE, create],
     [Opcode.TMPFILE, createUnnamed],
@@ -178,8 +183,8 @@ export function openOperations(context: Context): Map<number, Operation> {
   ]);
 }
 
-function readOperation({ namespace, outbox, meters, staleFiles }: Context): Operation {
-  function read(request: Request): Awaitable<void> {
+function readOperation({ namespace, outbox, meters, staleFiles }: FuseContext): FuseOperation {
+  function read(request: FuseRequest): Awaitable<void> {
     const asked = decodeRead(request);
     request.brief = asked.bytes <= READ_ALONE_BYTES_MAX;
     if (!staleFiles.lacks(request.ino, asked.offset, asked.offset + asked.bytes)) {
@@ -188,13 +193,17 @@ function readOperation({ namespace, outbox, meters, staleFiles }: Context): Oper
     return writeBehindRead(decodeReadFlags(request), request.pid).then((write) => readNow(request, asked, write));
   }
 
-  function readNow(request: Request, { handle, offset, bytes }: ReadIn, write: WriteCall | undefined): Awaitable<void> {
+  function readNow(
+    request: FuseRequest,
+    { handle, offset, bytes }: ReadIn,
+    write: WriteCall | undefined,
+  ): Awaitable<void> {
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
         // Staleness is checked last, because a write may fail while the read waits for a disk.
         if (write === undefined) staleFiles.check(request.ino, offset, offset + bytes);
         else staleFiles.checkFill(request.ino, handle, offset, offset + bytes, write);
-        const total = lengthOf(content.pieces);
+        const total = totalLength(content.pieces);
         assert(total <= bytes, 'a read returned more bytes than were requested');
         outbox.pieces(request, content.pieces);
         meters.readBytes += total;
@@ -207,10 +216,10 @@ function readOperation({ namespace, outbox, meters, staleFiles }: Context): Oper
   return read;
 }
 
-export function fileOperations(context: Context): Map<number, Operation> {
+export function fileOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox, meters } = context;
 
-  function write(request: Request): Awaitable<void> {
+  function write(request: FuseRequest): Awaitable<void> {
     const asked = decodeWrite(request);
     // The namespace clears the bits for every user but root, even if the kernel does not ask for it.
     const clears =
@@ -220,7 +229,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
     return clearPrivileges(context, request).then(() => writeNow(request, { ...asked, data }));
   }
 
-  function writeNow(request: Request, { handle, offset, flags, fileFlags, data }: WriteIn): Awaitable<void> {
+  function writeNow(request: FuseRequest, { handle, offset, flags, fileFlags, data }: WriteIn): Awaitable<void> {
     let written: Awaitable<number>;
     request.writesFromCache = (flags & WriteFlag.CACHE) !== 0;
     request.writesThrough =
@@ -240,7 +249,12 @@ export function fileOperations(context: Context): Map<number, Operation> {
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), written);
   }
 
-  async function writeLater(request: Request, flags: number, writing: Promise<number>, length: number): Promise<void> {
+  async function writeLater(
+    request: FuseRequest,
+    flags: number,
+    writing: Promise<number>,
+    length: number,
+  ): Promise<void> {
     context.writing(length);
     try {
       const written = await writing;
@@ -254,7 +268,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
   }
 
   /** @throws the write's error, if the kernel is to receive it */
-  function refused(request: Request, flags: number, length: number, thrown: unknown): void {
+  function refused(request: FuseRequest, flags: number, length: number, thrown: unknown): void {
     const cached = (flags & WriteFlag.CACHE) !== 0;
     // Without the write-back cache, the kernel still copies a write into its pages before it sends it.
     if (cached || !request.datesContent) context.writebackFailed(request.ino);
@@ -264,20 +278,20 @@ export function fileOperations(context: Context): Map<number, Operation> {
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), length);
   }
 
-  function flush(request: Request): Awaitable<void> {
+  function flush(request: FuseRequest): Awaitable<void> {
     return when(namespace.flush(request.ino, decodeClose(request)), () => {
       outbox.done(request);
     });
   }
 
-  async function fsync(request: Request): Promise<void> {
+  async function fsync(request: FuseRequest): Promise<void> {
     const { handle, flags } = decodeFsync(request);
     request.brief = true;
     await namespace.fsync(request.ino, handle, (flags & FSYNC_DATA_ONLY) !== 0);
     outbox.done(request);
   }
 
-  return new Map<number, Operation>([
+  return new Map<number, FuseOperation>([
     [Opcode.READ, readOperation(context)],
     [Opcode.WRITE, write],
     [Opcode.FLUSH, flush],

@@ -11,11 +11,11 @@ import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import { INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../../metadata/index/schema/inode-row.js';
-import type { Context, Operation } from './context.js';
+import type { FuseContext, FuseOperation } from './context.js';
 import { decodeIoctl } from '../wire/decode.js';
 import { encodeIoctl } from '../wire/encode.js';
 import { FSXATTR_BYTES, Ioctl, IOCTL_OUT_BYTES, Opcode } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /** The reply is an int although the command declares a long. A longer reply would overflow the caller's variable. */
 const INT_BYTES = 4;
@@ -33,10 +33,10 @@ const FLAGS: Layout = { bytes: INT_BYTES, immutable: 0x10, appendOnly: 0x20 };
 /** FS_XFLAG_IMMUTABLE and FS_XFLAG_APPEND in struct fsxattr. */
 const FSXATTR: Layout = { bytes: FSXATTR_BYTES, immutable: 0x08, appendOnly: 0x10 };
 
-export function ioctlOperations(context: Context): Map<number, Operation> {
+export function ioctlOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox } = context;
 
-  async function getFlags({ ino }: Request, layout: Layout): Promise<Buffer> {
+  async function getFlags({ ino }: FuseRequest, layout: Layout): Promise<Buffer> {
     const { chattrFlags = 0 } = await namespace.getattr(ino);
     const bytes = Buffer.alloc(layout.bytes);
     bytes[0] =
@@ -45,7 +45,7 @@ export function ioctlOperations(context: Context): Map<number, Operation> {
     return bytes;
   }
 
-  async function setFlags(request: Request, layout: Layout, data: Buffer): Promise<Buffer> {
+  async function setFlags(request: FuseRequest, layout: Layout, data: Buffer): Promise<Buffer> {
     const { ino, uid, gid, pid } = request;
     const [wanted = 0, ...rest] = data.subarray(0, layout.bytes);
     if ((wanted & ~(layout.immutable | layout.appendOnly)) !== 0 || rest.some((byte) => byte !== 0)) {
@@ -64,7 +64,7 @@ export function ioctlOperations(context: Context): Map<number, Operation> {
     return NOTHING;
   }
 
-  function answer(request: Request, command: number, data: Buffer): Buffer | Promise<Buffer> {
+  function answer(request: FuseRequest, command: number, data: Buffer): Buffer | Promise<Buffer> {
     switch (command) {
       case Ioctl.GETVERSION: // always 0, because inode numbers are never reused
         return Buffer.alloc(INT_BYTES);
@@ -83,10 +83,10 @@ export function ioctlOperations(context: Context): Map<number, Operation> {
     }
   }
 
-  async function ioctl(request: Request): Promise<void> {
+  async function ioctl(request: FuseRequest): Promise<void> {
     const { command, data, answerBytes } = decodeIoctl(request);
     const bytes = (await answer(request, command, data)).subarray(0, answerBytes);
     encodeIoctl(outbox.memory, outbox.reserve(request, IOCTL_OUT_BYTES + bytes.length), bytes);
   }
-  return new Map<number, Operation>([[Opcode.IOCTL, ioctl]]);
+  return new Map<number, FuseOperation>([[Opcode.IOCTL, ioctl]]);
 }

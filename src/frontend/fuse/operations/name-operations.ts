@@ -4,12 +4,12 @@ import { isErrno, OperatingError, orElse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../../base/limits.js';
 import type { Attributes, Ino, RenameFlags } from '../../../engine/namespace/api/namespace.js';
 import { SNAPSHOTS_INO } from '../session/snapshot-directory.js';
-import { unorderedValidity, type Context, type Operation } from './context.js';
+import { unorderedValidity, type FuseContext, type FuseOperation } from './context.js';
 import {
-  decodeLink,
+  decodeLinkRequest,
   decodeMkdir,
   decodeMknod,
-  decodeName,
+  decodeNameRequest,
   decodeRename,
   decodeRename2,
   decodeSymlink,
@@ -17,7 +17,7 @@ import {
 } from '../wire/decode.js';
 import { encodeEntry, encodeNoEntry } from '../wire/encode.js';
 import { ENTRY_OUT_BYTES, Opcode, RenameBit } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /**
  * How long the kernel may cache a snapshot's name. It is notified of each change, but a crash of the daemon can lose a
@@ -41,12 +41,12 @@ function renameFlags(flags: number): RenameFlags {
  * Drops the kernel's cached listings of directories that moved to another parent, because their `..` entries are out of
  * date.
  */
-export function dropListings(context: Context, moved: readonly Ino[]): Awaitable<void> {
+export function dropListings(context: FuseContext, moved: readonly Ino[]): Awaitable<void> {
   return moved.length === 0 ? undefined : Promise.all(moved.map((ino) => context.dropPages(ino))).then(() => undefined);
 }
 
 /** Returns the inode with this name, or 0. */
-async function named({ namespace }: Context, request: Request, parent: Ino, name: string): Promise<Ino> {
+async function named({ namespace }: FuseContext, request: FuseRequest, parent: Ino, name: string): Promise<Ino> {
   const found = await namespace.lookup(parent, name, request);
   if (found !== undefined) namespace.forget(found.ino, 1, false);
   return found?.ino ?? 0;
@@ -57,8 +57,8 @@ async function named({ namespace }: Context, request: Request, parent: Ino, name
  * could not otherwise tell whether it was done. Resolves to the first name's inode.
  */
 async function noteExchange(
-  context: Context,
-  request: Request,
+  context: FuseContext,
+  request: FuseRequest,
   name: string,
   newParent: Ino,
   newName: string,
@@ -76,7 +76,7 @@ async function noteExchange(
  * 6.2 unmount that on invalidation, which is right only if the name really has changed.
  */
 export function invalidateOnFailure<T>(
-  context: Context,
+  context: FuseContext,
   change: Awaitable<T>,
   names: readonly (readonly [Ino, string])[],
   wasMade?: () => Promise<boolean>,
@@ -93,7 +93,11 @@ export function invalidateOnFailure<T>(
   });
 }
 
-function renameAs(context: Context, request: Request, { newParent, name, newName, flags }: RenameIn): Awaitable<void> {
+function renameAs(
+  context: FuseContext,
+  request: FuseRequest,
+  { newParent, name, newName, flags }: RenameIn,
+): Awaitable<void> {
   const { namespace, outbox } = context;
   const noted =
     (flags & RenameBit.EXCHANGE) === 0 ? undefined : noteExchange(context, request, name, newParent, newName);
@@ -114,11 +118,11 @@ function renameAs(context: Context, request: Request, { newParent, name, newName
   });
 }
 
-export function nameOperations(context: Context): Map<number, Operation> {
+export function nameOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox, validity, retries } = context;
 
-  function lookup(request: Request): Awaitable<void> {
-    const name = checked(decodeName(request));
+  function lookup(request: FuseRequest): Awaitable<void> {
+    const name = checked(decodeNameRequest(request));
     const cachesMiss = namespace.showsOldState !== true;
     const found = retries.isExpected(request.pid)
       ? retries.found(request.pid, () => namespace.lookup(request.ino, name, request))
@@ -129,7 +133,7 @@ export function nameOperations(context: Context): Map<number, Operation> {
     });
   }
 
-  function lookedUp(request: Request, found: Attributes | undefined, cachesMiss: boolean): void {
+  function lookedUp(request: FuseRequest, found: Attributes | undefined, cachesMiss: boolean): void {
     const valid =
       request.ino === SNAPSHOTS_INO
         ? { ...validity, entrySeconds: Math.min(validity.entrySeconds, SNAPSHOT_NAME_SECONDS) }
@@ -149,21 +153,21 @@ export function nameOperations(context: Context): Map<number, Operation> {
   }
 
   /** Answers with the new entry. */
-  function made(request: Request, name: string, attributes: Awaitable<Attributes>): Awaitable<void> {
+  function made(request: FuseRequest, name: string, attributes: Awaitable<Attributes>): Awaitable<void> {
     return when(invalidateOnFailure(context, attributes, [[request.ino, name]]), (there) => {
       encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), there, unorderedValidity(context));
     });
   }
 
   /** Answers once the name is removed. */
-  function removed(request: Request, name: string, change: Awaitable<void>): Awaitable<void> {
+  function removed(request: FuseRequest, name: string, change: Awaitable<void>): Awaitable<void> {
     const wasMade = async (): Promise<boolean> => (await named(context, request, request.ino, name)) === 0;
     return when(invalidateOnFailure(context, change, [[request.ino, name]], wasMade), () => {
       outbox.done(request);
     });
   }
 
-  function symlink(request: Request): Awaitable<void> {
+  function symlink(request: FuseRequest): Awaitable<void> {
     const { name, target } = decodeSymlink(request);
     if (target.length > SYMLINK_BYTES_MAX) {
       throw new OperatingError('ENAMETOOLONG', `link target of ${target.length} bytes`);
@@ -171,32 +175,32 @@ export function nameOperations(context: Context): Map<number, Operation> {
     return made(request, name, namespace.symlink(request.ino, checked(name), target, request));
   }
 
-  function mknod(request: Request): Awaitable<void> {
+  function mknod(request: FuseRequest): Awaitable<void> {
     const { name, mode, rdev } = decodeMknod(request);
     return made(request, name, namespace.mknod(request.ino, checked(name), mode, rdev, request));
   }
 
-  function mkdir(request: Request): Awaitable<void> {
+  function mkdir(request: FuseRequest): Awaitable<void> {
     const { name, mode } = decodeMkdir(request);
     return made(request, name, namespace.mkdir(request.ino, checked(name), mode, request));
   }
 
-  function unlink(request: Request): Awaitable<void> {
-    const name = decodeName(request);
+  function unlink(request: FuseRequest): Awaitable<void> {
+    const name = decodeNameRequest(request);
     return removed(request, name, namespace.unlink(request.ino, checked(name), request));
   }
 
-  function rmdir(request: Request): Awaitable<void> {
-    const name = decodeName(request);
+  function rmdir(request: FuseRequest): Awaitable<void> {
+    const name = decodeNameRequest(request);
     return removed(request, name, namespace.rmdir(request.ino, checked(name), request));
   }
 
-  function link(request: Request): Awaitable<void> {
-    const { ino, newName } = decodeLink(request);
+  function link(request: FuseRequest): Awaitable<void> {
+    const { ino, newName } = decodeLinkRequest(request);
     return made(request, newName, namespace.link(ino, request.ino, checked(newName), request));
   }
 
-  return new Map<number, Operation>([
+  return new Map<number, FuseOperation>([
     [Opcode.LOOKUP, lookup],
     [Opcode.SYMLINK, symlink],
     [Opcode.MKNOD, mknod],

@@ -1,20 +1,20 @@
 /** Operations on ranges of open files: LSEEK, FALLOCATE, COPY_FILE_RANGE. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
-import type { Handle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
-import type { Context, Operation } from './context.js';
+import type { FuseContext, FuseOperation } from './context.js';
 import { decodeCopyRange, decodeFallocate, decodeLseek } from '../wire/decode.js';
 import { encodeLong, encodeSize } from '../wire/encode.js';
 import { FallocateBit, LSEEK_OUT_BYTES, Opcode, WRITE_OUT_BYTES, Whence } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /** The largest whole number of pages that a COPY_FILE_RANGE reply can express. */
 const COPY_BYTES_MAX = 2 ** 32 - 4096;
 const FALLOCATE_BITS = FallocateBit.KEEP_SIZE | FallocateBit.PUNCH_HOLE | FallocateBit.ZERO_RANGE;
 const SECTOR_BYTES = 512;
 
-export function rangeOperations(context: Context): Map<number, Operation> {
+export function rangeOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox, staleFiles } = context;
 
   /**
@@ -22,7 +22,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
    * adjacent ranges. After an error or a single range, GNU tar searches for holes by reading, and then takes a read
    * error for the start of a hole.
    */
-  function seek(ino: Ino, handle: Handle, offset: number, sought: 'data' | 'hole'): Awaitable<number> {
+  function seek(ino: Ino, handle: OpenHandle, offset: number, sought: 'data' | 'hole'): Awaitable<number> {
     const lostEnd = staleFiles.lostEnd(ino, offset);
     if (lostEnd === undefined) return namespace.seek(ino, handle, offset, sought);
     if (sought === 'data') return offset;
@@ -37,7 +37,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
     if (offset >= size) await context.awaitWriteBack(ino);
   }
 
-  async function lseek(request: Request): Promise<void> {
+  async function lseek(request: FuseRequest): Promise<void> {
     const { handle, offset, whence } = decodeLseek(request);
     if (whence !== Whence.DATA && whence !== Whence.HOLE) {
       throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
@@ -47,7 +47,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), found);
   }
 
-  async function fallocate(request: Request): Promise<void> {
+  async function fallocate(request: FuseRequest): Promise<void> {
     const { handle, offset, bytes, mode } = decodeFallocate(request);
     // The kernel rejects collapse and insert by itself.
     if ((mode & ~FALLOCATE_BITS) !== 0) throw new OperatingError('EOPNOTSUPP', `fallocate with mode ${mode}`);
@@ -61,7 +61,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
     outbox.done(request);
   }
 
-  async function copy(request: Request, bytesMax: number): Promise<number> {
+  async function copy(request: FuseRequest, bytesMax: number): Promise<number> {
     const { handle, offset, targetIno, targetHandle, targetOffset, bytes } = decodeCopyRange(request);
     const source = { ino: request.ino, handle, offset };
     const target = { ino: targetIno, handle: targetHandle, offset: targetOffset };
@@ -70,17 +70,17 @@ export function rangeOperations(context: Context): Map<number, Operation> {
     return namespace.copyRange(source, target, Math.min(bytes, bytesMax), request);
   }
 
-  async function copyFileRange(request: Request): Promise<void> {
+  async function copyFileRange(request: FuseRequest): Promise<void> {
     const copied = await copy(request, COPY_BYTES_MAX);
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), copied);
   }
 
-  async function copyFileRange64(request: Request): Promise<void> {
+  async function copyFileRange64(request: FuseRequest): Promise<void> {
     const copied = await copy(request, Number.MAX_SAFE_INTEGER);
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), copied);
   }
 
-  return new Map<number, Operation>([
+  return new Map<number, FuseOperation>([
     [Opcode.LSEEK, lseek],
     [Opcode.FALLOCATE, fallocate],
     [Opcode.COPY_FILE_RANGE, copyFileRange],

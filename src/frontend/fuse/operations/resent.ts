@@ -12,14 +12,14 @@
  */
 import { OperatingError } from '../../../base/errors.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
-import type { Attributes, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
-import type { Context, Operation } from './context.js';
+import type { Attributes, OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { FuseContext, FuseOperation } from './context.js';
 import {
   decodeCreate,
-  decodeLink,
+  decodeLinkRequest,
   decodeMkdir,
   decodeMknod,
-  decodeName,
+  decodeNameRequest,
   decodeRename,
   decodeRename2,
   decodeSetxattr,
@@ -31,19 +31,19 @@ import {
 import { encodeEntry, encodeOpen } from '../wire/encode.js';
 import { dropListings } from './name-operations.js';
 import { ENTRY_OUT_BYTES, OPEN_OUT_BYTES, OpenReplyFlag, Opcode, RenameBit, WriteFlag } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /**
  * Answers the request and returns true if it had already been carried out. The request has its own copy of its memory.
  */
-type Done = (request: Request) => Promise<boolean>;
+type Done = (request: FuseRequest) => Promise<boolean>;
 
 /** Changes of names and attributes. */
-function changes(context: Context): [number, Done][] {
+function changes(context: FuseContext): [number, Done][] {
   const { namespace, outbox, validity, state, outdated } = context;
 
   const made =
-    (nameOf: (request: Request) => string): Done =>
+    (nameOf: (request: FuseRequest) => string): Done =>
     async (request) => {
       if (outdated.has(request.ino, nameOf(request))) return false;
       const found = await namespace.lookup(request.ino, nameOf(request), request);
@@ -53,23 +53,25 @@ function changes(context: Context): [number, Done][] {
     };
 
   /** Looks a name up without adding to the kernel's lookup count. */
-  async function find(request: Request, parent: Ino, name: string): Promise<Attributes | undefined> {
+  async function find(request: FuseRequest, parent: Ino, name: string): Promise<Attributes | undefined> {
     const found = await namespace.lookup(parent, name, request);
     if (found !== undefined) namespace.forget(found.ino, 1, false);
     return found;
   }
 
   const doneIf =
-    (isDone: (request: Request) => Promise<boolean>): Done =>
+    (isDone: (request: FuseRequest) => Promise<boolean>): Done =>
     async (request) => {
       const done = await isDone(request);
       if (done) outbox.done(request);
       return done;
     };
 
-  const removed = doneIf(async (request) => (await find(request, request.ino, decodeName(request))) === undefined);
+  const removed = doneIf(
+    async (request) => (await find(request, request.ino, decodeNameRequest(request))) === undefined,
+  );
 
-  const renamed = (decode: (request: Request) => RenameIn): Done =>
+  const renamed = (decode: (request: FuseRequest) => RenameIn): Done =>
     doneIf(async (request) => {
       const { name, newParent, newName, flags } = decode(request);
       const back = await find(request, request.ino, name);
@@ -94,7 +96,7 @@ function changes(context: Context): [number, Done][] {
     });
 
   /** The kernel does not check an attribute before changing it, so a note records whether it existed. */
-  const attributeChanged = (nameOf: (request: Request) => string, wasThere: 0 | 1): Done =>
+  const attributeChanged = (nameOf: (request: FuseRequest) => string, wasThere: 0 | 1): Done =>
     doneIf(async (request) => {
       const isThere = (await namespace.getxattr(request.ino, nameOf(request))) === undefined ? 0 : 1;
       return state.noted(request.number())?.first === wasThere && isThere !== wasThere;
@@ -104,7 +106,7 @@ function changes(context: Context): [number, Done][] {
     [Opcode.MKDIR, made((request) => decodeMkdir(request).name)],
     [Opcode.MKNOD, made((request) => decodeMknod(request).name)],
     [Opcode.SYMLINK, made((request) => decodeSymlink(request).name)],
-    [Opcode.LINK, made((request) => decodeLink(request).newName)],
+    [Opcode.LINK, made((request) => decodeLinkRequest(request).newName)],
     [Opcode.UNLINK, removed],
     [Opcode.RMDIR, removed],
     [Opcode.RENAME, renamed(decodeRename)],
@@ -115,13 +117,13 @@ function changes(context: Context): [number, Done][] {
 }
 
 /** Requests that return a handle. The mount state records each handle with the number of its request. */
-function opens({ namespace, outbox, validity, state, outdated }: Context): [number, Done][] {
-  function answer(request: Request, file: Attributes, handle: Handle): void {
+function opens({ namespace, outbox, validity, state, outdated }: FuseContext): [number, Done][] {
+  function answer(request: FuseRequest, file: Attributes, handle: OpenHandle): void {
     const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
     encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, file, validity), handle, OpenReplyFlag.KEEP_CACHE);
   }
 
-  async function opened(request: Request): Promise<boolean> {
+  async function opened(request: FuseRequest): Promise<boolean> {
     const file = state.openedBy(request.number());
     if (file === undefined) return false;
     encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), file.handle, OpenReplyFlag.KEEP_CACHE);
@@ -129,7 +131,7 @@ function opens({ namespace, outbox, validity, state, outdated }: Context): [numb
   }
 
   /** O_TMPFILE. If the handle was not recorded, the first inode is an orphan, which the next mount removes. */
-  async function madeUnnamed(request: Request): Promise<boolean> {
+  async function madeUnnamed(request: FuseRequest): Promise<boolean> {
     const file = state.openedBy(request.number());
     const found = file && (await namespace.lookup(file.ino, '.', request));
     if (file === undefined || found === undefined) return false;
@@ -137,7 +139,7 @@ function opens({ namespace, outbox, validity, state, outdated }: Context): [numb
     return true;
   }
 
-  async function created(request: Request): Promise<boolean> {
+  async function created(request: FuseRequest): Promise<boolean> {
     if (await madeUnnamed(request)) return true;
     const { name, flags } = decodeCreate(request);
     if (outdated.has(request.ino, name)) return false;
@@ -161,11 +163,11 @@ function opens({ namespace, outbox, validity, state, outdated }: Context): [numb
  * @param operations the normal handlers, by opcode
  */
 export function resentOperations(
-  context: Context,
-  operations: readonly (Operation | undefined)[],
-): Map<number, Operation> {
+  context: FuseContext,
+  operations: readonly (FuseOperation | undefined)[],
+): Map<number, FuseOperation> {
   return new Map(
-    [...changes(context), ...opens(context)].map(([opcode, done]): [number, Operation] => [
+    [...changes(context), ...opens(context)].map(([opcode, done]): [number, FuseOperation] => [
       opcode,
       async (request) => {
         if (!(await done(request))) await operations[opcode]?.(request);
@@ -185,10 +187,10 @@ export type LoseWrite = (ino: Ino, end: number) => void;
  * @param operations the normal handlers, by opcode
  */
 export function refusals(
-  context: Context,
-  operations: readonly (Operation | undefined)[],
+  context: FuseContext,
+  operations: readonly (FuseOperation | undefined)[],
   loseWrite: LoseWrite,
-): Map<number, Operation> {
+): Map<number, FuseOperation> {
   const { namespace, state } = context;
 
   function refuse(): never {
@@ -198,7 +200,7 @@ export function refusals(
     );
   }
 
-  function write(request: Request): void {
+  function write(request: FuseRequest): void {
     const { offset, data, flags } = decodeWrite(request);
     loseWrite(request.ino, offset + data.length);
     if ((flags & WriteFlag.CACHE) !== 0) context.writebackFailed(request.ino);
@@ -206,7 +208,7 @@ export function refusals(
   }
 
   /** The kernel never gets the handle. */
-  async function open(request: Request): Promise<void> {
+  async function open(request: FuseRequest): Promise<void> {
     const file = state.openedBy(request.number());
     if (file !== undefined) {
       state.closed(file.handle);
@@ -215,7 +217,7 @@ export function refusals(
     refuse();
   }
 
-  const refused = new Map<number, Operation>([...operations.keys()].map((opcode) => [opcode, refuse]));
+  const refused = new Map<number, FuseOperation>([...operations.keys()].map((opcode) => [opcode, refuse]));
   refused.set(Opcode.WRITE, write);
   for (const opcode of [Opcode.OPEN, Opcode.CREATE, Opcode.TMPFILE]) refused.set(opcode, open);
   // RELEASE is still served. The kernel ignores its reply, so the file would otherwise stay open until the mount ends.

@@ -11,7 +11,7 @@ import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
-import type { Attributes, DirectoryEntry, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { Attributes, DirectoryEntry, OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { CONTROL_HANDLES_MAX } from '../../limits.js';
 import { CONTROL_INO, isSnapshotInode, SNAPSHOTS_INO, SNAPSHOTS_NAME } from './snapshot-directory.js';
 
@@ -48,9 +48,9 @@ export class ControlDirectory {
   readonly #owner: number;
   readonly #since: Time;
   /** Contents of open files. */
-  readonly #open = new Map<Handle, Buffer>();
+  readonly #open = new Map<OpenHandle, Buffer>();
   /** Starts from the current time, because the kernel may still close handles from an earlier process. */
-  #lastHandle: Handle;
+  #lastHandle: OpenHandle;
 
   /** @param since the fixed timestamp of the directory and its files */
   constructor(files: readonly ControlFile[], since: Time, owner = process.geteuid?.() ?? 0) {
@@ -94,7 +94,7 @@ export class ControlDirectory {
   }
 
   /** @throws OperatingError EACCES, EISDIR, ESTALE, EMFILE, or the error from generating the content */
-  async open(ino: Ino, flags: number): Promise<Handle> {
+  async open(ino: Ino, flags: number): Promise<OpenHandle> {
     if (ino === CONTROL_INO) refuse('EISDIR', 'is a directory');
     if ((flags & ACCESS_MODE) !== 0 || (flags & O_TRUNC) !== 0) {
       refuse('EACCES', 'the files in /.ostraka are read-only');
@@ -109,16 +109,16 @@ export class ControlDirectory {
   }
 
   /** @throws OperatingError EBADF */
-  content(handle: Handle): Buffer {
+  content(handle: OpenHandle): Buffer {
     return this.#open.get(handle) ?? refuse('EBADF', `handle ${handle} is not open`);
   }
 
-  close(handle: Handle): void {
+  close(handle: OpenHandle): void {
     this.#open.delete(handle);
   }
 
   /** @throws OperatingError ENXIO */
-  seek(handle: Handle, offset: number, whence: 'data' | 'hole'): number {
+  seek(handle: OpenHandle, offset: number, whence: 'data' | 'hole'): number {
     const { length } = this.content(handle);
     if (offset >= length) refuse('ENXIO', `offset ${offset} is beyond the end of the file`);
     return whence === 'data' ? offset : length;

@@ -11,13 +11,13 @@ import type {
   AllocateMode,
   AttributeChange,
   Attributes,
-  Caller,
+  FileCaller,
   DirectoryEntry,
   FileSystemStatus,
-  Handle,
+  OpenHandle,
   Ino,
   Namespace,
-  OpenPlace,
+  OpenFileOffset,
   RenameFlags,
   StaleFile,
 } from '../../../engine/namespace/api/namespace.js';
@@ -51,35 +51,35 @@ export class ControlNamespace implements Namespace {
    * is still valid.
    * @throws OperatingError EPERM, EROFS
    */
-  #guardChange<T>(parent: Ino, name: string, caller: Caller, change: () => Awaitable<T>): Awaitable<T> {
+  #guardChange<T>(parent: Ino, name: string, caller: FileCaller, change: () => Awaitable<T>): Awaitable<T> {
     return isControlInode(parent) || isControlName(parent, name) ? this.#ifTaken(parent, caller, change) : change();
   }
 
-  async #ifTaken<T>(parent: Ino, caller: Caller, change: () => Awaitable<T>): Promise<T> {
+  async #ifTaken<T>(parent: Ino, caller: FileCaller, change: () => Awaitable<T>): Promise<T> {
     if (isControlInode(parent) || !(await this.#isTaken(caller))) refuseChange(parent);
     return await change();
   }
 
   /** True if the pool has its own entry named `.ostraka`. */
-  async #isTaken(caller: Caller): Promise<boolean> {
+  async #isTaken(caller: FileCaller): Promise<boolean> {
     const found = await this.#below.lookup(ROOT_INO, CONTROL_NAME, caller);
     if (found !== undefined) this.#below.forget(found.ino, 1, false);
     return found !== undefined;
   }
 
-  lookup(parent: Ino, name: string, caller: Caller): Awaitable<Attributes | undefined> {
+  lookup(parent: Ino, name: string, caller: FileCaller): Awaitable<Attributes | undefined> {
     if (isControlInode(parent)) return this.#lookupInside(parent, name, caller);
     return isControlName(parent, name) ? this.#lookupControl(caller) : this.#below.lookup(parent, name, caller);
   }
 
-  async #lookupInside(parent: Ino, name: string, caller: Caller): Promise<Attributes | undefined> {
+  async #lookupInside(parent: Ino, name: string, caller: FileCaller): Promise<Attributes | undefined> {
     if (parent === SNAPSHOTS_INO && name === '..') return this.#control.attributes(CONTROL_INO);
     if (isSnapshotInode(parent)) return this.#snapshots.lookup(parent, name);
     if (parent === CONTROL_INO && name === SNAPSHOTS_NAME) return this.#snapshots.getattr(SNAPSHOTS_INO);
     return name === '..' ? this.#below.lookup(ROOT_INO, '.', caller) : this.#control.lookup(parent, name);
   }
 
-  async #lookupControl(caller: Caller): Promise<Attributes> {
+  async #lookupControl(caller: FileCaller): Promise<Attributes> {
     return (await this.#below.lookup(ROOT_INO, CONTROL_NAME, caller)) ?? this.#control.attributes(CONTROL_INO);
   }
 
@@ -87,12 +87,12 @@ export class ControlNamespace implements Namespace {
     return isControlInode(ino) ? Promise.resolve(async () => undefined) : this.#below.hold(ino);
   }
 
-  getattr(ino: Ino, handle?: Handle): Awaitable<Attributes> {
+  getattr(ino: Ino, handle?: OpenHandle): Awaitable<Attributes> {
     if (!isControlInode(ino)) return this.#below.getattr(ino, handle);
     return isSnapshotInode(ino) ? this.#snapshots.getattr(ino) : this.#control.attributes(ino);
   }
 
-  setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
+  setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes> {
     if (isControlInode(ino)) refuseChange(ino);
     return this.#below.setattr(ino, change, caller, handle);
   }
@@ -107,24 +107,24 @@ export class ControlNamespace implements Namespace {
     return this.#below.readlink(ino);
   }
 
-  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes> {
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: FileCaller): Awaitable<Attributes> {
     const copy = isControlName(parent, name) ? Buffer.from(target) : target;
     return this.#guardChange(parent, name, caller, () => this.#below.symlink(parent, name, copy, caller));
   }
 
-  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes> {
+  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: FileCaller): Awaitable<Attributes> {
     return this.#guardChange(parent, name, caller, () => this.#below.mknod(parent, name, mode, rdev, caller));
   }
 
-  mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes> {
+  mkdir(parent: Ino, name: string, mode: number, caller: FileCaller): Awaitable<Attributes> {
     return this.#guardChange(parent, name, caller, () => this.#below.mkdir(parent, name, mode, caller));
   }
 
-  unlink(parent: Ino, name: string, caller: Caller): Awaitable<void> {
+  unlink(parent: Ino, name: string, caller: FileCaller): Awaitable<void> {
     return this.#guardChange(parent, name, caller, () => this.#below.unlink(parent, name, caller));
   }
 
-  rmdir(parent: Ino, name: string, caller: Caller): Awaitable<void> {
+  rmdir(parent: Ino, name: string, caller: FileCaller): Awaitable<void> {
     return this.#guardChange(parent, name, caller, () => this.#below.rmdir(parent, name, caller));
   }
 
@@ -134,7 +134,7 @@ export class ControlNamespace implements Namespace {
     newParent: Ino,
     newName: string,
     flags: RenameFlags,
-    caller: Caller,
+    caller: FileCaller,
   ): Awaitable<readonly Ino[]> {
     return this.#guardChange(parent, name, caller, () =>
       this.#guardChange(newParent, newName, caller, () =>
@@ -143,12 +143,12 @@ export class ControlNamespace implements Namespace {
     );
   }
 
-  link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Awaitable<Attributes> {
+  link(ino: Ino, newParent: Ino, newName: string, caller: FileCaller): Awaitable<Attributes> {
     if (isControlInode(ino)) refuseChange(ino);
     return this.#guardChange(newParent, newName, caller, () => this.#below.link(ino, newParent, newName, caller));
   }
 
-  open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+  open(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     if (!isControlInode(ino)) return this.#below.open(ino, flags, caller);
     return isSnapshotInode(ino) ? this.#snapshots.open(ino, flags, caller) : this.#control.open(ino, flags);
   }
@@ -158,8 +158,8 @@ export class ControlNamespace implements Namespace {
     name: string,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Awaitable<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Awaitable<{ attributes: Attributes; handle: OpenHandle }> {
     return this.#guardChange(parent, name, caller, () => this.#below.create(parent, name, mode, flags, caller));
   }
 
@@ -167,15 +167,15 @@ export class ControlNamespace implements Namespace {
     parent: Ino,
     mode: number,
     flags: number,
-    caller: Caller,
-  ): Promise<{ attributes: Attributes; handle: Handle }> {
+    caller: FileCaller,
+  ): Promise<{ attributes: Attributes; handle: OpenHandle }> {
     if (isControlInode(parent)) refuseChange(parent);
     return this.#below.createUnnamed(parent, mode, flags, caller);
   }
 
   read(
     ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
   ): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }> {
@@ -183,28 +183,28 @@ export class ControlNamespace implements Namespace {
     return isSnapshotInode(ino) ? this.#snapshots.read(ino, handle, offset, bytes) : this.#read(handle, offset, bytes);
   }
 
-  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+  contentAtHand(ino: Ino, handle: OpenHandle, bytesMax: number): readonly Uint8Array[] | undefined {
     return isControlInode(ino) ? undefined : this.#below.contentAtHand(ino, handle, bytesMax);
   }
 
-  #read(handle: Handle, offset: number, bytes: number): { pieces: readonly Uint8Array[]; release(): void } {
+  #read(handle: OpenHandle, offset: number, bytes: number): { pieces: readonly Uint8Array[]; release(): void } {
     const piece = this.#control.content(handle).subarray(offset, offset + bytes);
     return { pieces: piece.length === 0 ? [] : [piece], release: () => undefined };
   }
 
-  write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
+  write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
     return isControlInode(ino) ? refuseChange(ino) : this.#below.write(ino, handle, offset, data, caller);
   }
 
-  flush(ino: Ino, handle: Handle): Awaitable<void> {
+  flush(ino: Ino, handle: OpenHandle): Awaitable<void> {
     return isControlInode(ino) ? undefined : this.#below.flush(ino, handle);
   }
 
-  fsync(ino: Ino, handle: Handle, dataOnly: boolean): Awaitable<void> {
+  fsync(ino: Ino, handle: OpenHandle, dataOnly: boolean): Awaitable<void> {
     return isControlInode(ino) ? undefined : this.#below.fsync(ino, handle, dataOnly);
   }
 
-  release(ino: Ino, handle: Handle): Awaitable<void> {
+  release(ino: Ino, handle: OpenHandle): Awaitable<void> {
     return isControlInode(ino) ? this.#control.close(handle) : this.#below.release(ino, handle);
   }
 
@@ -224,7 +224,7 @@ export class ControlNamespace implements Namespace {
     return !isControlInode(ino) && this.#below.openForWriting(ino);
   }
 
-  async seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+  async seek(ino: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
     if (isSnapshotInode(ino)) return this.#snapshots.seek(ino, handle, offset, whence);
     return isControlInode(ino)
       ? this.#control.seek(handle, offset, whence)
@@ -233,17 +233,17 @@ export class ControlNamespace implements Namespace {
 
   async allocate(
     ino: Ino,
-    handle: Handle,
+    handle: OpenHandle,
     offset: number,
     bytes: number,
     mode: AllocateMode,
-    caller: Caller,
+    caller: FileCaller,
   ): Promise<void> {
     if (isControlInode(ino)) refuseChange(ino);
     return this.#below.allocate(ino, handle, offset, bytes, mode, caller);
   }
 
-  async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
+  async copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number, caller: FileCaller): Promise<number> {
     // On EXDEV the kernel falls back to reading and writing.
     if (isControlInode(source.ino) || isControlInode(target.ino)) {
       throw new OperatingError('EXDEV', 'the files in /.ostraka cannot share data with other files');
@@ -261,7 +261,7 @@ export class ControlNamespace implements Namespace {
     return isControlInode(ino) ? undefined : this.#below.fsyncdir(ino);
   }
 
-  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: Caller): Awaitable<void> {
+  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: FileCaller): Awaitable<void> {
     if (isControlInode(ino)) refuseChange(ino);
     return this.#below.setxattr(ino, name, value, flags, caller);
   }
@@ -276,7 +276,7 @@ export class ControlNamespace implements Namespace {
     return isSnapshotInode(ino) ? this.#snapshots.listxattr(ino) : [];
   }
 
-  removexattr(ino: Ino, name: string, caller: Caller): Awaitable<void> {
+  removexattr(ino: Ino, name: string, caller: FileCaller): Awaitable<void> {
     if (isControlInode(ino)) refuseChange(ino);
     return this.#below.removexattr(ino, name, caller);
   }

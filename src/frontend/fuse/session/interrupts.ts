@@ -8,7 +8,7 @@
 import { readFile } from 'node:fs/promises';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { crashOnBug } from '../../../base/errors.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /** How often interrupted callers are checked again, because the kernel does not report a second signal. */
 const CHECK_INTERVAL_MS = 100;
@@ -34,24 +34,24 @@ export async function isDying(thread: number): Promise<boolean> {
 }
 
 export class Interrupts {
-  readonly #requests = new Set<Request>();
+  readonly #requests = new Set<FuseRequest>();
   #cancel: Cancel | undefined;
 
   /** @param giveUp called once for each request whose caller is dying */
   constructor(
     private readonly clock: Clock,
     private readonly dying: (thread: number) => Promise<boolean>,
-    private readonly giveUp: (request: Request) => void,
+    private readonly giveUp: (request: FuseRequest) => void,
   ) {}
 
   /** Records that the caller of this waiting request received a signal. */
-  add(request: Request): void {
+  add(request: FuseRequest): void {
     this.#requests.add(request);
     void this.#check();
   }
 
   /** Records that the request has finished. */
-  done(request: Request): void {
+  done(request: FuseRequest): void {
     const wasWatched = this.#requests.delete(request);
     if (wasWatched && this.#requests.size === 0) this.#cancel?.();
   }

@@ -1,6 +1,6 @@
 /** Counts requests and failures for each operation, and measures the time from reading a request to answering it. */
 import { OperationMeter } from '../../../base/async/histogram.js';
-import type { Traffic, Transfers } from '../../../base/data/traffic.js';
+import type { Traffic, TrafficCounters } from '../../../base/data/traffic.js';
 import type { OperationStats } from '../../api/mount.js';
 import { Opcode, opcodeName } from '../wire/protocol.js';
 
@@ -23,7 +23,7 @@ export class RequestMeters {
   }
 
   traffic(): Traffic {
-    const transfers = (opcode: number, bytes: number, more = 0): Transfers => {
+    const transfers = (opcode: number, bytes: number, more = 0): TrafficCounters => {
       const meter = this.#meters.get(opcode);
       return { operations: (meter?.durations.count ?? 0) + more, bytes, ms: meter?.totalMs ?? 0 };
     };

@@ -9,12 +9,12 @@ import { OPEN_FILES_MAX } from '../../../base/limits.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import { COLUMNS, MISSING, SlotTable } from '../../../base/data/slot-table.js';
 import { opensForWrite, staysUnnamed, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
-import type { Handle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
 import type { TakenOverState } from '../../../engine/namespace/files/takeover.js';
-import { unsavedIn } from '../../../engine/namespace/inodes/unsaved-records.js';
+import { decodeUnsavedFiles } from '../../../engine/namespace/inodes/unsaved-records.js';
 import { FUSE_REQUESTS_MAX } from '../../limits.js';
 import { isControlInode } from './control-directory.js';
-import { negotiatedFrom, wordsOf, type Negotiated } from '../wire/negotiate.js';
+import { decodeNegotiated, encodeNegotiated, type Negotiated } from '../wire/negotiate.js';
 import { OutdatedRecords } from './outdated-records.js';
 
 const VERSION = 1;
@@ -62,7 +62,7 @@ export class MountState {
   readonly #inodes = new NumberMap<Ino>();
   readonly #places = new NumberMap<number>();
   /** Handles that did not fit into the table, each with the third word of its row. */
-  readonly #surplus = new Map<Handle, number>();
+  readonly #surplus = new Map<OpenHandle, number>();
 
   /**
    * @param memory MOUNT_STATE_BYTES or MOUNT_STATE_BYTES_MIN long
@@ -109,12 +109,12 @@ export class MountState {
   /** The negotiated protocol, or undefined before INIT or if the state has an unknown version. */
   get negotiated(): Negotiated | undefined {
     if (this.#word(Word.VERSION) !== VERSION) return undefined;
-    return negotiatedFrom([...this.#header.subarray(Word.NEGOTIATED, Word.NEGOTIATED + NEGOTIATED_WORDS)]);
+    return decodeNegotiated([...this.#header.subarray(Word.NEGOTIATED, Word.NEGOTIATED + NEGOTIATED_WORDS)]);
   }
 
   /** Records the outcome of INIT. */
   begin(negotiated: Negotiated): void {
-    this.#header.set(wordsOf(negotiated), Word.NEGOTIATED);
+    this.#header.set(encodeNegotiated(negotiated), Word.NEGOTIATED);
     this.#header[Word.VERSION] = VERSION;
   }
 
@@ -151,11 +151,11 @@ export class MountState {
     return this.#inodes.size;
   }
 
-  entries(): Generator<[handle: Handle, ino: Ino]> {
+  entries(): Generator<[handle: OpenHandle, ino: Ino]> {
     return this.#inodes.entries();
   }
 
-  #open(handle: Handle, ino: Ino, place: number): void {
+  #open(handle: OpenHandle, ino: Ino, place: number): void {
     this.#inodes.set(handle, ino);
     this.#places.set(handle, place);
   }
@@ -165,7 +165,7 @@ export class MountState {
    * @param unnamed true for a file created with O_TMPFILE
    * @param request the number of the request that opened it
    */
-  opened(handle: Handle, ino: Ino, flags: number, unnamed: boolean, request: number): void {
+  opened(handle: OpenHandle, ino: Ino, flags: number, unnamed: boolean, request: number): void {
     const writes = opensForWrite(flags) || truncatesOnOpen(flags) ? WRITES : 0;
     const linkable = unnamed && !staysUnnamed(flags) ? LINKABLE : 0;
     // An open that had to wait may be recorded after a later one.
@@ -176,7 +176,7 @@ export class MountState {
     this.#open(handle, ino, place);
   }
 
-  closed(handle: Handle): void {
+  closed(handle: OpenHandle): void {
     const place = this.#places.get(handle);
     if (place === undefined) return;
     this.#table.remove(place);
@@ -199,7 +199,7 @@ export class MountState {
   }
 
   /** Returns the file that a request opened, if any. The kernel may never have received the reply. */
-  openedBy(request: number): { readonly handle: Handle; readonly ino: Ino } | undefined {
+  openedBy(request: number): { readonly handle: OpenHandle; readonly ino: Ino } | undefined {
     for (const place of this.#table.places()) {
       if (Math.floor(this.#table.get(place, 2) / REQUEST_UNIT) === request) {
         return { handle: this.#table.get(place, 0), ino: this.#table.get(place, 1) };
@@ -222,7 +222,7 @@ export class MountState {
     return {
       files,
       lastHandle: this.#word(Word.LAST_HANDLE),
-      unsaved: unsavedIn(this.unsaved, this.#knowsWritten ? this.written : undefined),
+      unsaved: decodeUnsavedFiles(this.unsaved, this.#knowsWritten ? this.written : undefined),
     };
   }
 

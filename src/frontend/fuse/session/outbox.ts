@@ -4,17 +4,17 @@
  * written at once from their pieces, without copying.
  */
 import { assert } from '../../../base/assert.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import type { FuseChannel } from '../../../base/native/native-fuse.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
-import { encodeHeader, encodeStore } from '../wire/encode.js';
+import { encodeReplyHeader, encodeStore } from '../wire/encode.js';
 import { OUT_HEADER_BYTES, STORE_OUT_BYTES } from '../wire/protocol.js';
-import type { Request } from '../wire/request.js';
+import type { FuseRequest } from '../wire/request.js';
 
 /** The part of a channel that the outbox uses. Tests supply a fake. */
 export type ReplyChannel = Pick<FuseChannel, 'outbox' | 'outboxUsed' | 'delivering' | 'flush' | 'reply'>;
 
-export class Outbox {
+export class ReplyOutbox {
   /** The buffer to which the offsets from `reserve` refer. */
   readonly memory: Buffer;
   readonly #channel: ReplyChannel;
@@ -49,32 +49,32 @@ export class Outbox {
     return at;
   }
 
-  #header(request: Request, bodyBytes: number, errno: number): number {
+  #header(request: FuseRequest, bodyBytes: number, errno: number): number {
     const bytes = OUT_HEADER_BYTES + bodyBytes;
-    return encodeHeader(this.memory, this.#place(bytes), bytes, errno, request.uniqueLow, request.uniqueHigh);
+    return encodeReplyHeader(this.memory, this.#place(bytes), bytes, errno, request.uniqueLow, request.uniqueHigh);
   }
 
   /**
    * Answers with a body of `bodyBytes` bytes. The caller must write the body at the returned offset of `memory`
    * immediately.
    */
-  reserve(request: Request, bodyBytes: number): number {
+  reserve(request: FuseRequest, bodyBytes: number): number {
     return this.#header(request, bodyBytes, 0);
   }
 
   /** Answers with success and no body. */
-  done(request: Request): void {
+  done(request: FuseRequest): void {
     this.#header(request, 0, 0);
   }
 
   /** Answers with a positive errno. */
-  error(request: Request, errno: number): void {
+  error(request: FuseRequest, errno: number): void {
     this.#header(request, 0, errno);
   }
 
   /** Puts an inode's content into the kernel's page cache, ahead of the replies that follow. The pieces are copied. */
   store(ino: Ino, pieces: readonly Uint8Array[]): void {
-    const bytes = lengthOf(pieces);
+    const bytes = totalLength(pieces);
     let at = encodeStore(this.memory, this.#place(OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes), ino, bytes);
     for (const piece of pieces) {
       this.memory.set(piece, at);
@@ -83,7 +83,7 @@ export class Outbox {
   }
 
   /** Answers with these bytes. The caller may reuse them when this returns. */
-  pieces(request: Request, pieces: readonly Uint8Array[]): void {
+  pieces(request: FuseRequest, pieces: readonly Uint8Array[]): void {
     this.#channel.reply(request.uniqueLow, request.uniqueHigh, pieces);
   }
 }

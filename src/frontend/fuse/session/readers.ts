@@ -53,7 +53,7 @@ async function positionOf(thread: number, descriptor: number): Promise<number> {
  * Returns undefined unless the thread is known to be writing.
  * @param flags the flags of its descriptor, as for open(2)
  */
-export async function writeCallOf(thread: number, flags: number): Promise<WriteCall | undefined> {
+export async function inspectWriteCall(thread: number, flags: number): Promise<WriteCall | undefined> {
   const [call = NaN, descriptor = NaN, , bytes = NaN, offset = NaN] = await callOf(thread);
   const calls = WRITING_CALLS[process.arch] ?? [];
   if (!calls.includes(call)) return undefined;

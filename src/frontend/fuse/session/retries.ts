@@ -30,7 +30,7 @@ interface Retry {
   missed?: { readonly parent: Ino; readonly name: string };
 }
 
-export class Retries {
+export class LookupRetries {
   readonly #namespace: Pick<Namespace, 'hold' | 'forget'>;
   readonly #clock: Clock;
   readonly #log: Log;

@@ -25,7 +25,13 @@ import {
   S_IXGRP,
   truncatesOnOpen,
 } from '../../../engine/namespace/api/modes.js';
-import type { Attributes, Caller, DirectoryEntry, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type {
+  Attributes,
+  FileCaller,
+  DirectoryEntry,
+  OpenHandle,
+  Ino,
+} from '../../../engine/namespace/api/namespace.js';
 import type { Snapshot, SnapshotStore, SnapshotTree } from '../../../engine/namespace/api/snapshots.js';
 import { SNAPSHOT_TREES_MAX } from '../../limits.js';
 
@@ -93,7 +99,7 @@ export class SnapshotDirectory {
   }
 
   /** @throws OperatingError ESTALE */
-  #place(ino: Ino, handle?: Handle): Place {
+  #place(ino: Ino, handle?: OpenHandle): Place {
     const { store } = this.#options;
     const snapshot = store.inSlot(Math.floor((ino - CONTROL_INO) / SLOT_INODES));
     if (snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id)) {
@@ -191,7 +197,7 @@ export class SnapshotDirectory {
   }
 
   /** @throws OperatingError EROFS, EACCES, ESTALE */
-  async open(file: Ino, flags: number, caller: Caller): Promise<Handle> {
+  async open(file: Ino, flags: number, caller: FileCaller): Promise<OpenHandle> {
     if (opensForWrite(flags) || truncatesOnOpen(flags)) refuse('EROFS', 'snapshots are read-only');
     const place = this.#place(file);
     // A privileged program may have been removed or replaced because it is unsafe.
@@ -201,12 +207,12 @@ export class SnapshotDirectory {
     return CONTROL_INO + place.snapshot.id;
   }
 
-  async read(file: Ino, handle: Handle, offset: number, bytes: number): ReturnType<SnapshotTree['read']> {
+  async read(file: Ino, handle: OpenHandle, offset: number, bytes: number): ReturnType<SnapshotTree['read']> {
     const { tree, ino } = this.#place(file, handle);
     return tree.read(ino, offset, bytes);
   }
 
-  async seek(file: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+  async seek(file: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
     const { tree, ino } = this.#place(file, handle);
     return tree.seek(ino, offset, whence);
   }

@@ -9,22 +9,22 @@ import type { Time } from '../../../base/async/clock.js';
 import type { AttributeChange, Ino } from '../../../engine/namespace/api/namespace.js';
 import { decodeSecurityContexts } from './extensions.js';
 import { SETXATTR_ACL_KILL_SGID, SetattrBit, WRITE_IN_BYTES } from './protocol.js';
-import type { Request } from './request.js';
+import type { FuseRequest } from './request.js';
 
 /** The name that starts at `offset`: not empty, no slash. */
-function name(request: Request, offset: number): string {
+function name(request: FuseRequest, offset: number): string {
   const text = request.text(offset);
   if (text === '' || text.includes('/')) throw new DecodeError('not a name');
   return text;
 }
 
 /** Decodes a body that consists of one name: LOOKUP, UNLINK and RMDIR. */
-export function decodeName(request: Request): string {
+export function decodeNameRequest(request: FuseRequest): string {
   request.exactly(request.end(0));
   return name(request, 0);
 }
 
-export function decodeXattrName(request: Request): string {
+export function decodeXattrName(request: FuseRequest): string {
   request.exactly(request.end(0));
   return nonEmpty(request.text(0));
 }
@@ -43,7 +43,7 @@ export interface InitIn {
 }
 
 /** INIT has 16 bytes, or more from 7.36. If the major version is not ours, only the version is read. */
-export function decodeInit(request: Request): InitIn {
+export function decodeInit(request: FuseRequest): InitIn {
   const major = request.u32(0);
   const minor = request.u32(4);
   if (major !== 7) return { major, minor, maxReadaheadBytes: 0, flags: 0, flags2: 0 };
@@ -56,13 +56,13 @@ export function decodeInit(request: Request): InitIn {
   };
 }
 
-export function decodeForget(request: Request): number {
+export function decodeForget(request: FuseRequest): number {
   request.exactly(8);
   return request.u64(0);
 }
 
 /** Calls `each` for every inode forgotten. Nothing is called unless the whole message is well-formed. */
-export function decodeBatchForget(request: Request, each: (ino: Ino, count: number) => void): void {
+export function decodeBatchForget(request: FuseRequest, each: (ino: Ino, count: number) => void): void {
   const count = request.u32(0);
   request.exactly(8 + count * 16);
   const pairs: number[] = [];
@@ -75,7 +75,7 @@ export interface GetattrIn {
   readonly handle: number;
 }
 
-export function decodeGetattr(request: Request): GetattrIn {
+export function decodeGetattr(request: FuseRequest): GetattrIn {
   request.exactly(16);
   return { flags: request.u32(0), handle: request.u64(8) };
 }
@@ -88,13 +88,13 @@ export interface SetattrIn {
   readonly killPrivileges: boolean;
 }
 
-function time(request: Request, secondsAt: number, nanosecondsAt: number): Time {
+function time(request: FuseRequest, secondsAt: number, nanosecondsAt: number): Time {
   const nanoseconds = request.u32(nanosecondsAt);
   if (nanoseconds > 999_999_999) throw new DecodeError(`${nanoseconds} nanoseconds`);
   return { seconds: request.i64(secondsAt), nanoseconds };
 }
 
-export function decodeSetattr(request: Request): SetattrIn {
+export function decodeSetattr(request: FuseRequest): SetattrIn {
   request.exactly(88);
   const valid = request.u32(0);
   const has = (bit: number): boolean => (valid & bit) !== 0;
@@ -121,7 +121,7 @@ export interface SymlinkIn {
   readonly target: Buffer;
 }
 
-export function decodeSymlink(request: Request): SymlinkIn {
+export function decodeSymlink(request: FuseRequest): SymlinkIn {
   const targetAt = request.end(0);
   const end = request.end(targetAt);
   if (end - 1 === targetAt) throw new DecodeError('empty link target');
@@ -135,7 +135,7 @@ export interface MknodIn {
   readonly name: string;
 }
 
-export function decodeMknod(request: Request): MknodIn {
+export function decodeMknod(request: FuseRequest): MknodIn {
   request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
   return { mode: request.u32(0), rdev: request.u32(4), name: name(request, 16) };
@@ -146,7 +146,7 @@ export interface MkdirIn {
   readonly name: string;
 }
 
-export function decodeMkdir(request: Request): MkdirIn {
+export function decodeMkdir(request: FuseRequest): MkdirIn {
   request.contexts = decodeSecurityContexts(request, request.end(8));
   request.umask = request.u32(4);
   return { mode: request.u32(0), name: name(request, 8) };
@@ -159,17 +159,17 @@ export interface RenameIn {
   readonly newName: string;
 }
 
-function twoNames(request: Request, headBytes: number, flags: number): RenameIn {
+function twoNames(request: FuseRequest, headBytes: number, flags: number): RenameIn {
   const secondAt = request.end(headBytes);
   request.exactly(request.end(secondAt));
   return { newParent: request.u64(0), flags, name: name(request, headBytes), newName: name(request, secondAt) };
 }
 
-export function decodeRename(request: Request): RenameIn {
+export function decodeRename(request: FuseRequest): RenameIn {
   return twoNames(request, 8, 0);
 }
 
-export function decodeRename2(request: Request): RenameIn {
+export function decodeRename2(request: FuseRequest): RenameIn {
   return twoNames(request, 16, request.u32(8));
 }
 
@@ -179,7 +179,7 @@ export interface LinkIn {
   readonly newName: string;
 }
 
-export function decodeLink(request: Request): LinkIn {
+export function decodeLinkRequest(request: FuseRequest): LinkIn {
   request.exactly(request.end(8));
   return { ino: request.u64(0), newName: name(request, 8) };
 }
@@ -190,7 +190,7 @@ export interface OpenIn {
 }
 
 /** OPEN and OPENDIR. */
-export function decodeOpen(request: Request): OpenIn {
+export function decodeOpen(request: FuseRequest): OpenIn {
   request.exactly(8);
   return { flags: request.u32(0), openFlags: request.u32(4) };
 }
@@ -202,7 +202,7 @@ export interface CreateIn {
   readonly name: string;
 }
 
-export function decodeCreate(request: Request): CreateIn {
+export function decodeCreate(request: FuseRequest): CreateIn {
   request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
   return {
@@ -214,7 +214,7 @@ export function decodeCreate(request: Request): CreateIn {
 }
 
 /** TMPFILE has the layout of CREATE, but its name is meaningless. */
-export function decodeTmpfile(request: Request): Pick<CreateIn, 'flags' | 'mode'> {
+export function decodeTmpfile(request: FuseRequest): Pick<CreateIn, 'flags' | 'mode'> {
   request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
   return { flags: request.u32(0), mode: request.u32(4) };
@@ -227,13 +227,13 @@ export interface ReadIn {
 }
 
 /** READ, READDIR and READDIRPLUS. A directory offset is a cookie that we returned earlier. */
-export function decodeRead(request: Request): ReadIn {
+export function decodeRead(request: FuseRequest): ReadIn {
   request.exactly(40);
   return { handle: request.u64(0), offset: request.place(8), bytes: request.u32(16) };
 }
 
 /** Returns the flags of the descriptor for which a READ is sent. */
-export function decodeReadFlags(request: Request): number {
+export function decodeReadFlags(request: FuseRequest): number {
   return request.u32(32);
 }
 
@@ -247,7 +247,7 @@ export interface WriteIn {
   readonly data: Buffer;
 }
 
-export function decodeWrite(request: Request): WriteIn {
+export function decodeWrite(request: FuseRequest): WriteIn {
   const bytes = request.u32(16);
   request.exactly(WRITE_IN_BYTES + bytes);
   return {
@@ -260,7 +260,7 @@ export function decodeWrite(request: Request): WriteIn {
 }
 
 /** RELEASE, RELEASEDIR, FLUSH: 24 bytes that begin with the handle. */
-export function decodeClose(request: Request): number {
+export function decodeClose(request: FuseRequest): number {
   request.exactly(24);
   return request.u64(0);
 }
@@ -271,7 +271,7 @@ export interface FsyncIn {
 }
 
 /** FSYNC, FSYNCDIR. */
-export function decodeFsync(request: Request): FsyncIn {
+export function decodeFsync(request: FuseRequest): FsyncIn {
   request.exactly(16);
   return { handle: request.u64(0), flags: request.u32(8) };
 }
@@ -282,7 +282,7 @@ export interface LseekIn {
   readonly whence: number;
 }
 
-export function decodeLseek(request: Request): LseekIn {
+export function decodeLseek(request: FuseRequest): LseekIn {
   request.exactly(24);
   return { handle: request.u64(0), offset: request.place(8), whence: request.u32(16) };
 }
@@ -294,7 +294,7 @@ export interface FallocateIn {
   readonly mode: number;
 }
 
-export function decodeFallocate(request: Request): FallocateIn {
+export function decodeFallocate(request: FuseRequest): FallocateIn {
   request.exactly(32);
   return { handle: request.u64(0), offset: request.place(8), bytes: request.place(16), mode: request.u32(24) };
 }
@@ -309,7 +309,7 @@ export interface CopyRangeIn {
 }
 
 /** COPY_FILE_RANGE and COPY_FILE_RANGE_64. */
-export function decodeCopyRange(request: Request): CopyRangeIn {
+export function decodeCopyRange(request: FuseRequest): CopyRangeIn {
   request.exactly(56);
   return {
     handle: request.u64(0),
@@ -331,7 +331,7 @@ export interface SetxattrIn {
 }
 
 /** `extended`: SETXATTR_EXT was negotiated. */
-export function decodeSetxattr(request: Request, extended: boolean): SetxattrIn {
+export function decodeSetxattr(request: FuseRequest, extended: boolean): SetxattrIn {
   const headBytes = extended ? 16 : 8;
   const bytes = request.u32(0);
   const valueAt = request.end(headBytes);
@@ -351,12 +351,12 @@ export interface GetxattrIn {
   readonly name: string;
 }
 
-export function decodeGetxattr(request: Request): GetxattrIn {
+export function decodeGetxattr(request: FuseRequest): GetxattrIn {
   request.exactly(request.end(8));
   return { bytes: request.u32(0), name: nonEmpty(request.text(8)) };
 }
 
-export function decodeListxattr(request: Request): number {
+export function decodeListxattr(request: FuseRequest): number {
   request.exactly(8);
   return request.u32(0);
 }
@@ -366,7 +366,7 @@ export interface InterruptIn {
   readonly uniqueHigh: number;
 }
 
-export function decodeInterrupt(request: Request): InterruptIn {
+export function decodeInterrupt(request: FuseRequest): InterruptIn {
   request.exactly(8);
   return { uniqueLow: request.u32(0), uniqueHigh: request.u32(4) };
 }
@@ -376,7 +376,7 @@ export interface StatxIn {
 }
 
 /** The request's other fields (a handle and the flags of statx(2)) have no effect here. */
-export function decodeStatx(request: Request): StatxIn {
+export function decodeStatx(request: FuseRequest): StatxIn {
   request.exactly(24);
   return { mask: request.u32(20) };
 }
@@ -390,7 +390,7 @@ export interface IoctlIn {
   readonly answerBytes: number;
 }
 
-export function decodeIoctl(request: Request): IoctlIn {
+export function decodeIoctl(request: FuseRequest): IoctlIn {
   const bytes = request.u32(24);
   request.exactly(32 + bytes);
   return {

@@ -10,7 +10,7 @@ import type {
   Attributes,
   DirectoryEntry,
   FileSystemStatus,
-  Handle,
+  OpenHandle,
   Ino,
 } from '../../../engine/namespace/api/namespace.js';
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
@@ -47,7 +47,7 @@ export interface Validity {
 }
 
 /** `errno` is positive or 0. For a notification, pass its negated kind. */
-export function encodeHeader(
+export function encodeReplyHeader(
   out: Buffer,
   at: number,
   bytes: number,
@@ -148,7 +148,7 @@ export function encodeIoctl(out: Buffer, at: number, data: Uint8Array): number {
   return at + IOCTL_OUT_BYTES + data.length;
 }
 
-export function encodeOpen(out: Buffer, at: number, handle: Handle, flags: number): number {
+export function encodeOpen(out: Buffer, at: number, handle: OpenHandle, flags: number): number {
   putU64(out, at, handle);
   putU32(out, at + 8, flags);
   putU32(out, at + 12, 0);
@@ -218,7 +218,7 @@ export function direntBytes(nameBytes: number, plus: boolean): number {
  * Writes an entry of READDIR, or of READDIRPLUS with `plus`. With `plus`, an entry without attributes, `.` and `..`
  * tell the kernel nothing about the inode and count as no lookup of it.
  */
-export function encodeDirent(
+export function encodeReaddirEntry(
   out: Buffer,
   at: number,
   entry: DirectoryEntry,
@@ -271,7 +271,7 @@ export function encodeInvalidateInode(ino: Ino, offset: number, bytes: number): 
  * into the page cache.
  */
 export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number, offset = 0): number {
-  const body = encodeHeader(out, at, OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes, -Notify.STORE, 0, 0);
+  const body = encodeReplyHeader(out, at, OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes, -Notify.STORE, 0, 0);
   putU64(out, body, ino);
   putU64(out, body + 8, offset);
   putU32(out, body + 16, bytes);

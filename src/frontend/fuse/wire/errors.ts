@@ -5,7 +5,7 @@ import { errnoNumber, OperatingError } from '../../../base/errors.js';
 import { ERRNO_MAX } from './protocol.js';
 
 /** An errno, and whether the failure was expected. Unexpected failures are logged. */
-export interface Failure {
+export interface FuseFailure {
   /** Positive, 1 … ERRNO_MAX. */
   readonly errno: number;
   readonly expected: boolean;
@@ -17,7 +17,7 @@ const EIO = errnoNumber('EIO');
 const EINVAL = errnoNumber('EINVAL');
 
 /** Returns the errno for `thrown`. */
-export function failureOf(thrown: unknown): Failure {
+export function classifyFailure(thrown: unknown): FuseFailure {
   if (thrown instanceof OperatingError) {
     const errno = thrown.errno;
     return { errno: errno > 0 && errno <= ERRNO_MAX ? errno : EIO, expected: thrown.code !== 'EIO', fatal: false };

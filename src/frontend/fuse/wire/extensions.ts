@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
 import type { SecurityContext } from '../../../engine/namespace/api/namespace.js';
 import { SECURITY_CONTEXTS_MAX } from './protocol.js';
-import type { Request } from './request.js';
+import type { FuseRequest } from './request.js';
 
 const HEADER_BYTES = 8;
 const NONE: readonly SecurityContext[] = [];
@@ -22,7 +22,7 @@ function padded(bytes: number): number {
  * @param bodyBytes the length of the operation's own arguments
  * @throws DecodeError
  */
-export function decodeSecurityContexts(request: Request, bodyBytes: number): readonly SecurityContext[] {
+export function decodeSecurityContexts(request: FuseRequest, bodyBytes: number): readonly SecurityContext[] {
   if (request.extensionBytes === 0 && request.bodyBytes === bodyBytes) return NONE;
   if (request.extensionBytes === 0) return decodeUnannounced(request.view(bodyBytes, request.bodyBytes - bodyBytes));
   request.exactly(bodyBytes);

@@ -88,14 +88,14 @@ function words(names: readonly InitFlagName[]): { flags: number; flags2: number 
  * Encodes the outcome as six numbers: our minor version, the kernel's, two words of accepted flags and two of declined
  * flags.
  */
-export function wordsOf({ minor, kernelMinor, names, left }: Negotiated): number[] {
+export function encodeNegotiated({ minor, kernelMinor, names, left }: Negotiated): number[] {
   const taken = words(names);
   const others = words(left);
   return [minor, kernelMinor, taken.flags, taken.flags2, others.flags, others.flags2];
 }
 
-/** The inverse of `wordsOf`. */
-export function negotiatedFrom([
+/** The inverse of `encodeNegotiated`. */
+export function decodeNegotiated([
   minor = 0,
   kernelMinor = 0,
   flags = 0,
@@ -115,7 +115,7 @@ function agreed(
   return { major: FUSE_MAJOR, minor, kernelMinor, names, left, kernel: deriveKernelFeatures(minor, names, left) };
 }
 
-/** The options of a mount that change its flags and limits. See `MountOptions`. */
+/** The options of a mount that change its flags and limits. See `FuseMountOptions`. */
 export type FlagOptions = Readonly<Partial<Record<'uncached' | 'idMap' | 'writeThrough', boolean | undefined>>> & {
   readonly readCacheBytes?: number | undefined;
 };

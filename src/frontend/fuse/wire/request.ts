@@ -4,7 +4,7 @@
  */
 import { DecodeError, getU32, getU64 } from '../../../base/data/bytes.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import type { Caller, Ino, SecurityContext } from '../../../engine/namespace/api/namespace.js';
+import type { FileCaller, Ino, SecurityContext } from '../../../engine/namespace/api/namespace.js';
 import { IN_HEADER_BYTES, UNIQUE_RESENT } from './protocol.js';
 
 const TWO_32 = 2 ** 32;
@@ -16,7 +16,7 @@ const UNKNOWN_ID = TWO_32 - 1;
 const NONE: readonly SecurityContext[] = [];
 
 /** The header's fields stay valid, but the accessors for the body may be used only until the batch ends. */
-export class Request implements Caller {
+export class FuseRequest implements FileCaller {
   readonly opcode: number;
   /** The request's number in two halves: it may use all 64 bits. */
   readonly uniqueLow: number;

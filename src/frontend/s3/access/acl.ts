@@ -1,8 +1,8 @@
 /** The ACL of a bucket or an object: its stored form, and the actions that its grants allow. */
 import * as v from 'valibot';
-import { aclIdOf } from '../../../engine/namespace/api/access-settings.js';
+import { bucketAclId } from '../../../engine/namespace/api/access-settings.js';
 import { ACL_ENTRY, type Bucket, type Metadata } from '../../../engine/namespace/api/object-store.js';
-import type { Action } from '../policy/actions.js';
+import type { PolicyAction } from '../policy/actions.js';
 
 export const PERMISSIONS = ['FULL_CONTROL', 'READ', 'WRITE', 'READ_ACP', 'WRITE_ACP'] as const;
 export type Permission = (typeof PERMISSIONS)[number];
@@ -19,15 +19,15 @@ export interface Grant {
   readonly permission: Permission;
 }
 
-export interface Acl {
+export interface S3Acl {
   /** The user who owns an object, unless that is the bucket's owner. */
   readonly owner?: string | undefined;
   readonly grants: readonly Grant[];
 }
 
-export const PRIVATE_ACL: Acl = { grants: [{ to: 'bucket-owner', permission: 'FULL_CONTROL' }] };
+export const PRIVATE_ACL: S3Acl = { grants: [{ to: 'bucket-owner', permission: 'FULL_CONTROL' }] };
 
-export function isPrivateAcl({ owner, grants }: Acl): boolean {
+export function isPrivateAcl({ owner, grants }: S3Acl): boolean {
   return (
     owner === undefined &&
     grants.length === 1 &&
@@ -51,26 +51,27 @@ const storedSchema = v.object({
 });
 
 /** Returns undefined for the private ACL, which is not stored. */
-export function encodeAcl(bucket: Bucket, acl: Acl): string | undefined {
-  return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: aclIdOf(bucket), ...acl });
+export function encodeS3Acl(bucket: Bucket, acl: S3Acl): string | undefined {
+  return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: bucketAclId(bucket), ...acl });
 }
 
 /** A bucket's own ACL is in its row, and needs no such name. */
-export function encodeBucketAcl(acl: Acl): string | undefined {
+export function encodeBucketAcl(acl: S3Acl): string | undefined {
   return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: '', ...acl });
 }
 
 /** Root can store anything through the mount. What is not valid grants nothing. */
-function decode(text: string | undefined, id: string): Acl {
+function decode(text: string | undefined, id: string): S3Acl {
   if (text === undefined) return PRIVATE_ACL;
   const { success, output } = v.safeParse(v.pipe(v.string(), v.parseJson(), storedSchema), text);
   return success && output.bucket === id ? { owner: output.owner, grants: output.grants } : PRIVATE_ACL;
 }
 
-export const decodeAcl = (bucket: Bucket, metadata: Metadata): Acl => decode(metadata.get(ACL_ENTRY), aclIdOf(bucket));
-export const decodeBucketAcl = (text: string | undefined): Acl => decode(text, '');
+export const decodeS3Acl = (bucket: Bucket, metadata: Metadata): S3Acl =>
+  decode(metadata.get(ACL_ENTRY), bucketAclId(bucket));
+export const decodeBucketAcl = (text: string | undefined): S3Acl => decode(text, '');
 
-type Needs = Readonly<Partial<Record<Action, Permission>>>;
+type Needs = Readonly<Partial<Record<PolicyAction, Permission>>>;
 
 /** The permission in a bucket's ACL that allows each action. */
 export const BUCKET_PERMISSIONS: Needs = {
@@ -96,7 +97,7 @@ export const OBJECT_PERMISSIONS: Needs = {
 };
 
 /** What the owner of an object may do, whatever its ACL grants. */
-export const OBJECT_OWNER_ACTIONS: ReadonlySet<Action> = new Set([
+export const OBJECT_OWNER_ACTIONS: ReadonlySet<PolicyAction> = new Set([
   's3:GetObjectAcl',
   's3:GetObjectVersionAcl',
   's3:PutObjectAcl',

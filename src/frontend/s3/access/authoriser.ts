@@ -13,17 +13,17 @@ import type { ServedAccounts } from '../api/store.js';
 import { evaluate } from '../policy/evaluate.js';
 import {
   BUCKET_PERMISSIONS,
-  decodeAcl,
+  decodeS3Acl,
   isPublicGrant,
   OBJECT_OWNER_ACTIONS,
   OBJECT_PERMISSIONS,
-  type Acl,
+  type S3Acl,
   type Permission,
 } from './acl.js';
-import { BucketRuleCache, type BucketRules } from './bucket-rules.js';
+import { BucketRuleCache, type BucketAccessRules } from './bucket-rules.js';
 import { IdentityPolicies } from './identity-policies.js';
 import { AskedRequest, type Environment } from './question.js';
-import type { Decision, Sender, Wanted } from './request.js';
+import type { Decision, RequestSender, Wanted } from './request.js';
 
 const DENIED: Decision = { allowed: false, by: 'default' };
 
@@ -31,10 +31,10 @@ const unreadable = (name: string): Decision => ({ allowed: false, by: 'unreadabl
 
 /** A grant to the bucket's owner allows nothing, because the owner's rights come from the owner's policies. */
 function grants(
-  { grants: all }: Acl,
+  { grants: all }: S3Acl,
   needed: Permission | undefined,
   { principal, user }: AskedRequest,
-  rules: BucketRules,
+  rules: BucketAccessRules,
 ): boolean {
   if (needed === undefined) return false;
   return all.some((grant) => {
@@ -48,7 +48,7 @@ function grants(
 }
 
 /** Returns what allows an action in a bucket although no policy does. */
-function grantIn(bucket: Bucket, rules: BucketRules, asked: AskedRequest): Decision['by'] | undefined {
+function grantIn(bucket: Bucket, rules: BucketAccessRules, asked: AskedRequest): Decision['by'] | undefined {
   const { action, user } = asked;
   const isPartOfWrite =
     asked.wanted.isNew === true && (action === 's3:PutObjectAcl' || action === 's3:PutObjectTagging');
@@ -60,7 +60,7 @@ function grantIn(bucket: Bucket, rules: BucketRules, asked: AskedRequest): Decis
   const object =
     rules.usesObjectAcls && (needed !== undefined || OBJECT_OWNER_ACTIONS.has(action)) ? asked.object() : undefined;
   if (object === undefined) return undefined;
-  const acl = decodeAcl(bucket, object.metadata);
+  const acl = decodeS3Acl(bucket, object.metadata);
   if (user !== undefined && acl.owner === user && OBJECT_OWNER_ACTIONS.has(action)) return 'object owner';
   return grants(acl, needed, asked, rules) ? 'object ACL' : undefined;
 }
@@ -86,17 +86,17 @@ export class Authoriser {
     this.#buckets = new BucketRuleCache(environment.blockPublicAccess === true, environment.compat);
   }
 
-  rulesOf(bucket: Bucket): BucketRules {
+  rulesOf(bucket: Bucket): BucketAccessRules {
     return this.#buckets.of(bucket);
   }
 
   /** Returns true if one of the sender's identity policies has MinIO's dialect. */
-  cameFromMinio({ identity }: Sender): boolean {
+  cameFromMinio({ identity }: RequestSender): boolean {
     const policies = identity === undefined ? [] : this.#identities.of(identity);
     return !('unreadable' in policies) && policies.some(({ policy }) => policy.isMinio);
   }
 
-  authorise(sender: Sender, wanted: Wanted): Decision {
+  authorise(sender: RequestSender, wanted: Wanted): Decision {
     const asked = new AskedRequest(this.environment, sender, wanted);
     const decision = this.#decide(asked);
     const { needsObject, needsContent } = asked;
@@ -133,7 +133,7 @@ export class Authoriser {
   }
 
   /** Returns undefined if no statement matches, or if the one that allows the request does not count. */
-  #byBucket({ policy, hasPublicPolicy, blocks }: BucketRules, asked: AskedRequest): Decision | undefined {
+  #byBucket({ policy, hasPublicPolicy, blocks }: BucketAccessRules, asked: AskedRequest): Decision | undefined {
     if (policy === 'unreadable') return unreadable('the bucket policy');
     const statement = policy && evaluate(policy, asked);
     if (statement === undefined) return undefined;

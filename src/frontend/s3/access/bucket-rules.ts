@@ -11,7 +11,7 @@ import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.j
 import type { Compat } from '../api/exchange.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';
-import { decodeBucketAcl, PRIVATE_ACL, type Acl } from './acl.js';
+import { decodeBucketAcl, PRIVATE_ACL, type S3Acl } from './acl.js';
 import { BUCKET_RULES_CHARS_KEPT } from './limits.js';
 
 export const OWNERSHIPS = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
@@ -25,12 +25,12 @@ export const PUBLIC_BLOCKS = [
 ] as const;
 type PublicBlock = (typeof PUBLIC_BLOCKS)[number];
 
-export interface BucketRules {
+export interface BucketAccessRules {
   /** A stored policy is `unreadable` if this version cannot parse it. */
   readonly policy: Policy | 'unreadable' | undefined;
   readonly hasPublicPolicy: boolean;
   /** The bucket's ACL. It is the private ACL while ACLs are disabled. */
-  readonly acl: Acl;
+  readonly acl: S3Acl;
   /**
    * False if ACLs are disabled, or if no object of the bucket has ever had one. A refusal then need not read the
    * object.
@@ -49,7 +49,7 @@ export function storedBlocks({ settings }: Bucket): PublicBlock[] | undefined {
   return names && PUBLIC_BLOCKS.filter((name) => names.includes(name));
 }
 
-function storedPolicy({ name, settings }: Bucket): BucketRules['policy'] {
+function storedPolicy({ name, settings }: Bucket): BucketAccessRules['policy'] {
   const text = settings.get(ACCESS_SETTINGS.policy);
   try {
     return text === undefined ? undefined : parsePolicy(text, { kind: 'bucket', bucket: name });
@@ -78,7 +78,7 @@ export class BucketRuleCache {
    * A change of a bucket replaces its object, so an entry is never outdated. An entry keeps all of the bucket's
    * settings in memory.
    */
-  readonly #rules = new LRUCache<Bucket, BucketRules>({
+  readonly #rules = new LRUCache<Bucket, BucketAccessRules>({
     maxSize: BUCKET_RULES_CHARS_KEPT,
     sizeCalculation: (_, { settings }) => [...settings.values()].reduce((sum, text) => sum + text.length, 100),
   });
@@ -88,7 +88,7 @@ export class BucketRuleCache {
     private readonly compat?: Compat,
   ) {}
 
-  of(bucket: Bucket): BucketRules {
+  of(bucket: Bucket): BucketAccessRules {
     let rules = this.#rules.get(bucket);
     if (rules === undefined) {
       rules = this.#read(bucket);
@@ -97,7 +97,7 @@ export class BucketRuleCache {
     return rules;
   }
 
-  #read(bucket: Bucket): BucketRules {
+  #read(bucket: Bucket): BucketAccessRules {
     const { settings } = bucket;
     const policy = storedPolicy(bucket);
     const ownership = OWNERSHIPS.find((each) => each === settings.get(ACCESS_SETTINGS.ownership));

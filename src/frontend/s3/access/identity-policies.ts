@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Role, StoredPolicy, User } from '../../../engine/namespace/api/accounts.js';
 import type { ServedAccounts } from '../api/store.js';
-import type { Identity } from '../api/caller.js';
+import type { SignerIdentity } from '../api/caller.js';
 import { BUILT_IN_POLICIES } from '../policy/built-in.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { SESSION_POLICY_CHARS_KEPT } from './limits.js';
@@ -14,7 +14,7 @@ export interface NamedPolicy {
 }
 
 /** Names what is missing or cannot be parsed. It might have held a Deny, so the caller must refuse every request. */
-export interface Unreadable {
+export interface UnreadablePolicy {
   readonly unreadable: string;
 }
 
@@ -41,13 +41,13 @@ export class IdentityPolicies {
     sizeCalculation: (_, text) => text.length + 100,
   });
   /** Caches the policies of each user and role. It holds only the users and roles of `#revision`. */
-  readonly #attached = new Map<User | Role, readonly NamedPolicy[] | Unreadable>();
+  readonly #attached = new Map<User | Role, readonly NamedPolicy[] | UnreadablePolicy>();
   #revision: number | undefined;
 
   constructor(private readonly accounts: ServedAccounts) {}
 
   /** Returns the policies of the assumed role, or else those of the user and its groups. */
-  of({ user, session, person }: Identity): readonly NamedPolicy[] | Unreadable {
+  of({ user, session, person }: SignerIdentity): readonly NamedPolicy[] | UnreadablePolicy {
     const { accounts } = this;
     const role = session?.role?.name;
     if (person !== undefined && accounts.provider(person.provider) === undefined) {
@@ -79,7 +79,7 @@ export class IdentityPolicies {
     return policy;
   }
 
-  #collect(holder: User | Role): readonly NamedPolicy[] | Unreadable {
+  #collect(holder: User | Role): readonly NamedPolicy[] | UnreadablePolicy {
     const names = [...holder.policies];
     const groupNames = 'groups' in holder ? holder.groups : [];
     for (const name of groupNames) {

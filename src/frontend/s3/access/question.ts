@@ -8,28 +8,28 @@ import type { Clock } from '../../../base/async/clock.js';
 import { isoTime } from '../../../base/values/moment.js';
 import { toMs } from '../../../engine/namespace/api/locks.js';
 import { versionIdText } from '../../../engine/namespace/api/version-ids.js';
-import { bypassOf } from '../api/object-lock.js';
-import { targetOf, type Action } from '../policy/actions.js';
+import { readBypass } from '../api/object-lock.js';
+import { actionResourceKind, type PolicyAction } from '../policy/actions.js';
 import { ACCOUNT, resourceArn, roleArn, userArn } from '../policy/arns.js';
-import type { Question } from '../policy/evaluate.js';
+import type { PolicyQuestion } from '../policy/evaluate.js';
 import { seesExistingTags, type ConditionKey } from '../policy/keys.js';
 import { decodeTags, objectTags } from '../protocol/tags.js';
 import { decodeCopySource } from '../protocol/request-uri.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
 import { OWNERSHIPS } from './bucket-rules.js';
-import type { Sender, Wanted } from './request.js';
+import type { RequestSender, Wanted } from './request.js';
 
 export interface Environment {
   readonly region: string;
   readonly clock: Pick<Clock, 'now'>;
 }
 
-type Value = ReturnType<Question['value']>;
+type Value = ReturnType<PolicyQuestion['value']>;
 type Reader = (asked: AskedRequest, tag: string) => Value;
 
-const LISTINGS = new Set<Action>(['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads']);
+const LISTINGS = new Set<PolicyAction>(['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads']);
 /** A client can add any header to any request, so a header counts only for the actions that give it an effect. */
-const WRITES = new Set<Action>([
+const WRITES = new Set<PolicyAction>([
   ...([
     's3:PutObject',
     's3:PutObjectAcl',
@@ -166,14 +166,14 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
  * through the mount, and is not the owner's to weaken.
  */
 export function ownerMayWeakenLocks(bucket: NonNullable<Wanted['bucket']>): boolean {
-  return bucket.objectLock === true && bypassOf(bucket) === 'owner';
+  return bucket.objectLock === true && readBypass(bucket) === 'owner';
 }
 
-export class AskedRequest implements Question {
-  readonly action: Action;
+export class AskedRequest implements PolicyQuestion {
+  readonly action: PolicyAction;
   readonly resource: string;
-  readonly principal: Question['principal'];
-  readonly partOf: Question['partOf'];
+  readonly principal: PolicyQuestion['principal'];
+  readonly partOf: PolicyQuestion['partOf'];
   readonly hidesClaims: boolean;
   /** The name of the user, unless the sender is anonymous or has assumed a role. */
   readonly user: string | undefined;
@@ -192,14 +192,17 @@ export class AskedRequest implements Question {
 
   constructor(
     readonly environment: Environment,
-    readonly sender: Sender,
+    readonly sender: RequestSender,
     readonly wanted: Wanted,
   ) {
     const { action, bucket, key, role } = wanted;
     const assumed = sender.identity?.session?.role;
     this.action = action;
-    if (bucket !== undefined) this.resource = resourceArn(bucket.name, targetOf(action) === 'object' ? key : '');
-    else this.resource = role === undefined ? resourceArn('*') : roleArn(role.name);
+    if (bucket !== undefined) {
+      this.resource = resourceArn(bucket.name, actionResourceKind(action) === 'object' ? key : '');
+    } else {
+      this.resource = role === undefined ? resourceArn('*') : roleArn(role.name);
+    }
     const { partOf } = wanted;
     this.partOf = partOf && bucket && { action: partOf, resource: resourceArn(bucket.name, key) };
     this.hidesClaims = sender.identity?.person !== undefined;

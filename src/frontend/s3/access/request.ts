@@ -2,11 +2,11 @@
 import type { Role } from '../../../engine/namespace/api/accounts.js';
 import type { Bucket, Metadata, VersionId } from '../../../engine/namespace/api/object-store.js';
 import type { S3Request } from '../api/exchange.js';
-import type { Action } from '../policy/actions.js';
-import type { Statement } from '../policy/document.js';
+import type { PolicyAction } from '../policy/actions.js';
+import type { PolicyStatement } from '../policy/document.js';
 import type { ConditionKey } from '../policy/keys.js';
 
-export type Sender = Pick<S3Request, 'identity' | 'signature' | 'client' | 'headers' | 'query'>;
+export type RequestSender = Pick<S3Request, 'identity' | 'signature' | 'client' | 'headers' | 'query'>;
 
 /** The part of an object that a decision can depend on: its tags and its ACL. */
 export interface Stored {
@@ -14,14 +14,14 @@ export interface Stored {
 }
 
 /** What a request is going to write, described by the headers with which a PutObject would write it. */
-export interface Content {
+export interface WrittenContent {
   readonly headers: ReadonlyMap<string, string>;
   /** The user who has started the multipart upload, if the request concerns one. */
   readonly initiator?: string;
 }
 
 export interface Wanted {
-  readonly action: Action;
+  readonly action: PolicyAction;
   /** For CreateBucket, this is the bucket as it would be. */
   readonly bucket?: Bucket | undefined;
   /** An action on the bucket has a key only if it asks whether that key may be listed. */
@@ -33,10 +33,10 @@ export interface Wanted {
   readonly object?: Stored | null | undefined;
   /** True if the action is part of the request that creates the object. */
   readonly isNew?: boolean | undefined;
-  /** See `Question.partOf`. It is an action on `key`. */
-  readonly partOf?: Action | undefined;
+  /** See `PolicyQuestion.partOf`. It is an action on `key`. */
+  readonly partOf?: PolicyAction | undefined;
   /** Undefined means that it has not been read. */
-  readonly content?: Content | undefined;
+  readonly content?: WrittenContent | undefined;
   /**
    * Returns the value of a condition key that the sender and the fields above do not provide, or that is to differ from
    * theirs.
@@ -64,7 +64,7 @@ export interface Decision {
     | 'default';
   /** The name of the identity policy, or of what is unreadable. */
   readonly name?: string;
-  readonly statement?: Statement;
+  readonly statement?: PolicyStatement;
   /**
    * Whether the decision needs the object. This flag and the next, for the content, are true if the decision could
    * change once that field of `Wanted` is known. `allowed` is then false, and the caller must read it and ask again.
@@ -74,7 +74,7 @@ export interface Decision {
 }
 
 /** Returns the reason for a decision, for the operator. */
-export function explain({ allowed, by, name, statement }: Decision, action: Action): string {
+export function explain({ allowed, by, name, statement }: Decision, action: PolicyAction): string {
   if (by === 'unreadable') return `${name} is missing or cannot be read`;
   if (by === 'default') return allowed ? `every user may use ${action}` : `no policy or ACL allows ${action}`;
   if (statement === undefined) {

@@ -1,10 +1,10 @@
 /** What the server reports to the audit log. It holds no signature and no token. */
-import type { Identity, Person, RequestNotes, Session } from './caller.js';
+import type { SignerIdentity, Person, RequestNotes, TemporarySession } from './caller.js';
 
 /** What the audit log shows of an identity. */
-interface ShownIdentity extends Pick<Identity, 'keyId'> {
-  readonly user: Pick<Identity['user'], 'name'>;
-  readonly session?: Pick<Session, 'keyId' | 'role'> | undefined;
+interface ShownIdentity extends Pick<SignerIdentity, 'keyId'> {
+  readonly user: Pick<SignerIdentity['user'], 'name'>;
+  readonly session?: Pick<TemporarySession, 'keyId' | 'role'> | undefined;
   readonly person?: Pick<Person, 'shownName'> | undefined;
 }
 

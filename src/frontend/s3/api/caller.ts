@@ -2,7 +2,7 @@
 import type { User } from '../../../engine/namespace/api/accounts.js';
 
 /** Temporary credentials. */
-export interface Session {
+export interface TemporarySession {
   /** The temporary access key. */
   readonly keyId: string;
   readonly issuedSeconds: number;
@@ -13,22 +13,22 @@ export interface Session {
 }
 
 /** The claims of a provider's token, by their names. */
-export type Claims = ReadonlyMap<string, string | readonly string[]>;
+export type ProviderClaims = ReadonlyMap<string, string | readonly string[]>;
 
 /** Someone whom an OpenID Connect provider has identified. */
 export interface Person {
   readonly provider: string;
   /** The name for the console and the audit log. Unlike the user's name, it may change and need not be unique. */
   readonly shownName: string;
-  readonly claims: Claims;
+  readonly claims: ProviderClaims;
 }
 
 /** The signer of a request. */
-export interface Identity {
+export interface SignerIdentity {
   readonly user: User;
   /** The permanent access key that has signed the request, or that has obtained its session. */
   readonly keyId: string;
-  readonly session?: Session | undefined;
+  readonly session?: TemporarySession | undefined;
   /** The person whom a provider has identified, if any. The user then has no row, and `keyId` is the user's name. */
   readonly person?: Person | undefined;
   /** The policy of that key. It still applies if the key is deleted while the request runs. */
@@ -44,7 +44,7 @@ export interface Signature {
 }
 
 /** The other end of a request. */
-export interface Client {
+export interface RequestPeer {
   /** An IPv4 or IPv6 address. An IPv4 address is never in its IPv6 form. */
   readonly address: string;
   /** True if the client uses TLS. */
@@ -60,7 +60,7 @@ export interface RequestNotes {
   /** The value of `x-amz-request-id`. */
   id?: string;
   /** Who has signed the request. It is set only after the signature was verified. */
-  identity?: Identity | undefined;
+  identity?: SignerIdentity | undefined;
   /** Names the token of a request that the admin API has refused, or the person whom a provider has identified. */
   tokenUser?: string | undefined;
   /** The name of the operation, such as "GetObject". */

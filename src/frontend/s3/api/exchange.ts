@@ -2,7 +2,7 @@
  * What an operation receives and returns. The server has authenticated the request and decoded its target before an
  * operation runs.
  */
-import type { Client, Identity, RequestNotes, Signature } from './caller.js';
+import type { RequestPeer, SignerIdentity, RequestNotes, Signature } from './caller.js';
 import type { DirectOffer } from './direct.js';
 import type { Replaced } from './store.js';
 
@@ -79,9 +79,9 @@ export interface S3Request {
    */
   readonly bucketUrl: string;
   /** Who has signed the request. This field and the next are undefined for an anonymous request. */
-  readonly identity: Identity | undefined;
+  readonly identity: SignerIdentity | undefined;
   readonly signature: Signature | undefined;
-  readonly client: Client;
+  readonly client: RequestPeer;
   readonly notes: RequestNotes;
   readonly body: Body;
   /** An offer to transfer the request's content directly. Set if the node that has received the request can do that. */
@@ -122,7 +122,7 @@ export interface S3Response {
 }
 
 /** Runs the operation that an authenticated request asks for. */
-export type Handler = (request: S3Request) => Promise<S3Response>;
+export type S3Handler = (request: S3Request) => Promise<S3Response>;
 
 /** Computes digests, off the event loop unless the data is small. */
 export interface Hashing {

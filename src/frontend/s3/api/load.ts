@@ -28,7 +28,7 @@ const DEFAULTS = {
 } as const;
 
 export type LimitName = keyof typeof DEFAULTS;
-export type Limits = Readonly<Record<LimitName, number>>;
+export type S3Limits = Readonly<Record<LimitName, number>>;
 export type GivenLimits = Readonly<Partial<Record<LimitName, number | undefined>>>;
 
 export const LIMIT_NAMES = Object.keys(DEFAULTS) as readonly LimitName[];
@@ -43,7 +43,7 @@ export function limitMax(name: LimitName): number {
 }
 
 /** Fills in the defaults. A limit for an address or key that is not given keeps its proportion to its total. */
-export function resolveLimits(given: GivenLimits = {}): Limits {
+export function resolveLimits(given: GivenLimits = {}): S3Limits {
   const limits: Record<LimitName, number> = { ...DEFAULTS };
   for (const name of LIMIT_NAMES) {
     const total = totalOf(name);
@@ -68,7 +68,7 @@ export interface BodyBytes {
   readonly bytesOut: number;
 }
 
-export interface Load {
+export interface ServerLoad {
   readonly connections: number;
   /** The requests in flight. */
   readonly requests: number;

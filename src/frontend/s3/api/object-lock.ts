@@ -7,6 +7,6 @@ export const BYPASS_SETTING = 'bypass';
 export const BYPASS_CHOICES = ['admins', 'owner'] as const;
 export type Bypass = (typeof BYPASS_CHOICES)[number];
 
-export function bypassOf({ settings }: Bucket): Bypass {
+export function readBypass({ settings }: Bucket): Bypass {
   return (settings.get(BYPASS_SETTING) ?? 'owner') === 'owner' ? 'owner' : 'admins';
 }

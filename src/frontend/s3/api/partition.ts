@@ -1,6 +1,6 @@
 /** What the S3 server needs if its pool is a partition of a cluster. `node/partition/` supplies it. */
 import { OperatingError, type ErrnoName, type ErrorDetail } from '../../../base/errors.js';
-import type { Bucket, Versions } from '../../../engine/namespace/api/object-store.js';
+import type { Bucket, BucketVersions } from '../../../engine/namespace/api/object-store.js';
 import type { ServedStore } from './store.js';
 
 /** The bucket or the key belongs to another partition. Nothing was changed. */
@@ -25,16 +25,16 @@ export class ClusterError extends OperatingError {
 }
 
 /** Returns the summary of the `ClusterError` that has caused an error, if one has. */
-export function summaryOf(thrown: unknown): string | undefined {
+export function findClusterSummary(thrown: unknown): string | undefined {
   if (thrown instanceof ClusterError) return thrown.summary;
-  return thrown instanceof Error ? summaryOf(thrown.cause) : undefined;
+  return thrown instanceof Error ? findClusterSummary(thrown.cause) : undefined;
 }
 
 export type BucketSummary = Pick<Bucket, 'name' | 'owner' | 'createdSeconds'>;
 
 /** What a copy reads of its source. */
 export interface SourceStore extends Pick<ServedStore, 'head' | 'open'> {
-  readonly versions: Pick<Versions, 'marker' | 'bySourceId'>;
+  readonly versions: Pick<BucketVersions, 'marker' | 'bySourceId'>;
 }
 
 /** The methods fail with ENOTCONN if a partition that they need cannot be reached. */

@@ -8,10 +8,10 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import type { RequestAudit } from './audit.js';
 import type { Compat } from './exchange.js';
-import type { BodyBytes, GivenLimits, Limits, Load } from './load.js';
+import type { BodyBytes, GivenLimits, S3Limits, ServerLoad } from './load.js';
 import type { OtherPartitions, PartitionServing } from './partition.js';
 import type { SharedServing } from './shared-load.js';
-import type { Site } from './site.js';
+import type { HttpSite } from './site.js';
 import type { ServedStore } from './store.js';
 
 export interface WebsiteHosts {
@@ -50,7 +50,7 @@ export interface S3ServerOptions {
   /** Receives every request when it has ended. */
   readonly audit?: RequestAudit | undefined;
   /** A site that, if it is given, answers all requests. */
-  readonly site?: Site | undefined;
+  readonly site?: HttpSite | undefined;
   /** The host names of websites. If they are given, the server serves the websites of buckets, and not the S3 API. */
   readonly websites?: WebsiteHosts | undefined;
   /** How the server serves its partition. This field and the next are given only in a cluster. */
@@ -66,7 +66,7 @@ export type ListenAddress = Pick<S3ServerOptions, 'host' | 'port' | 'tls' | 'soc
 
 const hostAndPort = (host: string, port: number): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
 
-export function urlOf({ host, tls, partition }: ListenAddress, realPort: number): string {
+export function listenerUrl({ host, tls, partition }: ListenAddress, realPort: number): string {
   return partition?.url ?? `${tls === undefined ? 'http' : 'https'}://${hostAndPort(host, realPort)}`;
 }
 
@@ -91,8 +91,8 @@ export interface S3Server {
   /** With the real port, such as "http://127.0.0.1:9000". */
   readonly url: string;
   /** The limits in force. The limit on open files may have lowered those on connections. */
-  readonly limits: Limits;
-  readonly load: Load;
+  readonly limits: S3Limits;
+  readonly load: ServerLoad;
   /** What the requests that have not ended yet have transferred so far. */
   readonly bytesInFlight: BodyBytes;
   /**

@@ -40,7 +40,7 @@ export interface LoadTables {
   dueTimes(kind: CountKind | 'failures' | 'addressFailures'): DueTimes;
 }
 
-export interface KeyPair {
+export interface TlsKeyPair {
   readonly cert: Buffer;
   readonly key: Buffer;
 }
@@ -64,7 +64,7 @@ export interface SharedServing {
   /** With the same keys, any of the processes can resume a TLS session. */
   readonly ticketKeys: Buffer;
   /** Calls `use` with the daemon's certificate, at once and after each renewal. */
-  readonly followKeyPair: (use: (pair: KeyPair) => void) => Cancel;
+  readonly followKeyPair: (use: (pair: TlsKeyPair) => void) => Cancel;
   /** Asks the daemon's `ProviderClient.keys`. */
   readonly providerKeys: (provider: string, refetch: boolean) => Promise<ProviderKeys>;
 }

@@ -2,7 +2,7 @@
  * Lets the console use the S3 server's HTTP layer, with its timeouts, limits and TLS, and run S3 operations for a user
  * it has signed in.
  */
-import type { Client, Identity } from './caller.js';
+import type { RequestPeer, SignerIdentity } from './caller.js';
 import type { S3Response } from './exchange.js';
 
 export interface SiteRequest {
@@ -11,7 +11,7 @@ export interface SiteRequest {
   readonly url: string;
   /** Names are in lower case. */
   readonly headers: ReadonlyMap<string, string>;
-  readonly client: Client;
+  readonly client: RequestPeer;
   /** The announced length of the body, or Infinity. */
   readonly bodyBytes: number;
   /** Returns the next bytes of the body, or undefined at its end. @throws S3Error */
@@ -29,7 +29,7 @@ export interface SiteRequest {
   /** Tells the audit log to record the request, which it otherwise does only after `runS3`. */
   record(what: {
     readonly operation: string;
-    readonly identity: Identity | undefined;
+    readonly identity: SignerIdentity | undefined;
     readonly failed: boolean;
     /** For a refusal by the admin API. `refuse` then counts it against the client's address, even after `admit`. */
     readonly denied?: { readonly user: string | undefined; readonly reason: string };
@@ -38,13 +38,13 @@ export interface SiteRequest {
    * Runs the request as the S3 operation that `target`, a path and query, names. The audit log records it.
    * @throws S3Error
    */
-  runS3(identity: Identity, target: string): Promise<S3Response>;
+  runS3(identity: SignerIdentity, target: string): Promise<S3Response>;
 }
 
 /** What a cluster's router knows of a request before it forwards it. */
 export type ScreenedRequest = Pick<SiteRequest, 'method' | 'url' | 'headers' | 'client' | 'admit' | 'refuse'>;
 
-export interface Site {
+export interface HttpSite {
   /** Every response gets these. */
   readonly headers: Readonly<Record<string, string>>;
   /** @throws S3Error, which the client receives as an S3 error document */

@@ -7,7 +7,7 @@ import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Time } from '../../../base/async/clock.js';
 import type { AccountView, Accounts } from '../../../engine/namespace/api/accounts.js';
 import type * as store from '../../../engine/namespace/api/object-store.js';
-import type { BucketRules, Outbox, TargetRow } from '../../../engine/namespace/api/outbox.js';
+import type { OutboxRules, EventOutbox, TargetRow } from '../../../engine/namespace/api/outbox.js';
 
 /** Identifies the object that a write expects to replace. The time tells two writes of the same content apart. */
 export interface Replaced {
@@ -27,16 +27,18 @@ export interface Terms {
   readonly replaces?: Replaced | null | undefined;
 }
 
-export type Condition = store.Precondition & { readonly terms: Terms };
+export type WriteCondition = store.Precondition & { readonly terms: Terms };
 
 export type WithTerms<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Terms | undefined };
-export type Conditional<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Condition | undefined };
+export type Conditional<Options> = Omit<Options, 'precondition'> & {
+  readonly precondition?: WriteCondition | undefined;
+};
 
 /**
  * Promises that the caller uses only a reader's `info` and `parts`, or that it may also read, but has no draft share
  * the content. The answer may then come from a worker's cache.
  */
-export type Purpose = 'describe' | 'read';
+export type ReaderPurpose = 'describe' | 'read';
 
 export type ServedAccounts = AccountView & Pick<Accounts, 'revision'>;
 
@@ -56,9 +58,9 @@ export interface ServedUploads extends Pick<
 
 export type NamedTarget = Pick<TargetRow, 'name' | 'buckets' | 'destination'>;
 
-export interface ServedOutbox extends Pick<Outbox, 'enable' | 'replicationStatus' | 'listen'> {
+export interface ServedOutbox extends Pick<EventOutbox, 'enable' | 'replicationStatus' | 'listen'> {
   targets(): Awaitable<readonly NamedTarget[]>;
-  setRules(bucket: store.Bucket, change: () => Partial<BucketRules>): Promise<BucketRules>;
+  setRules(bucket: store.Bucket, change: () => Partial<OutboxRules>): Promise<OutboxRules>;
 }
 
 export interface ServedStore extends Pick<
@@ -68,7 +70,7 @@ export interface ServedStore extends Pick<
   readonly accounts: ServedAccounts;
   readonly buckets: Omit<store.Buckets, 'setOwner'>;
   readonly uploads: ServedUploads;
-  readonly versions: Omit<store.Versions, 'restore'>;
+  readonly versions: Omit<store.BucketVersions, 'restore'>;
   readonly outbox: ServedOutbox;
   /**
    * Precedes each request. If it returns a promise, the accounts, buckets and classes are outdated until that resolves.
@@ -79,7 +81,7 @@ export interface ServedStore extends Pick<
     bucket: store.Bucket,
     key: string,
     version?: store.VersionId,
-    purpose?: Purpose,
+    purpose?: ReaderPurpose,
   ): Promise<store.ObjectReader | undefined>;
   draft(...wanted: Parameters<store.ObjectStore['draft']>): Promise<store.Draft>;
   put(

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { timingSafeEqual } from 'node:crypto';
 import { isoTime } from '../../../base/values/moment.js';
-import type { Identity, Signature } from '../api/caller.js';
+import type { SignerIdentity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX } from '../protocol/limits.js';
 import type { RequestUri } from '../protocol/request-uri.js';
@@ -19,14 +19,14 @@ export interface SignedRequest {
 
 /** The result of a successful verification. */
 export interface Signed {
-  readonly identity: Identity;
+  readonly identity: SignerIdentity;
   readonly signature: Signature;
 }
 
 export const TOKEN_NAME = 'x-amz-security-token';
 
 /** Returns the session token in the headers or the URL. Clients spell the parameter in two ways. */
-export function tokenOf({ headers, target: { query } }: SignedRequest): string | undefined {
+export function findSessionToken({ headers, target: { query } }: SignedRequest): string | undefined {
   return headers.get(TOKEN_NAME) ?? query.get('X-Amz-Security-Token') ?? query.get(TOKEN_NAME);
 }
 
@@ -69,6 +69,6 @@ export function requestTime(headers: ReadonlyMap<string, string>, now: number): 
   throw new S3Error('RequestTimeTooSkewed', undefined, { fields });
 }
 
-export function expired(now: number): S3Error {
+export function expiredRequestError(now: number): S3Error {
   return new S3Error('AccessDenied', 'Request has expired', { fields: { ServerTime: isoTime(now) } });
 }

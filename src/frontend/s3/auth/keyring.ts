@@ -4,13 +4,13 @@
  */
 import { LRUCache } from 'lru-cache';
 import type { AccessKey, AccountView, User } from '../../../engine/namespace/api/accounts.js';
-import type { Identity, Session } from '../api/caller.js';
+import type { SignerIdentity, TemporarySession } from '../api/caller.js';
 import { trusts } from '../api/role-trust.js';
 import { BUILT_IN_POLICIES } from '../policy/built-in.js';
 import { S3Error } from '../protocol/errors.js';
 import { webIdentity, type WebDirectory } from '../sso/web-session.js';
 import { openWebToken, WEB_TOKEN_PREFIX, type WebToken } from '../sso/web-token.js';
-import { openToken, type Claims, type Token } from './session-token.js';
+import { openToken, type SessionClaims, type SessionToken } from './session-token.js';
 
 /**
  * The opened tokens that are kept, since opening one costs more than the rest of a request's authentication. Each takes
@@ -26,13 +26,13 @@ export interface Presented {
   readonly token: string | undefined;
 }
 
-export interface Signer {
+export interface SigningIdentity {
   readonly secret: string;
-  readonly identity: Identity;
+  readonly identity: SignerIdentity;
 }
 
 /** Returns the document of a built-in or stored policy. */
-export function policyText(accounts: Pick<AccountView, 'policy'>, name: string): string | undefined {
+export function findPolicyDocument(accounts: Pick<AccountView, 'policy'>, name: string): string | undefined {
   return BUILT_IN_POLICIES.get(name) ?? accounts.policy(name)?.document;
 }
 
@@ -48,13 +48,13 @@ export function activeUser(accounts: Pick<AccountView, 'user'>, key: AccessKey, 
 }
 
 export class Keyring {
-  readonly #opened = new LRUCache<string, Token>({ max: TOKENS_KEPT });
+  readonly #opened = new LRUCache<string, SessionToken>({ max: TOKENS_KEPT });
   readonly #openedWeb = new LRUCache<string, WebToken>({ max: TOKENS_KEPT });
 
   constructor(private readonly accounts: Directory) {}
 
   /** @throws S3Error InvalidAccessKeyId, InvalidToken, ExpiredToken */
-  find({ id, token }: Presented, now: number): Signer {
+  find({ id, token }: Presented, now: number): SigningIdentity {
     if (token?.startsWith(WEB_TOKEN_PREFIX) === true) return this.#findPerson(id, token, now);
     if (token) return this.#findTemporary(id, token, now);
     const key = this.accounts.accessKey(id);
@@ -65,7 +65,7 @@ export class Keyring {
     return { secret: key.secret, identity: { user, keyId: id, keyPolicy: key.policy } };
   }
 
-  #findTemporary(id: string, text: string, now: number): Signer {
+  #findTemporary(id: string, text: string, now: number): SigningIdentity {
     const token = this.#open(text);
     if (token?.claims.keyId !== id) throw new S3Error('InvalidToken');
     const { key, claims, secret } = token;
@@ -76,7 +76,7 @@ export class Keyring {
     return { secret, identity: { user, keyId: key.id, keyPolicy: key.policy, session } };
   }
 
-  #findPerson(id: string, text: string, now: number): Signer {
+  #findPerson(id: string, text: string, now: number): SigningIdentity {
     const token = this.#openedWeb.get(text) ?? openWebToken(this.accounts, text);
     if (token?.claims.keyId !== id) throw new S3Error('InvalidToken');
     this.#openedWeb.set(text, token);
@@ -87,7 +87,7 @@ export class Keyring {
     return { secret: token.secret, identity };
   }
 
-  #open(text: string): Token | undefined {
+  #open(text: string): SessionToken | undefined {
     const kept = this.#opened.get(text);
     // Any change of a key replaces its object.
     if (kept !== undefined && this.accounts.accessKey(kept.key.id) === kept.key) return kept;
@@ -97,7 +97,10 @@ export class Keyring {
   }
 
   /** Returns undefined if the session's role, the trust that allowed it, or one of its policies is gone. */
-  #sessionOf({ keyId, issuedSeconds, role, policy, policyNames }: Claims, user: User): Session | undefined {
+  #sessionOf(
+    { keyId, issuedSeconds, role, policy, policyNames }: SessionClaims,
+    user: User,
+  ): TemporarySession | undefined {
     if (role !== undefined) {
       const stored = this.accounts.role(role.name);
       if (stored?.id !== role.id || (role.byTrust && !trusts(stored, user))) return undefined;
@@ -106,10 +109,10 @@ export class Keyring {
     return policies && { keyId, issuedSeconds, role, policies };
   }
 
-  #sessionPolicies({ policy, policyNames }: Pick<Claims, 'policy' | 'policyNames'>): string[] | undefined {
+  #sessionPolicies({ policy, policyNames }: Pick<SessionClaims, 'policy' | 'policyNames'>): string[] | undefined {
     const policies = policy === undefined ? [] : [policy];
     for (const name of policyNames) {
-      const text = policyText(this.accounts, name);
+      const text = findPolicyDocument(this.accounts, name);
       if (text === undefined) return undefined;
       policies.push(text);
     }

@@ -2,7 +2,7 @@
  * Issues and opens session tokens. A token is stateless, and has the form KEY.CLAIMS.MAC, with each part in base64url:
  *
  *   KEY     the id of the permanent access key that obtained it
- *   CLAIMS  `Claims` as JSON, compressed with DEFLATE; they are not encrypted
+ *   CLAIMS  `SessionClaims` as JSON, compressed with DEFLATE; they are not encrypted
  *   MAC     the HMAC-SHA256 of the text "KEY.CLAIMS" under that key's `tokenSecret`
  *
  * The temporary secret is another HMAC of the same text. `tokenSecret` never leaves the server, so even the holder of
@@ -25,7 +25,7 @@ const LABELS = { token: 'ostraka session token 1', secret: 'ostraka session secr
 /** The length of a secret on AWS. */
 const SECRET_CHARS = 40;
 
-export interface Claims {
+export interface SessionClaims {
   /** The temporary access key. */
   readonly keyId: string;
   readonly issuedSeconds: number;
@@ -39,11 +39,11 @@ export interface Claims {
   readonly policyNames: readonly string[];
 }
 
-export interface Token {
+export interface SessionToken {
   readonly text: string;
   /** The secret of the temporary access key. */
   readonly secret: string;
-  readonly claims: Claims;
+  readonly claims: SessionClaims;
   /** The permanent key, as it was when the token was issued or opened. */
   readonly key: AccessKey;
 }
@@ -58,7 +58,7 @@ const secretOf = (key: AccessKey, signed: string): string =>
   mac(key, 'secret', signed).slice(0, SECRET_CHARS).replaceAll('-', '+');
 
 /** The caller must refuse a result that is longer than TOKEN_CHARS_MAX. */
-export function issueToken(key: AccessKey, claims: Claims): Token {
+export function issueToken(key: AccessKey, claims: SessionClaims): SessionToken {
   const signed = `${Buffer.from(key.id).toString('base64url')}.${deflateRawSync(JSON.stringify(claims)).toString('base64url')}`;
   return { text: `${signed}.${mac(key, 'token', signed)}`, secret: secretOf(key, signed), claims, key };
 }
@@ -66,13 +66,13 @@ export function issueToken(key: AccessKey, claims: Claims): Token {
 /**
  * Returns undefined unless `issueToken` made this text for a key that still exists. It checks neither times nor states.
  */
-export function openToken(accounts: Pick<AccountView, 'accessKey'>, text: string): Token | undefined {
+export function openToken(accounts: Pick<AccountView, 'accessKey'>, text: string): SessionToken | undefined {
   const parts = text.length > TOKEN_CHARS_MAX ? null : /^(([\w-]+)\.([\w-]+))\.([\w-]{43})$/.exec(text);
   if (parts === null) return undefined;
   const [, signed = '', id = '', packed = '', provided = ''] = parts;
   const key = accounts.accessKey(Buffer.from(id, 'base64url').toString());
   if (key === undefined || key.tokenSecret === '') return undefined;
   if (!timingSafeEqual(Buffer.from(mac(key, 'token', signed)), Buffer.from(provided))) return undefined;
-  const claims = JSON.parse(inflateRawSync(Buffer.from(packed, 'base64url')).toString()) as Claims;
+  const claims = JSON.parse(inflateRawSync(Buffer.from(packed, 'base64url')).toString()) as SessionClaims;
   return { text, secret: secretOf(key, signed), claims, key };
 }

@@ -1,10 +1,10 @@
 /** Verifies Signature Version 2: in the Authorization header, in a presigned URL and in a form. */
 import { createHmac } from 'node:crypto';
-import type { Identity } from '../api/caller.js';
+import type { SignerIdentity } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { asBytes, type RequestUri } from '../protocol/request-uri.js';
 import {
-  expired,
+  expiredRequestError,
   requestTime,
   sameSignature,
   type Signed,
@@ -97,7 +97,7 @@ export class SignatureV2 {
     if (id === undefined || signature === undefined || !/^-?\d+$/.test(expires)) {
       throw new S3Error('AccessDenied', `A presigned URL needs the parameters ${V2_PARAMETERS.join(', ')}.`);
     }
-    if (now >= Number(expires)) throw expired(now);
+    if (now >= Number(expires)) throw expiredRequestError(now);
     const identity = this.#verify(request, id, signature, [expires], now);
     return { identity, signature: { version: 'AWS', type: 'REST-QUERY-STRING', seconds: undefined } };
   }
@@ -121,7 +121,7 @@ export class SignatureV2 {
     signature: string,
     dates: readonly string[],
     now: number,
-  ): Identity {
+  ): SignerIdentity {
     const names = [...headers.keys()].filter((name) => name.startsWith('x-amz-')).sort();
     const amz = names.map((name) => `${name}:${headers.get(name)}\n`).join('');
     const start = `${method}\n${headers.get('content-md5') ?? ''}\n${headers.get('content-type') ?? ''}\n`;
@@ -129,7 +129,7 @@ export class SignatureV2 {
     return this.#match({ id, token: headers.get(TOKEN_NAME) }, signature, texts, now);
   }
 
-  #match(presented: Presented, signature: string, texts: readonly string[], now: number): Identity {
+  #match(presented: Presented, signature: string, texts: readonly string[], now: number): SignerIdentity {
     const { secret, identity } = this.keyring.find(presented, now);
     if (
       texts.some((text) => sameSignature(createHmac('sha1', secret).update(text, 'latin1').digest('base64'), signature))

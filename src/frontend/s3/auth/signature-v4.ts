@@ -7,7 +7,7 @@ import { LRUCache } from 'lru-cache';
 import { sha256, sign, signingKey, stringToSign, V4_ALGORITHM } from '../../../base/net/signing.js';
 import { isoTime } from '../../../base/values/moment.js';
 import { percentEncode, percentEncodePath } from '../../../base/values/percent-encoding.js';
-import type { Identity, Signature } from '../api/caller.js';
+import type { SignerIdentity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import {
   CLOCK_SKEW_SECONDS_MAX,
@@ -17,14 +17,14 @@ import {
 } from '../protocol/limits.js';
 import { type RequestUri } from '../protocol/request-uri.js';
 import {
-  expired,
+  expiredRequestError,
   parseCompactTime,
   requestTime,
   sameSignature,
   type Signed,
   type SignedRequest,
   TOKEN_NAME,
-  tokenOf,
+  findSessionToken,
   withoutToken,
 } from './credentials.js';
 import type { Keyring } from './keyring.js';
@@ -195,7 +195,7 @@ export class SignatureV4 {
       );
     }
     if (start > now + CLOCK_SKEW_SECONDS_MAX) throw new S3Error('AccessDenied', 'Request is not valid yet');
-    if (Number(expires) <= 0 || now >= start + Number(expires)) throw expired(now);
+    if (Number(expires) <= 0 || now >= start + Number(expires)) throw expiredRequestError(now);
     const payload =
       bodySha256 ??
       query.get('X-Amz-Content-Sha256') ??
@@ -230,7 +230,7 @@ export class SignatureV4 {
 
   #verify(request: SignedRequest, claim: Claim, signedHeaders: string, payload: string): Verified {
     const { method, target, headers } = request;
-    const token = tokenOf(request);
+    const token = findSessionToken(request);
     // The global endpoint of STS is in us-east-1.
     const { identity, key, id, scope } = this.#signingKey(claim, token, this.service === 'sts' || findsRegion(request));
     const query = canonicalQuery(target, true);
@@ -259,7 +259,7 @@ export class SignatureV4 {
     { credential, time, now, malformed }: Claim,
     token: string | undefined,
     isGlobal: boolean,
-  ): { identity: Identity; key: Buffer; id: string; scope: string } {
+  ): { identity: SignerIdentity; key: Buffer; id: string; scope: string } {
     const parts = credential.split('/');
     const [id = '', date = '', region = '', service, terminator] = parts;
     if (parts.length !== 5 || terminator !== 'aws4_request') {

@@ -22,7 +22,7 @@ const FRAMINGS = new Map<string, Framing>([
   ['STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER', { chunked: true, signed: true, trailer: true }],
 ]);
 
-export function framingOf(headers: Headers): Framing {
+export function parseFraming(headers: Headers): Framing {
   const value = headers.get('x-amz-content-sha256');
   if (value === undefined) return PLAIN;
   const framing = /^[\da-fA-F]{64}$/.test(value) ? { ...PLAIN, sha256: value.toLowerCase() } : FRAMINGS.get(value);
@@ -34,7 +34,7 @@ export function framingOf(headers: Headers): Framing {
 }
 
 /** Returns the length without the framing, if it is announced. */
-export function lengthOf(headers: Headers, framing: Framing): number | undefined {
+export function announcedLength(headers: Headers, framing: Framing): number | undefined {
   const name = framing.chunked ? 'x-amz-decoded-content-length' : 'content-length';
   const text = headers.get(name);
   if (text === undefined) return undefined;
@@ -44,7 +44,7 @@ export function lengthOf(headers: Headers, framing: Framing): number | undefined
 }
 
 /** Returns the Content-MD5 in hexadecimal. */
-export function md5Of(headers: Headers): string | undefined {
+export function parseContentMd5(headers: Headers): string | undefined {
   const value = headers.get('content-md5');
   if (value === undefined) return undefined;
   if (!/^[A-Za-z\d+/]{22}==$/.test(value)) throw new S3Error('InvalidDigest');
@@ -62,7 +62,7 @@ export interface ChecksumClaim {
 const PREFIX = 'x-amz-checksum-';
 const NO_CHECKSUMS = new Set(['algorithm', 'mode', 'type'].map((name) => PREFIX + name));
 
-export function checksumOf(headers: Headers, framing: Framing): ChecksumClaim | undefined {
+export function parseChecksumClaim(headers: Headers, framing: Framing): ChecksumClaim | undefined {
   const names: string[] = [];
   for (const name of headers.keys()) {
     if (name.startsWith(PREFIX) && !NO_CHECKSUMS.has(name)) names.push(name);

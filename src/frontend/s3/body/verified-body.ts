@@ -7,14 +7,21 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { Body, ChecksumAlgorithm, Digests } from '../api/exchange.js';
 import type { ChunkSignatures } from '../auth/signature-v4.js';
 import { hexToBase64, type Algorithm, type DigestValues } from '../hashing/digest-set.js';
-import { digestsOf, type Hasher, type HashStream } from '../hashing/hasher.js';
+import { buildDigests, type Hasher, type HashStream } from '../hashing/hasher.js';
 import { S3Error } from '../protocol/errors.js';
 import { BODY_YIELD_PIECES, BUFFERED_BYTES_MAX } from '../protocol/limits.js';
 import { ChunkDecoder } from './chunk-decoder.js';
-import { checksumOf, framingOf, lengthOf, md5Of, type ChecksumClaim, type Framing } from './claims.js';
+import {
+  parseChecksumClaim,
+  parseFraming,
+  announcedLength,
+  parseContentMd5,
+  type ChecksumClaim,
+  type Framing,
+} from './claims.js';
 
 /** The bytes of a body as they arrive. */
-export interface Source {
+export interface BodySource {
   /** True if the request has neither Content-Length nor Transfer-Encoding. */
   readonly unframed?: boolean;
   /** Returns the next bytes, which stay valid, or undefined at the end. @throws S3Error */
@@ -46,13 +53,13 @@ export class VerifiedBody implements Body {
   /** @throws S3Error if the headers contradict each other */
   constructor(
     private readonly resources: BodyResources,
-    private readonly source: Source,
+    private readonly source: BodySource,
     private readonly headers: ReadonlyMap<string, string>,
     signatures?: ChunkSignatures,
   ) {
-    this.#framing = framingOf(headers);
-    this.bytes = lengthOf(headers, this.#framing);
-    this.#checksum = checksumOf(headers, this.#framing);
+    this.#framing = parseFraming(headers);
+    this.bytes = announcedLength(headers, this.#framing);
+    this.#checksum = parseChecksumClaim(headers, this.#framing);
     if (this.#framing.signed && signatures === undefined) {
       throw new S3Error('InvalidRequest', 'Signed chunks need Signature Version 4.');
     }
@@ -103,7 +110,7 @@ export class VerifiedBody implements Body {
   ): Promise<Digests> {
     assert(!this.#started, 'a body is read once');
     this.#started = true;
-    const md5 = md5Of(this.headers);
+    const md5 = parseContentMd5(this.headers);
     // A trailer always describes the body.
     const claim = ownChecksum || this.#checksum?.value === undefined ? this.#checksum : undefined;
     if (ownChecksum && claim === undefined && this.headers.has('x-amz-sdk-checksum-algorithm')) {
@@ -124,7 +131,7 @@ export class VerifiedBody implements Body {
       if (this.bytes !== undefined && this.#received !== this.bytes) throw new S3Error('IncompleteBody');
       const trailing = this.#verifyTrailer(trailer);
       this.#verifyDigests(values, md5, claim && { ...claim, value: trailing ?? claim.value });
-      return digestsOf(this.#received, skipsMd5 ? { ...values, MD5: etag } : values, algorithm);
+      return buildDigests(this.#received, skipsMd5 ? { ...values, MD5: etag } : values, algorithm);
     } finally {
       stream.close();
     }

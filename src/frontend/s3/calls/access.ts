@@ -1,11 +1,11 @@
 /** Connects the operations to the authoriser: reads what a decision depends on, and turns a denial into an error. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
-import type { Bucket, Owner, VersionId } from '../../../engine/namespace/api/object-store.js';
+import type { Bucket, FileOwner, VersionId } from '../../../engine/namespace/api/object-store.js';
 import { ownerMayWeakenLocks } from '../access/question.js';
-import { explain, type Content, type Decision, type Stored, type Wanted } from '../access/request.js';
-import type { Action } from '../policy/actions.js';
+import { explain, type WrittenContent, type Decision, type Stored, type Wanted } from '../access/request.js';
+import type { PolicyAction } from '../policy/actions.js';
 import { S3Error } from '../protocol/errors.js';
-import type { BucketCall, Call, ReadingCall, Recheck } from './call.js';
+import type { BucketCall, S3Call, ReadingCall, Recheck } from './call.js';
 import { noSuchKey } from './condition.js';
 
 export interface ObjectName {
@@ -16,7 +16,7 @@ export interface ObjectName {
 }
 
 /** The uid of "nobody" and the gid of "nogroup". */
-const UNPRIVILEGED: Owner = { uid: 65_534, gid: 65_534 };
+const UNPRIVILEGED: FileOwner = { uid: 65_534, gid: 65_534 };
 
 /** Every denial looks the same to the client. Only the audit log gets the reason. */
 export function accessDenied({ request }: ReadingCall, reason: string): S3Error {
@@ -28,13 +28,13 @@ export function accessDenied({ request }: ReadingCall, reason: string): S3Error 
  * @param expectedOwner the value of an `x-amz-expected-bucket-owner` header
  * @throws S3Error NoSuchBucket, AccessDenied
  */
-export function findBucket(call: Call, name: string, expectedOwner: string | undefined): Bucket {
+export function findBucket(call: S3Call, name: string, expectedOwner: string | undefined): Bucket {
   return checkBucket(call, name, call.store.buckets.get(name), expectedOwner);
 }
 
 /** Works like `findBucket` for a bucket that the caller has looked up. */
 export function checkBucket(
-  call: Call,
+  call: S3Call,
   name: string,
   bucket: Bucket | undefined,
   expectedOwner: string | undefined,
@@ -47,17 +47,17 @@ export function checkBucket(
 }
 
 /** The headers that have an effect with the actions on buckets. */
-const EFFECTIVE_HEADERS: Readonly<Partial<Record<Action, RegExp>>> = {
+const EFFECTIVE_HEADERS: Readonly<Partial<Record<PolicyAction, RegExp>>> = {
   's3:PutBucketAcl': /^x-amz-(acl$|grant-)/,
   's3:CreateBucket': /^x-amz-(acl$|grant-|object-ownership$)/,
 };
-const NO_CONTENT: Content = { headers: new Map() };
+const NO_CONTENT: WrittenContent = { headers: new Map() };
 
 /**
  * Returns what the request's own headers write. A client can add any header, so one without an effect must not satisfy
  * a condition.
  */
-function ownContent({ request }: ReadingCall, action: Action): Content {
+function ownContent({ request }: ReadingCall, action: PolicyAction): WrittenContent {
   if (action === 's3:PutObject') return request;
   const effective = EFFECTIVE_HEADERS[action];
   return effective === undefined
@@ -66,7 +66,7 @@ function ownContent({ request }: ReadingCall, action: Action): Content {
 }
 
 /** Unless `wanted` has content, the request's own headers describe what it writes. */
-export function decide(call: ReadingCall, wanted: Wanted): Decision {
+export function decideCall(call: ReadingCall, wanted: Wanted): Decision {
   // V8 gives a spread that gains a property a new shape each time, which slows all code that reads it.
   return call.authoriser.authorise(
     call.request,
@@ -76,7 +76,7 @@ export function decide(call: ReadingCall, wanted: Wanted): Decision {
 
 /** @throws S3Error AccessDenied */
 export function demand(call: ReadingCall, wanted: Wanted): Decision {
-  const decision = decide(call, wanted);
+  const decision = decideCall(call, wanted);
   if (!decision.allowed) throw accessDenied(call, explain(decision, wanted.action));
   return decision;
 }
@@ -85,7 +85,7 @@ export function demand(call: ReadingCall, wanted: Wanted): Decision {
 export function mayList(call: ReadingCall, { bucket, key, version }: ObjectName): boolean {
   const wanted = { action: version === undefined ? 's3:ListBucket' : 's3:ListBucketVersions', bucket, key } as const;
   // MinIO also tells a user who may read the object.
-  return decide(call, wanted).allowed || decide(call, { ...wanted, partOf: 's3:GetObject' }).allowed;
+  return decideCall(call, wanted).allowed || decideCall(call, { ...wanted, partOf: 's3:GetObject' }).allowed;
 }
 
 /**
@@ -96,14 +96,14 @@ export function mayList(call: ReadingCall, { bucket, key, version }: ObjectName)
  */
 export async function demandOnObject(
   call: ReadingCall,
-  action: Action,
+  action: PolicyAction,
   name: ObjectName,
-  readContent?: () => Promise<Content>,
+  readContent?: () => Promise<WrittenContent>,
 ): Promise<Recheck | undefined> {
   const { authoriser, request, store } = call;
   const { bucket, key, version } = name;
   let object: Stored | null | undefined;
-  let content: Content | undefined = readContent === undefined ? ownContent(call, action) : undefined;
+  let content: WrittenContent | undefined = readContent === undefined ? ownContent(call, action) : undefined;
   for (;;) {
     const wanted = { action, bucket, key, version, object, content };
     const decision = authoriser.authorise(request, wanted);
@@ -126,8 +126,8 @@ export async function demandOnObject(
  * Works like `demandOnObject` for an operation that begins by opening the object. It spares a second lookup: if the
  * decision depends on the object, the result makes that decision.
  */
-export function demandOnOpening(call: Call, action: Action, name: ObjectName): Awaitable<Recheck | undefined> {
-  const { allowed, needsObject } = decide(call, { action, ...name });
+export function demandOnOpening(call: S3Call, action: PolicyAction, name: ObjectName): Awaitable<Recheck | undefined> {
+  const { allowed, needsObject } = decideCall(call, { action, ...name });
   if (allowed) return undefined;
   return needsObject === true
     ? (object) => void demand(call, { action, ...name, object })
@@ -138,7 +138,7 @@ export function demandOnOpening(call: Call, action: Action, name: ObjectName): A
  * Lifting a legal hold and shortening the default retention weaken a lock as much as a bypass does.
  * @throws S3Error AccessDenied
  */
-export function checkMayWeakenLocks(call: Call, bucket: Bucket): void {
+export function checkMayWeakenLocks(call: S3Call, bucket: Bucket): void {
   if (!ownerMayWeakenLocks(bucket)) {
     demand(call, { action: 's3:BypassGovernanceRetention', bucket, key: call.request.key || '*' });
   }
@@ -147,15 +147,15 @@ export function checkMayWeakenLocks(call: Call, bucket: Bucket): void {
 /**
  * Returns true if the request asks to bypass governance mode, and its sender may. Otherwise the header has no effect.
  */
-export function bypassesGovernance(call: Call, name: ObjectName, content?: Content): boolean {
+export function bypassesGovernance(call: S3Call, name: ObjectName, content?: WrittenContent): boolean {
   if (call.request.headers.get('x-amz-bypass-governance-retention')?.toLowerCase() !== 'true') return false;
-  return decide(call, { action: 's3:BypassGovernanceRetention', ...name, content }).allowed;
+  return decideCall(call, { action: 's3:BypassGovernanceRetention', ...name, content }).allowed;
 }
 
 /**
  * Returns the owner of the files that the request creates. The files of an anonymous request belong to the owner of the
  * bucket.
  */
-export function fileOwner({ store, bucket, request }: BucketCall): Owner {
+export function fileOwner({ store, bucket, request }: BucketCall): FileOwner {
   return request.identity?.user ?? store.accounts.user(bucket.owner) ?? { ...UNPRIVILEGED, name: bucket.owner };
 }

@@ -11,7 +11,7 @@ import { S3Error } from '../protocol/errors.js';
 import { readXml, type XmlElement } from '../protocol/xml.js';
 import { PAGE_ITEMS_MAX, SETTING_XML_BYTES_MAX } from './limits.js';
 
-export interface Context {
+export interface S3Context {
   readonly store: ServedStore;
   readonly region: string;
   readonly hashing: Hashing;
@@ -26,18 +26,18 @@ export interface Context {
   readonly audit?: RequestAudit | undefined;
 }
 
-export interface Call extends Context {
+export interface S3Call extends S3Context {
   readonly request: S3Request;
 }
 
 /** A call that only reads one object, which may be in another partition. */
-export type ReadingCall = Omit<Call, 'store'> & { readonly store: SourceStore };
+export type ReadingCall = Omit<S3Call, 'store'> & { readonly store: SourceStore };
 
 /** Repeats an authorisation for the object that an operation is about to use. @throws S3Error AccessDenied */
 export type Recheck = (object: Stored) => void;
 
 /** A call on an existing bucket. */
-export interface BucketCall extends Call {
+export interface BucketCall extends S3Call {
   readonly bucket: Bucket;
   /** The router sets it if the permission depends on the object's ACL or tags. */
   recheck?: Recheck | undefined;
@@ -64,7 +64,7 @@ export function parseInteger(name: string, text: string, min = 0, max = Number.M
 }
 
 /** Reads a parameter or header. An empty one counts as absent. */
-export function integerOf(
+export function readIntegerParameter(
   from: ReadonlyMap<string, string>,
   name: string,
   min?: number,
@@ -75,12 +75,12 @@ export function integerOf(
 }
 
 /** Reads the size of a page. A size beyond the limit is lowered to it. */
-export function pageSizeOf(from: ReadonlyMap<string, string>, name: string): number {
-  return Math.min(integerOf(from, name) ?? PAGE_ITEMS_MAX, PAGE_ITEMS_MAX);
+export function readPageSize(from: ReadonlyMap<string, string>, name: string): number {
+  return Math.min(readIntegerParameter(from, name) ?? PAGE_ITEMS_MAX, PAGE_ITEMS_MAX);
 }
 
 /** Reads a parameter or header that has one of a few values. */
-export function choiceOf<T extends string>(
+export function readChoiceParameter<T extends string>(
   from: ReadonlyMap<string, string>,
   name: string,
   choices: readonly T[],
@@ -96,7 +96,7 @@ const documents = new WeakMap<S3Request, XmlElement | undefined>();
 
 /** Reads a body that holds a small document, or returns undefined if the body is empty. */
 export async function optionalDocument(
-  { request, clock }: Call,
+  { request, clock }: S3Call,
   root: string,
   alias?: string,
 ): Promise<XmlElement | undefined> {
@@ -108,7 +108,7 @@ export async function optionalDocument(
 }
 
 /** @param alias another name that clients give the root element */
-export async function requiredDocument(call: Call, root: string, alias?: string): Promise<XmlElement> {
+export async function requiredDocument(call: S3Call, root: string, alias?: string): Promise<XmlElement> {
   const document = await optionalDocument(call, root, alias);
   if (document === undefined) throw new S3Error('MissingRequestBodyError');
   return document;

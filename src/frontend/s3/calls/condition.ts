@@ -1,6 +1,6 @@
 /** Evaluates the terms of a conditional write or deletion. The owner of the pool does so inside the transaction. */
 import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
-import type { Condition, Terms, Conditional, Replaced, WithTerms } from '../api/store.js';
+import type { WriteCondition, Terms, Conditional, Replaced, WithTerms } from '../api/store.js';
 import { S3Error } from '../protocol/errors.js';
 import { shownSeconds } from './formats.js';
 
@@ -12,12 +12,13 @@ export function noSuchKey(key: string): S3Error {
   return new S3Error('NoSuchKey', undefined, { fields: { Key: key } });
 }
 
-export const matches = (etags: readonly string[], etag: string): boolean => etags.includes(etag) || etags.includes('*');
+export const matchesEtag = (etags: readonly string[], etag: string): boolean =>
+  etags.includes(etag) || etags.includes('*');
 
 /** @param prefix precedes the name of each header @throws S3Error PreconditionFailed */
-export function checkUnchanged(terms: Omit<Terms, 'key'>, { etag, modified }: ObjectSummary, prefix = ''): void {
+export function checkObjectUnchanged(terms: Omit<Terms, 'key'>, { etag, modified }: ObjectSummary, prefix = ''): void {
   const { ifMatch, unmodifiedSinceSeconds = Infinity } = terms;
-  if (ifMatch !== undefined && !matches(ifMatch, etag)) throw preconditionFailed(`${prefix}If-Match`);
+  if (ifMatch !== undefined && !matchesEtag(ifMatch, etag)) throw preconditionFailed(`${prefix}If-Match`);
   if (ifMatch === undefined && shownSeconds(modified) > unmodifiedSinceSeconds) {
     throw preconditionFailed(`${prefix}If-Unmodified-Since`);
   }
@@ -30,13 +31,13 @@ function isStill(expected: Replaced | null, current: ObjectSummary | undefined):
   return etag === current.etag && modified.seconds === seconds && modified.nanoseconds === nanoseconds;
 }
 
-export function conditionOf(terms: Terms): Condition {
+export function createWriteCondition(terms: Terms): WriteCondition {
   const { key, ifMatch, ifNoneMatch = [], size, modifiedSeconds, replaces } = terms;
   const checkHeaders = (current: ObjectSummary | undefined): void => {
     if (current === undefined && ifMatch !== undefined) throw noSuchKey(key);
     if (current === undefined) return;
-    checkUnchanged(terms, current);
-    if (matches(ifNoneMatch, current.etag)) throw preconditionFailed('If-None-Match');
+    checkObjectUnchanged(terms, current);
+    if (matchesEtag(ifNoneMatch, current.etag)) throw preconditionFailed('If-None-Match');
     if (size !== undefined && size !== current.size) throw preconditionFailed('x-amz-if-match-size');
     if (modifiedSeconds !== undefined && modifiedSeconds !== shownSeconds(current.modified)) {
       throw preconditionFailed('x-amz-if-match-last-modified-time');
@@ -52,5 +53,5 @@ export function conditionOf(terms: Terms): Condition {
 }
 
 export function withCondition<Options extends WithTerms<object>>(options: Options): Conditional<Options> {
-  return { ...options, precondition: options.precondition && conditionOf(options.precondition) };
+  return { ...options, precondition: options.precondition && createWriteCondition(options.precondition) };
 }

@@ -32,7 +32,7 @@ export function preciseXmlTime(time: Time): string {
   return new Date(shownSeconds(time) * 1000 + Math.floor(time.nanoseconds / 1e6)).toISOString();
 }
 
-export const quoted = (etag: string): string => `"${etag}"`;
+export const quoteEtag = (etag: string): string => `"${etag}"`;
 
 /** Clients send ETags with and without quotes. */
 export const unquoted = (etag: string): string => etag.trim().replace(/^"(.*)"$/, '$1');

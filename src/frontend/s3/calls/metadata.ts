@@ -36,7 +36,7 @@ const isRedirect = (text: string): boolean =>
   /^(\/|https?:\/\/)/i.test(text) && text.length <= REDIRECT_BYTES_MAX && HEADER_VALUE.test(text);
 
 /** Returns the redirect that a request gives its object. @throws S3Error InvalidRedirectLocation */
-export function redirectOf(headers: ReadonlyMap<string, string>): string | undefined {
+export function parseRedirectHeader(headers: ReadonlyMap<string, string>): string | undefined {
   const location = headers.get(REDIRECT_HEADER) || undefined;
   if (location !== undefined && !isRedirect(location)) throw new S3Error('InvalidRedirectLocation');
   return location;
@@ -68,7 +68,7 @@ function sift(metadata: Metadata): { valid: Map<string, string>; invalid: string
  * @param headers have names in lower case, and values with one character for each byte
  * @throws S3Error MetadataTooLarge, InvalidArgument
  */
-export function describedBy(headers: ReadonlyMap<string, string>): Map<string, string> {
+export function parseDescribingHeaders(headers: ReadonlyMap<string, string>): Map<string, string> {
   const metadata = new Map<string, string>();
   for (const [name, value] of headers) {
     if (name.startsWith(USER_HEADER)) {
@@ -78,7 +78,7 @@ export function describedBy(headers: ReadonlyMap<string, string>): Map<string, s
       if (stored !== '') metadata.set(name, stored);
     }
   }
-  const location = redirectOf(headers);
+  const location = parseRedirectHeader(headers);
   if (location !== undefined) metadata.set(REDIRECT_ENTRY, location);
   const [name] = sift(metadata).invalid;
   if (name === undefined) return metadata;
@@ -99,9 +99,9 @@ export function withTags(description: Map<string, string>, tags: string | undefi
   return tags === undefined ? description : description.set(TAGS, tags);
 }
 
-/** Works like `describedBy`, and adds the tags of the `x-amz-tagging` header. */
-export function metadataOf(headers: ReadonlyMap<string, string>): Metadata {
-  return withTags(describedBy(headers), tagsOfHeader(headers.get('x-amz-tagging')));
+/** Works like `parseDescribingHeaders`, and adds the tags of the `x-amz-tagging` header. */
+export function parseMetadataHeaders(headers: ReadonlyMap<string, string>): Metadata {
+  return withTags(parseDescribingHeaders(headers), tagsOfHeader(headers.get('x-amz-tagging')));
 }
 
 /** The type names no character set, because the content is unknown and a page may declare its own. */

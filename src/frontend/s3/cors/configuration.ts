@@ -6,7 +6,7 @@ import type { S3Request, S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
 import { CORS_RULES_MAX, CORS_XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { CORS_SETTING, rulesOf, type CorsRule } from './rules.js';
+import { CORS_SETTING, readCorsRules, type CorsRule } from './rules.js';
 
 interface CorsCall {
   readonly store: ServedStore;
@@ -70,7 +70,7 @@ export async function putBucketCors({ store, clock, request, bucket }: CorsCall)
 }
 
 export function getBucketCors({ bucket }: CorsCall): S3Response {
-  const rules = rulesOf(bucket);
+  const rules = readCorsRules(bucket);
   if (rules === undefined) {
     throw new S3Error('NoSuchCORSConfiguration', undefined, { fields: { BucketName: bucket.name } });
   }

@@ -29,7 +29,7 @@ const VARY = 'Origin, Access-Control-Request-Headers, Access-Control-Request-Met
 /** The store replaces a bucket's settings when they change. */
 const parsed = new WeakMap<Bucket['settings'], readonly CorsRule[] | undefined>();
 
-export function rulesOf({ settings }: Bucket): readonly CorsRule[] | undefined {
+export function readCorsRules({ settings }: Bucket): readonly CorsRule[] | undefined {
   const stored = settings.get(CORS_SETTING);
   if (stored === undefined) return undefined;
   if (!parsed.has(settings)) parsed.set(settings, v.parse(storedSchema, stored));
@@ -64,7 +64,7 @@ function rulesInForce(
   headers: Headers,
   compat: Compat | undefined,
 ): readonly CorsRule[] | undefined {
-  if (compat === undefined || bucket?.settings.has(CORS_SETTING) === true) return bucket && rulesOf(bucket);
+  if (compat === undefined || bucket?.settings.has(CORS_SETTING) === true) return bucket && readCorsRules(bucket);
   return [{ origins: [headers.get('origin') ?? ''], headers: ['*'], methods: MINIO_METHODS, exposed: MINIO_EXPOSED }];
 }
 

@@ -12,7 +12,7 @@ import type { Digests, S3Request, S3Response } from '../api/exchange.js';
 import { sealedSize } from '../encryption/content.js';
 import type { CustomerKey } from '../encryption/customer-key.js';
 import { S3Error } from '../protocol/errors.js';
-import type { Channel } from '../remote/channel.js';
+import type { WorkerChannel } from '../remote/channel.js';
 import { DIRECT_BYTES_MIN } from './limits.js';
 import {
   channelOver,
@@ -29,7 +29,7 @@ interface Call {
 }
 
 /** An object as the store has it, and the customer key that decrypts it. */
-export interface StoredObject {
+export interface OpenedObject {
   readonly reader: ObjectReader;
   readonly key: CustomerKey | undefined;
 }
@@ -40,7 +40,7 @@ export interface StoredObject {
 function delegate<T>(
   call: Call,
   { tunnel }: DirectOffer,
-  work: (channel: Channel<TransferCalls>) => Promise<T>,
+  work: (channel: WorkerChannel<TransferCalls>) => Promise<T>,
 ): Promise<T | undefined> {
   return tunnel.use(async (stream) => {
     const channel = channelOver<TransferCalls>(stream, call.clock);
@@ -65,7 +65,7 @@ function delegate<T>(
 export function receiveDirectly(
   call: Call,
   draft: Draft,
-  { algorithm, key, part }: Pick<UploadJob, 'algorithm' | 'part'> & Pick<StoredObject, 'key'>,
+  { algorithm, key, part }: Pick<UploadJob, 'algorithm' | 'part'> & Pick<OpenedObject, 'key'>,
 ): Promise<Digests> | undefined {
   const { direct, headers, body } = call.request;
   const appendFrom = draft.appendFrom?.bind(draft);
@@ -92,7 +92,7 @@ export function receiveDirectly(
 /** Returns what a response has in the place of its content, or undefined if that must pass through this server. */
 export function sendDirectly(
   call: Call,
-  { reader, key }: StoredObject,
+  { reader, key }: OpenedObject,
   start: number,
   end: number,
 ): Pick<S3Response, 'transfer' | 'close'> | undefined {
@@ -102,7 +102,7 @@ export function sendDirectly(
   const sealed = key && { key: key.source, info: { etag: info.etag, size: info.size, customerKey: info.customerKey } };
   let range: PinnedRange | undefined;
   const begun = (): PinnedRange => range ?? refuse('EPROTO', 'another node has read a range that is not open');
-  const download = (channel: Channel<TransferCalls>): Promise<boolean> => {
+  const download = (channel: WorkerChannel<TransferCalls>): Promise<boolean> => {
     channel.serve<DownloadCalls>({
       begin: async (from, to) => {
         const previous = range;

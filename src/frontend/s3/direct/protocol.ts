@@ -7,11 +7,11 @@ import type { Clock } from '../../../base/async/clock.js';
 import { MessageStream } from '../../../base/async/message-stream.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import type { ObjectInfo } from '../../../engine/namespace/api/object-store.js';
-import type { BlobSender, Span } from '../../../data/storage/api/direct.js';
+import type { BlobSender, DirectSpan } from '../../../data/storage/api/direct.js';
 import type { ChunkSigning } from '../api/direct.js';
 import type { ChecksumAlgorithm, Digests } from '../api/exchange.js';
 import type { KeySource } from '../encryption/customer-key.js';
-import { Channel, type Methods } from '../remote/channel.js';
+import { WorkerChannel, type Methods } from '../remote/channel.js';
 import { MESSAGE_BYTES_MAX } from './limits.js';
 
 export interface UploadJob {
@@ -52,7 +52,7 @@ export interface UploadCalls {
 export interface DownloadCalls {
   /** Closes the previous range. */
   begin: (start: number, end: number) => Promise<void>;
-  next: (bytesMax: number) => Promise<Span>;
+  next: (bytesMax: number) => Promise<DirectSpan>;
   read: (offset: number, bytes: number) => Promise<Uint8Array>;
 }
 
@@ -65,9 +65,9 @@ export interface LeaderCalls extends UploadCalls, DownloadCalls {
 export function channelOver<Remote extends Methods<Remote>>(
   stream: Duplex,
   clock: Pick<Clock, 'yield'>,
-): Channel<Remote> {
+): WorkerChannel<Remote> {
   const messages = new MessageStream(stream, MESSAGE_BYTES_MAX);
-  const channel = new Channel<Remote>({ send: (payload) => void messages.write({ call: 0, payload }), clock });
+  const channel = new WorkerChannel<Remote>({ send: (payload) => void messages.write({ call: 0, payload }), clock });
   const listen = async (): Promise<void> => {
     for (;;) channel.receive((await messages.read()).payload);
   };

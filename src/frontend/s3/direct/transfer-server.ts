@@ -11,7 +11,7 @@ import { DirectStores, type DirectStoresOptions } from '../../../data/storage/di
 import { DIRECT_VERSION } from '../api/direct.js';
 import { Hasher } from '../hashing/hasher.js';
 import { FIRST_LINE_BYTES_MAX } from './limits.js';
-import { Transfer } from './transfer.js';
+import { DirectTransfer } from './transfer.js';
 
 /** Returns a server that does not listen yet. */
 export function createTransferServer(options: DirectStoresOptions): Server {
@@ -38,7 +38,7 @@ export function createTransferServer(options: DirectStoresOptions): Server {
     } else {
       single.delete(id);
       const [control, body] = kind === 'control' ? [socket, other] : [other, socket];
-      new Transfer(resources, control, body, Number(skipBytes)).serve();
+      new DirectTransfer(resources, control, body, Number(skipBytes)).serve();
     }
   };
   const server = createServer((socket) => void accept(socket.on('error', () => socket.destroy())).catch(ignoreFailure));

@@ -11,14 +11,14 @@ import { freePiece } from '../../../base/data/chunk-queue.js';
 import { SocketReader } from '../../../base/data/socket-reader.js';
 import { allSettled, ignoreFailure, refuse } from '../../../base/errors.js';
 import type { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
-import type { BlobSender, Span } from '../../../data/storage/api/direct.js';
+import type { BlobSender, DirectSpan } from '../../../data/storage/api/direct.js';
 import type { DirectStores } from '../../../data/storage/direct/direct-stores.js';
 import type { Digests } from '../api/exchange.js';
 import { ChunkSignatures } from '../auth/signature-v4.js';
-import { VerifiedBody, type BodyResources, type Source } from '../body/verified-body.js';
+import { VerifiedBody, type BodyResources, type BodySource } from '../body/verified-body.js';
 import { decrypt, Encrypter } from '../encryption/content.js';
 import { CustomerKey, type KeySource } from '../encryption/customer-key.js';
-import type { Channel } from '../remote/channel.js';
+import type { WorkerChannel } from '../remote/channel.js';
 import { PROGRESS_MS, RELAYED_BYTES, SENT_BLOB_BYTES_MIN } from './limits.js';
 import { channelOver, type DownloadJob, type LeaderCalls, type TransferCalls, type UploadJob } from './protocol.js';
 
@@ -35,8 +35,8 @@ interface Piece {
   filled?: Promise<Uint8Array>;
 }
 
-export class Transfer {
-  readonly #leader: Channel<LeaderCalls>;
+export class DirectTransfer {
+  readonly #leader: WorkerChannel<LeaderCalls>;
   /** The sender of the blob's content. It is set while the leader stores a blob. */
   #sender: BlobSender | undefined;
   /** True once the rest of an upload has to pass through the leader. */
@@ -96,7 +96,7 @@ export class Transfer {
   }
 
   /** The router leaves the body with the client until it gets a byte. */
-  #source(): Source {
+  #source(): BodySource {
     let reader: SocketReader | undefined;
     return {
       next: async () => {
@@ -214,7 +214,7 @@ export class Transfer {
     }
   }
 
-  async #fetch(offset: number, { from }: Span, target: Uint8Array): Promise<Uint8Array> {
+  async #fetch(offset: number, { from }: DirectSpan, target: Uint8Array): Promise<Uint8Array> {
     if (from !== undefined && (await this.resources.stores.read(from.source, from.offset, target))) {
       this.#directBytes += target.length;
     } else {

@@ -7,7 +7,7 @@ import { requiredDocument, type BucketCall } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
 import { CustomerKey } from './customer-key.js';
-import { ALGORITHM, clientKeyOf, KMS_ALGORITHMS, kmsRefused, poolNotEncrypted } from './headers.js';
+import { ALGORITHM, parseCustomerKey, KMS_ALGORITHMS, kmsRefused, poolNotEncrypted } from './headers.js';
 
 /**
  * The name of the bucket's encryption setting. Its value lists, separated by commas, the default algorithm, the blocked
@@ -73,7 +73,7 @@ export async function deleteBucketEncryption({ store, bucket }: BucketCall): Pro
  * @throws S3Error AccessDenied if the bucket blocks SSE-C
  */
 export function keyOfNewObject(call: BucketCall): CustomerKey | undefined {
-  const key = CustomerKey.create(clientKeyOf(call.request), call.random);
+  const key = CustomerKey.create(parseCustomerKey(call.request), call.random);
   if (key !== undefined && storedRule(call)?.includes('SSE-C') === true) {
     throw new S3Error('AccessDenied', 'The bucket blocks encryption with a customer key (SSE-C).');
   }

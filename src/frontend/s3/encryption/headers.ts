@@ -23,7 +23,7 @@ export type EncryptionUse = 'creates' | 'continues' | 'reads';
  * @param prefix SOURCE_KEY for the source of a copy
  * @throws S3Error InvalidArgument, InvalidRequest
  */
-export function clientKeyOf({ headers, client }: S3Request, prefix = OBJECT_KEY): Buffer | undefined {
+export function parseCustomerKey({ headers, client }: S3Request, prefix = OBJECT_KEY): Buffer | undefined {
   const algorithm = headers.get(`${prefix}-algorithm`);
   const text = headers.get(`${prefix}-key`);
   const md5 = headers.get(`${prefix}-key-md5`);
@@ -67,7 +67,7 @@ export function poolNotEncrypted(): S3Error {
 export function checkEncryption({ request, encrypted }: BucketCall, use: EncryptionUse): void {
   const { headers } = request;
   const wanted = headers.get(SSE) || undefined;
-  const hasCustomerKey = clientKeyOf(request) !== undefined;
+  const hasCustomerKey = parseCustomerKey(request) !== undefined;
   if (wanted !== undefined && use === 'reads') {
     throw invalidArgument(SSE, wanted, 'is only for requests that store an object');
   }

@@ -3,7 +3,7 @@
  * forms are accepted.
  */
 import { asOperatingError } from '../../../base/errors.js';
-import { arnOf, type BucketRules } from '../../../engine/namespace/api/outbox.js';
+import { targetArn, type OutboxRules } from '../../../engine/namespace/api/outbox.js';
 import type { NamedTarget } from '../api/store.js';
 import { type BucketCall, invalidArgument } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
@@ -16,7 +16,7 @@ import { S3Error } from '../protocol/errors.js';
 export function targetNamed(arn: string, element: string, targets: readonly NamedTarget[], bucket: string): string {
   const [scheme, , service, , fifth, ...rest] = arn.split(':');
   if (scheme !== 'arn' || fifth === undefined || arn.length > 2048) {
-    throw invalidArgument(element, arn.slice(0, 200), `must be the ARN of a target, such as ${arnOf('NAME')}`);
+    throw invalidArgument(element, arn.slice(0, 200), `must be the ARN of a target, such as ${targetArn('NAME')}`);
   }
   const last = rest.at(-1) ?? fifth;
   const usable = targets.filter(({ buckets }) => buckets.length === 0 || buckets.includes(bucket));
@@ -31,7 +31,7 @@ export function targetNamed(arn: string, element: string, targets: readonly Name
 }
 
 /** @throws S3Error InvalidArgument */
-export async function storeRules({ store, bucket }: BucketCall, rules: Partial<BucketRules>): Promise<void> {
+export async function storeRules({ store, bucket }: BucketCall, rules: Partial<OutboxRules>): Promise<void> {
   await store.outbox
     .setRules(bucket, () => rules)
     .catch((thrown: unknown) => {

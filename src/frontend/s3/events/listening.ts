@@ -6,12 +6,12 @@ import { Buffer } from 'node:buffer';
 import { crashOnBug } from '../../../base/errors.js';
 import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import { type EventRow, isEventPattern, selects } from '../../../engine/namespace/api/outbox.js';
-import type { Identity } from '../api/caller.js';
+import type { SignerIdentity } from '../api/caller.js';
 import type { S3Response } from '../api/exchange.js';
 import { Keyring } from '../auth/keyring.js';
-import { decide, demand } from '../calls/access.js';
-import { integerOf, invalidArgument, notImplemented, type BucketCall, type Call } from '../calls/call.js';
-import { recordOf } from './message.js';
+import { decideCall, demand } from '../calls/access.js';
+import { readIntegerParameter, invalidArgument, notImplemented, type BucketCall, type S3Call } from '../calls/call.js';
+import { buildEventRecord } from './message.js';
 
 /** A listener that falls this far behind is disconnected, so that it can tell that it has missed events. */
 const BUFFERED_EVENTS_MAX = 10_000;
@@ -25,13 +25,13 @@ const PING = Buffer.from('{"Records":null}\n');
 const NOTHING = new Uint8Array(0);
 
 /** The sender was authorised once, but its key, its user or its policies may have changed since. */
-function mayStillListen(call: Call, keyring: Keyring, given: Bucket | undefined): boolean {
+function mayStillListen(call: S3Call, keyring: Keyring, given: Bucket | undefined): boolean {
   const { store, request, clock } = call;
   const bucket = given && store.buckets.get(given.name);
   if (bucket?.directory !== given?.directory) return false;
   const id = request.identity?.session?.keyId ?? request.identity?.keyId;
   const token = request.headers.get('x-amz-security-token');
-  let identity: Identity | undefined;
+  let identity: SignerIdentity | undefined;
   try {
     identity = id === undefined ? undefined : keyring.find({ id, token }, clock.now().seconds).identity;
   } catch (error) {
@@ -39,10 +39,10 @@ function mayStillListen(call: Call, keyring: Keyring, given: Bucket | undefined)
     return false;
   }
   const action = bucket === undefined ? 's3:ListenNotification' : 's3:ListenBucketNotification';
-  return decide({ ...call, request: { ...request, identity } }, { action, bucket }).allowed;
+  return decideCall({ ...call, request: { ...request, identity } }, { action, bucket }).allowed;
 }
 
-async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Response> {
+async function listen(call: S3Call, bucket: Bucket | undefined): Promise<S3Response> {
   const { store, request, clock, region } = call;
   const { query, repeats = [] } = request;
   const events = [query.get('events') ?? '', ...repeats.flatMap(([name, value]) => (name === 'events' ? value : []))];
@@ -51,7 +51,7 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
     throw invalidArgument('events', unknown.slice(0, 100), 'must name events, such as s3:ObjectCreated:*');
   }
   const filter = { events: [...new Set(events)], prefix: query.get('prefix') ?? '', suffix: query.get('suffix') ?? '' };
-  const pingMs = 1000 * Math.min(integerOf(query, 'ping', 1) ?? PING_SECONDS, PING_SECONDS);
+  const pingMs = 1000 * Math.min(readIntegerParameter(query, 'ping', 1) ?? PING_SECONDS, PING_SECONDS);
   const keyring = new Keyring(store.accounts);
   const heard: EventRow[] = [];
   const state = { hasMissed: false };
@@ -63,13 +63,13 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
   // A policy may deny a listener of all buckets the events of one.
   const isShown = (event: EventRow): boolean => {
     const own = bucket === undefined ? store.buckets.get(event.bucket) : undefined;
-    const decision = own && decide(call, { action: 's3:ListenBucketNotification', bucket: own });
+    const decision = own && decideCall(call, { action: 's3:ListenBucketNotification', bucket: own });
     return decision === undefined || decision.allowed || decision.by === 'default';
   };
   // The right to listen gives no right to read.
   const readable = (event: EventRow): EventRow => {
     const own = store.buckets.get(event.bucket);
-    return own && decide(call, { action: 's3:GetObject', bucket: own, key: event.key }).allowed
+    return own && decideCall(call, { action: 's3:GetObject', bucket: own, key: event.key }).allowed
       ? event
       : { ...event, metadata: undefined };
   };
@@ -77,7 +77,9 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
     for (let sentMs = -Infinity; mayStillListen(call, keyring, bucket) && (heard.length > 0 || !state.hasMissed);) {
       const batch = heard.splice(0, EVENTS_AT_A_TIME).filter(isShown).map(readable);
       if (batch.length > 0) await store.settled();
-      const text = batch.map((event) => `${JSON.stringify({ Records: [recordOf(event, region, true)] })}\n`).join('');
+      const text = batch
+        .map((event) => `${JSON.stringify({ Records: [buildEventRecord(event, region, true)] })}\n`)
+        .join('');
       let piece = NOTHING;
       if (text !== '') piece = Buffer.from(text);
       else if (clock.monotonicMs() - sentMs >= pingMs) piece = PING;
@@ -99,7 +101,7 @@ export function listenToBucket(call: BucketCall): Promise<S3Response> {
   return listen(call, call.bucket);
 }
 
-export async function listenToAll(call: Call): Promise<S3Response> {
+export async function listenToAll(call: S3Call): Promise<S3Response> {
   demand(call, { action: 's3:ListenNotification' });
   if ((await call.others?.exist()) === true) {
     throw notImplemented('Listening to all buckets of a cluster with several partitions');

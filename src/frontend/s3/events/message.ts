@@ -11,7 +11,7 @@ function principalOf({ user, name }: EventRow): string {
 }
 
 /** The number that orders the events of a key. */
-export const sequencerOf = ({ sequence }: EventRow): string => sequence.toString(16).toUpperCase().padStart(16, '0');
+export const eventSequencer = ({ sequence }: EventRow): string => sequence.toString(16).toUpperCase().padStart(16, '0');
 
 /** MinIO adds these fields to Amazon's. It capitalises the names of user metadata, as Go does with headers. */
 function metadataOf({ key, metadata }: EventRow): object | undefined {
@@ -27,7 +27,7 @@ function metadataOf({ key, metadata }: EventRow): object | undefined {
 }
 
 /** @param forMinio a listener gets MinIO's form, in which the name has the prefix "s3:" and the key is not encoded */
-export function recordOf(event: EventRow, region: string, forMinio = false): object {
+export function buildEventRecord(event: EventRow, region: string, forMinio = false): object {
   const { name, bucket, key, version, size, etag } = event;
   return {
     eventVersion: /^Object(Created|Removed)/.test(name) ? '2.1' : '2.3',
@@ -48,15 +48,15 @@ export function recordOf(event: EventRow, region: string, forMinio = false): obj
         eTag: etag || undefined,
         ...metadataOf(event),
         versionId: version === undefined ? undefined : versionIdText(version),
-        sequencer: sequencerOf(event),
+        sequencer: eventSequencer(event),
       },
     },
   };
 }
 
 /** Programs that were written for MinIO read `EventName` and `Key`, which only a message with one event has. */
-export function messageOf(events: readonly EventRow[], region: string): string {
+export function buildEventMessage(events: readonly EventRow[], region: string): string {
   const only = events.length === 1 ? events[0] : undefined;
-  const Records = events.map((event) => recordOf(event, region));
+  const Records = events.map((event) => buildEventRecord(event, region));
   return JSON.stringify({ EventName: only && `s3:${only.name}`, Key: only && `${only.bucket}/${only.key}`, Records });
 }

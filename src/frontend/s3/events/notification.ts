@@ -1,5 +1,5 @@
 /** Reads and sets the notification configuration of a bucket in XML. */
-import { arnOf, type NotificationRule, rulesOf } from '../../../engine/namespace/api/outbox.js';
+import { targetArn, type NotificationRule, readOutboxRules } from '../../../engine/namespace/api/outbox.js';
 import type { S3Response } from '../api/exchange.js';
 import { invalidArgument, notImplemented, requiredDocument, type BucketCall } from '../calls/call.js';
 import { element, group, xmlDocument, type XmlElement } from '../protocol/xml.js';
@@ -11,7 +11,7 @@ const ELEMENTS = ['Topic', 'Queue', 'CloudFunction'] as const;
 function ruleXml({
   id,
   target,
-  arn = arnOf(target),
+  arn = targetArn(target),
   element: kind = 'Queue',
   events,
   prefix,
@@ -30,7 +30,7 @@ function ruleXml({
 }
 
 export function getBucketNotification({ bucket }: BucketCall): S3Response {
-  return { xml: xmlDocument(DOCUMENT, ...rulesOf(bucket).notification.map(ruleXml)) };
+  return { xml: xmlDocument(DOCUMENT, ...readOutboxRules(bucket).notification.map(ruleXml)) };
 }
 
 function filterOf(filter: XmlElement | undefined): Pick<NotificationRule, 'prefix' | 'suffix'> {

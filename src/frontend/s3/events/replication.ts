@@ -1,5 +1,5 @@
 /** Reads and sets the replication configuration of a bucket in XML. */
-import { arnOf, type ReplicationRule, rulesOf } from '../../../engine/namespace/api/outbox.js';
+import { targetArn, type ReplicationRule, readOutboxRules } from '../../../engine/namespace/api/outbox.js';
 import type { S3Response } from '../api/exchange.js';
 import type { NamedTarget } from '../api/store.js';
 import { notImplemented, parseInteger, requiredDocument, type BucketCall } from '../calls/call.js';
@@ -32,7 +32,7 @@ function switchOf(rule: XmlElement, name: string): boolean | undefined {
 }
 
 function ruleXml(rule: ReplicationRule): string {
-  const { prefix, tags, target, arn = arnOf(target) } = rule;
+  const { prefix, tags, target, arn = targetArn(target) } = rule;
   const conditions = [
     ...(prefix === '' && tags.length > 0 ? [] : [element('Prefix', prefix)]),
     ...tags.map(({ key, value }) => group('Tag', element('Key', key), element('Value', value))),
@@ -50,7 +50,7 @@ function ruleXml(rule: ReplicationRule): string {
 }
 
 export function getBucketReplication({ bucket }: BucketCall): S3Response {
-  const { replication: rules } = rulesOf(bucket);
+  const { replication: rules } = readOutboxRules(bucket);
   if (rules.length === 0) {
     throw new S3Error('ReplicationConfigurationNotFoundError', undefined, { fields: { BucketName: bucket.name } });
   }

@@ -6,11 +6,11 @@ import { Buffer } from 'node:buffer';
 import type { Writable } from 'node:stream';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError } from '../../../base/errors.js';
-import type { Source } from '../body/verified-body.js';
+import type { BodySource } from '../body/verified-body.js';
 import { S3Error } from '../protocol/errors.js';
 import { FORM_BYTES_MAX, FORM_PIECE_BYTES } from '../protocol/limits.js';
 
-export class FormReader implements Source {
+export class FormReader implements BodySource {
   /** The names are in lower case. */
   readonly fields = new Map<string, string>();
   /** Without any directory. */
@@ -23,13 +23,13 @@ export class FormReader implements Source {
   #failure: S3Error | undefined;
 
   private constructor(
-    private readonly source: Source,
+    private readonly source: BodySource,
     private readonly parser: Writable,
     private readonly clock: Clock,
   ) {}
 
   /** Reads up to the beginning of the file. @throws S3Error */
-  static async open(source: Source, contentType: string, clock: Clock): Promise<FormReader> {
+  static async open(source: BodySource, contentType: string, clock: Clock): Promise<FormReader> {
     const { Busboy } = (await import('@fastify/busboy')).default;
     let parser;
     try {

@@ -5,13 +5,13 @@
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { percentEncode, percentEncodePath } from '../../../base/values/percent-encoding.js';
-import type { Handler, S3Request, S3Response } from '../api/exchange.js';
+import type { S3Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
-import { VerifiedBody, type BodyResources, type Source } from '../body/verified-body.js';
+import { VerifiedBody, type BodyResources, type BodySource } from '../body/verified-body.js';
 import { CONTENT_HEADERS } from '../calls/metadata.js';
 import { S3Error } from '../protocol/errors.js';
-import { storedKey } from '../protocol/leading-slashes.js';
+import { storedObjectKey } from '../protocol/leading-slashes.js';
 import { FORM_BYTES_MAX, OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { tagsOfXml } from '../protocol/tags.js';
 import { asBytes } from '../protocol/request-uri.js';
@@ -22,7 +22,7 @@ import { checkPolicy, type SizeRange } from './policy.js';
 export interface FormContext {
   readonly authenticator: Authenticator;
   readonly resources: BodyResources;
-  readonly handler: Handler;
+  readonly handler: S3Handler;
   readonly clock: Clock;
 }
 
@@ -70,7 +70,7 @@ async function headersOf(fields: Fields, clock: Clock): Promise<Map<string, stri
   return headers;
 }
 
-function withinRange(file: Source, { min, max }: SizeRange): Source {
+function withinRange(file: BodySource, { min, max }: SizeRange): BodySource {
   let bytes = 0;
   return {
     async next() {
@@ -108,7 +108,7 @@ function success(fields: Fields, stored: S3Response, bucket: string, key: string
 export async function postObject(
   context: FormContext,
   request: SignedRequest,
-  source: Source,
+  source: BodySource,
   { bucketUrl, client, notes, compat }: Pick<S3Request, 'bucketUrl' | 'client' | 'notes' | 'compat'>,
 ): Promise<S3Response> {
   const { authenticator, resources, handler, clock } = context;
@@ -118,7 +118,7 @@ export async function postObject(
   const { identity, signature } = authenticator.authenticateForm(form.fields);
   notes.identity = identity;
   const fields = fieldsOf(form, bucket);
-  const key = storedKey(fields.get('key') ?? '', compat);
+  const key = storedObjectKey(fields.get('key') ?? '', compat);
   notes.key = key;
   if (key === '') throw new S3Error('InvalidArgument', 'The form needs a field named "key" before its file.');
   const range = identity === undefined ? { min: 0, max: Infinity } : checkPolicy(fields, clock.now().seconds);

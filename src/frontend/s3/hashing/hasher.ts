@@ -56,7 +56,7 @@ class Stream implements HashStream {
   }
 }
 
-export function digestsOf(bytes: number, values: DigestValues, algorithm: ChecksumAlgorithm | undefined): Digests {
+export function buildDigests(bytes: number, values: DigestValues, algorithm: ChecksumAlgorithm | undefined): Digests {
   return {
     bytes,
     md5: must(values.MD5, 'MD5 is always planned'),
@@ -101,7 +101,7 @@ export class Hasher implements Hashing {
         bytes += piece.length;
         await stream.update(piece);
       }
-      return digestsOf(bytes, await stream.finish(), algorithm);
+      return buildDigests(bytes, await stream.finish(), algorithm);
     } finally {
       stream.close();
     }

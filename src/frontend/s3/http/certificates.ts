@@ -8,7 +8,7 @@ import { Mutex } from '../../../base/async/mutex.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import { asUtf8 } from '../../../base/values/text.js';
 import type { S3ServerOptions } from '../api/server.js';
-import type { KeyPair } from '../api/shared-load.js';
+import type { TlsKeyPair } from '../api/shared-load.js';
 import { CERTIFICATE_BYTES_MAX, CERTIFICATE_CHECK_MS } from '../protocol/limits.js';
 
 type Paths = NonNullable<S3ServerOptions['tls']>;
@@ -31,7 +31,7 @@ async function readPem(path: string): Promise<Buffer> {
 }
 
 /** @throws OperatingError */
-function validate(pair: KeyPair, paths: Paths): void {
+function validate(pair: TlsKeyPair, paths: Paths): void {
   let problem = 'the key does not belong to the certificate';
   try {
     // An empty passphrase keeps OpenSSL from asking for one.
@@ -46,12 +46,12 @@ function validate(pair: KeyPair, paths: Paths): void {
   });
 }
 
-async function readPair(paths: Paths): Promise<KeyPair> {
+async function readPair(paths: Paths): Promise<TlsKeyPair> {
   return { cert: await readPem(paths.cert), key: await readPem(paths.key) };
 }
 
 /** @throws OperatingError */
-export async function loadKeyPair(paths: Paths): Promise<KeyPair> {
+export async function loadKeyPair(paths: Paths): Promise<TlsKeyPair> {
   const pair = await readPair(paths);
   validate(pair, paths);
   return pair;
@@ -63,9 +63,9 @@ export async function loadKeyPair(paths: Paths): Promise<KeyPair> {
  */
 export function watchKeyPair(
   paths: Paths,
-  first: KeyPair,
+  first: TlsKeyPair,
   { clock, log }: Pick<S3ServerOptions, 'clock' | 'log'>,
-  use: (pair: KeyPair) => void,
+  use: (pair: TlsKeyPair) => void,
 ): Cancel {
   let current = first;
   let reported: string | undefined;

@@ -6,7 +6,7 @@ import type { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import type { Client } from '../api/caller.js';
+import type { RequestPeer } from '../api/caller.js';
 import {
   FIRST_BYTE_MS,
   HEADERS_MS,
@@ -28,13 +28,13 @@ export interface Peer {
 }
 
 /** What a connection reports to the table of all connections. */
-export interface Registry {
+export interface ConnectionRegistry {
   /** `standing` may have changed. */
-  classify(connection: Connection): void;
+  classify(connection: HttpConnection): void;
   /** `unverifiedBytes` may have changed. The call may close the connection. */
-  weigh(connection: Connection): void;
+  weigh(connection: HttpConnection): void;
   /** Counts the connection toward a key. Returns false if the key has too many. */
-  assign(connection: Connection, key: string): boolean;
+  assign(connection: HttpConnection, key: string): boolean;
 }
 
 /**
@@ -43,11 +43,11 @@ export interface Registry {
  */
 export type Standing = 'new' | 'unverified' | 'idle' | 'busy';
 
-export class Connection {
+export class HttpConnection {
   /** With TLS, this is the TCP socket until the handshake has ended. */
   socket: Socket;
   /** The peer as a client. */
-  client: Client;
+  client: RequestPeer;
   young = true;
   /** True until its first request has arrived. */
   isUnused = true;
@@ -84,7 +84,7 @@ export class Connection {
   constructor(
     private readonly tcp: Socket,
     readonly peer: Peer,
-    private readonly registry: Registry,
+    private readonly registry: ConnectionRegistry,
   ) {
     this.socket = tcp;
     this.client = { address: peer.address, secure: false };

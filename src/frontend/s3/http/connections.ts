@@ -8,7 +8,7 @@ import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';
-import type { Limits, RefusalCause, Refusals } from '../api/load.js';
+import type { S3Limits, RefusalCause, Refusals } from '../api/load.js';
 import type { LoadTables } from '../api/shared-load.js';
 import {
   NEWCOMERS_MIN,
@@ -20,7 +20,7 @@ import {
   UNVERIFIED_BYTES_MAX,
   UNVERIFIED_TLS_MAX,
 } from '../protocol/limits.js';
-import { Connection, type Peer, type Registry, type Standing } from './connection.js';
+import { HttpConnection, type Peer, type ConnectionRegistry, type Standing } from './connection.js';
 
 /** The connections of one address group, or of all. The busy ones are only counted. */
 class Population {
@@ -42,7 +42,7 @@ class Population {
 }
 
 interface Entry {
-  readonly connection: Connection;
+  readonly connection: HttpConnection;
   readonly neighbours: Population;
   readonly openedMs: number;
   /** Undefined outside the table. */
@@ -57,7 +57,7 @@ type ConnectionLimit = 'connections' | 'address_connections';
 const oldest = <T>(set: ReadonlySet<T> | undefined): T | undefined => set?.values().next().value;
 const isSpare = (standing: Standing | undefined): boolean => standing === 'idle' || standing === 'unverified';
 
-export class Connections implements Registry {
+export class Connections implements ConnectionRegistry {
   readonly #open = new Map<Socket, Entry>();
   readonly #all = new Population();
   readonly #groups = new Map<string, Population>();
@@ -91,7 +91,7 @@ export class Connections implements Registry {
 
   constructor(
     private readonly clock: Clock,
-    private readonly limits: Limits,
+    private readonly limits: S3Limits,
     tables: LoadTables,
   ) {
     this.#counts = tables.counts('connections');
@@ -112,7 +112,7 @@ export class Connections implements Registry {
    * Registers a new connection, in the place of another if necessary. If none can make room, it closes the socket and
    * returns undefined.
    */
-  add(socket: Socket, peer: Peer): Connection | undefined {
+  add(socket: Socket, peer: Peer): HttpConnection | undefined {
     const nowMs = this.clock.monotonicMs();
     this.#accepted = true;
     this.#age(nowMs);
@@ -122,7 +122,7 @@ export class Connections implements Registry {
     }
     const neighbours = this.#groups.get(peer.group) ?? new Population();
     this.#groups.set(peer.group, neighbours);
-    const connection = new Connection(socket, peer, this);
+    const connection = new HttpConnection(socket, peer, this);
     const entry: Entry = { connection, neighbours, openedMs: nowMs, standing: undefined, key: undefined, bytes: 0 };
     this.#open.set(socket, entry);
     this.#young.add(entry);
@@ -136,30 +136,30 @@ export class Connections implements Registry {
   }
 
   /** Makes room for the state of a TLS handshake. */
-  beginTls({ socket }: Connection): void {
+  beginTls({ socket }: HttpConnection): void {
     if (this.#unverifiedTls.size >= this.#unverifiedTlsMax) this.#evict(oldest(this.#unverifiedTls), 'memory');
     const entry = this.#open.get(socket);
     if (entry !== undefined) this.#unverifiedTls.add(entry);
   }
 
   /** Moves a connection to the socket of its finished TLS handshake. */
-  secure(connection: Connection, socket: TLSSocket): void {
+  secure(connection: HttpConnection, socket: TLSSocket): void {
     const entry = this.#open.get(connection.socket);
     this.#open.delete(connection.socket);
     connection.secure(socket);
     if (entry !== undefined) this.#open.set(socket, entry);
   }
 
-  get(socket: Socket): Connection | undefined {
+  get(socket: Socket): HttpConnection | undefined {
     return this.#open.get(socket)?.connection;
   }
 
-  classify({ socket, standing }: Connection): void {
+  classify({ socket, standing }: HttpConnection): void {
     const entry = this.#open.get(socket);
     if (entry !== undefined) this.#move(entry, standing);
   }
 
-  weigh({ socket, verified, unverifiedBytes }: Connection): void {
+  weigh({ socket, verified, unverifiedBytes }: HttpConnection): void {
     const entry = this.#open.get(socket);
     if (entry === undefined) return;
     if (verified) this.#unverifiedTls.delete(entry);
@@ -171,7 +171,7 @@ export class Connections implements Registry {
     }
   }
 
-  assign({ socket, peer }: Connection, key: string): boolean {
+  assign({ socket, peer }: HttpConnection, key: string): boolean {
     const entry = this.#open.get(socket);
     // A proxy uses one connection for many clients.
     if (entry === undefined || entry.key === key || peer.isProxy) return true;
@@ -181,7 +181,7 @@ export class Connections implements Registry {
     return allowed;
   }
 
-  all(): Connection[] {
+  all(): HttpConnection[] {
     return [...this.#open.values()].map(({ connection }) => connection);
   }
 

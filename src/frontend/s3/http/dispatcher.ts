@@ -8,29 +8,29 @@ import { randomIdText } from '../../../base/data/ids.js';
 import { ignoreFailure, isErrno } from '../../../base/errors.js';
 import { percentEncode } from '../../../base/values/percent-encoding.js';
 import { DIRECT_VERSION, type Tunnel } from '../api/direct.js';
-import type { Compat, Handler, S3Response, S3Request } from '../api/exchange.js';
+import type { Compat, S3Handler, S3Response, S3Request } from '../api/exchange.js';
 import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
-import { framingOf } from '../body/claims.js';
+import { parseFraming } from '../body/claims.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
 import { corsHeaders, preflight } from '../cors/rules.js';
 import { isFormUpload, postObject } from '../forms/post-object.js';
 import type { Hasher } from '../hashing/hasher.js';
 import { addressGroup, type Proxies } from '../overload/addresses.js';
-import type { Admission } from '../overload/admission.js';
+import type { RequestAdmission } from '../overload/admission.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { storedTarget, withCompat } from '../protocol/leading-slashes.js';
 import { FAILURE_LOG_MS, HEADERS_MAX } from '../protocol/limits.js';
 import { parseRequestUri, type RequestUri } from '../protocol/request-uri.js';
 import { bucketOfSite, ERROR_CODE, errorPage, parseSiteTarget, WEBSITE_HOP } from '../protocol/website.js';
 import { answerSts, isStsRequest, stsErrorResponse } from '../sts/protocol.js';
-import type { Connection } from './connection.js';
+import type { HttpConnection } from './connection.js';
 import { asClusterError, HOP_HEADERS, signerNotice, unconfirmed, type Envelope } from './hop.js';
-import { Incoming } from './incoming.js';
+import { HttpRequestReader } from './incoming.js';
 import { answerMinioPath } from './minio-paths.js';
-import { Outgoing, errorDocument } from './outgoing.js';
+import { HttpResponseWriter, errorDocument } from './outgoing.js';
 import { Ticket } from './ticket.js';
 import { RequestRecord } from './request-record.js';
 import { siteRequest } from './site-request.js';
@@ -40,8 +40,8 @@ const KNOWN_MINIO_HEADERS = ['x-minio-force-delete', 'x-minio-extract'];
 const IGNORED_HEADERS_MAX = 32;
 
 /** A request as the listener has accepted it. */
-export interface Arrival {
-  readonly connection: Connection;
+export interface AcceptedRequest {
+  readonly connection: HttpConnection;
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly awaitsContinue: boolean;
@@ -61,7 +61,7 @@ export function checkHeaderCount({ rawHeaders }: IncomingMessage): void {
   }
 }
 
-export class Dispatcher {
+export class RequestDispatcher {
   /** Once this is set, every response closes its connection. */
   closing = false;
   readonly clock: Clock;
@@ -69,7 +69,7 @@ export class Dispatcher {
   readonly #resources: BodyResources;
   readonly #domain: string | undefined;
   readonly #idPrefix: string;
-  readonly #inFlight = new Map<Incoming, Outgoing>();
+  readonly #inFlight = new Map<HttpRequestReader, HttpResponseWriter>();
   #requests = 0;
   #loggedMs = -Infinity;
   readonly #ignoredHeaders = new Set<string>();
@@ -78,8 +78,8 @@ export class Dispatcher {
   constructor(
     private readonly options: S3ServerOptions,
     hasher: Hasher,
-    private readonly handler: Handler,
-    private readonly admission: Admission,
+    private readonly handler: S3Handler,
+    private readonly admission: RequestAdmission,
     private readonly proxies: Proxies,
   ) {
     this.clock = options.clock;
@@ -104,11 +104,11 @@ export class Dispatcher {
   }
 
   /** Handles one HTTP request and sends its response. It rejects only with a programmer error. */
-  async dispatch({ connection, request, response, awaitsContinue, envelope }: Arrival): Promise<void> {
+  async dispatch({ connection, request, response, awaitsContinue, envelope }: AcceptedRequest): Promise<void> {
     const id = this.nextId();
     const ticket = new Ticket(this.admission, connection);
-    const incoming = new Incoming(connection, ticket, request, response, awaitsContinue);
-    const outgoing = new Outgoing(connection, ticket, incoming, response, this);
+    const incoming = new HttpRequestReader(connection, ticket, request, response, awaitsContinue);
+    const outgoing = new HttpResponseWriter(connection, ticket, incoming, response, this);
     const { site, partition } = this.options;
     outgoing.addHeaders(site?.headers ?? { 'x-amz-request-id': id, Server: 'Ostraka' });
     const { method = '', url = '' } = request;
@@ -209,7 +209,12 @@ export class Dispatcher {
   }
 
   /** Returns the error to answer with, once it may be sent. */
-  async #refuse(thrown: unknown, ticket: Ticket, outgoing: Outgoing, target: RequestUri | undefined): Promise<S3Error> {
+  async #refuse(
+    thrown: unknown,
+    ticket: Ticket,
+    outgoing: HttpResponseWriter,
+    target: RequestUri | undefined,
+  ): Promise<S3Error> {
     const { partition } = this.options;
     if (partition === undefined) return ticket.refuse(asS3Error(thrown));
     const error = asClusterError((isErrno(thrown, 'EROFS') ? partition.refusal?.() : undefined) ?? thrown);
@@ -229,7 +234,7 @@ export class Dispatcher {
 
   #answer(
     request: SignedRequest,
-    incoming: Incoming,
+    incoming: HttpRequestReader,
     ticket: Ticket,
     { client, notes, id, tunnel, compat }: Circumstances,
     signed: ((keyId: string) => void) | undefined,
@@ -239,7 +244,7 @@ export class Dispatcher {
     const special = search === undefined ? answerMinioPath(this.options.store, request) : undefined;
     if (special !== undefined) return special;
     // Every operation runs through this function, once its signature is verified or known to be absent.
-    const handler: Handler = (given) => {
+    const handler: S3Handler = (given) => {
       const verified = withCompat(given, compat);
       const keyId = notes.identity?.keyId;
       if (keyId !== undefined) signed?.(keyId);
@@ -279,7 +284,7 @@ export class Dispatcher {
     if (identity !== undefined) this.#logIgnored(headers);
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
     const { repeats } = request.target;
-    const direct = tunnel && { tunnel, signing: framingOf(headers).signed ? chunks?.state : undefined };
+    const direct = tunnel && { tunnel, signing: parseFraming(headers).signed ? chunks?.state : undefined };
     return handler({
       method,
       bucket,

@@ -10,14 +10,14 @@ import type { Failures } from '../overload/failures.js';
 import { STARTS_PER_TICK } from '../overload/limits.js';
 import { Scheduler } from '../overload/scheduler.js';
 import { HEADERS_MS } from '../protocol/limits.js';
-import type { Connection } from './connection.js';
+import type { HttpConnection } from './connection.js';
 import type { Connections } from './connections.js';
 
 /** A TLS socket has the same ends as its TCP socket. Node offers no other link between them. */
 const endsOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
 
 export class Handshakes {
-  readonly #running = new Map<string, Connection>();
+  readonly #running = new Map<string, HttpConnection>();
   readonly #scheduler: Scheduler;
 
   constructor(
@@ -25,7 +25,7 @@ export class Handshakes {
     private readonly connections: Connections,
     private readonly failures: Failures,
     private readonly clock: Clock,
-    private readonly onSecure: (connection: Connection) => void,
+    private readonly onSecure: (connection: HttpConnection) => void,
   ) {
     this.#scheduler = new Scheduler(clock);
     server
@@ -34,7 +34,7 @@ export class Handshakes {
   }
 
   /** Takes a new connection, whose socket must stop reading as soon as it holds any data. */
-  add(connection: Connection): void {
+  add(connection: HttpConnection): void {
     const { socket } = connection;
     socket.on('error', () => connection.close());
     socket.once('data', (hello: Buffer) => {
@@ -45,7 +45,7 @@ export class Handshakes {
     });
   }
 
-  #queue(connection: Connection): void {
+  #queue(connection: HttpConnection): void {
     const { socket, peer } = connection;
     const ends = endsOf(socket);
     const start = async (): Promise<void> => {

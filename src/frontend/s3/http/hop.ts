@@ -4,7 +4,7 @@
  */
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
-import { Misdirected, summaryOf } from '../api/partition.js';
+import { Misdirected, findClusterSummary } from '../api/partition.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 
 /** The first header of each request. A later header of that name is the client's, and has no meaning. */
@@ -79,7 +79,7 @@ export function asClusterError(thrown: unknown): S3Error {
     return new S3Error('ServiceUnavailable', undefined, { headers: { [HOP_HEADERS.resend]: thrown.partition } });
   }
   const error = asS3Error(thrown);
-  const summary = thrown instanceof S3Error ? undefined : summaryOf(thrown);
+  const summary = thrown instanceof S3Error ? undefined : findClusterSummary(thrown);
   if (summary !== undefined) return unavailable(summary, thrown);
   if (error.s3Code !== 'InternalError' || (error.cause as { code?: unknown } | undefined)?.code !== 'ENOTCONN') {
     return error;
@@ -90,7 +90,7 @@ export function asClusterError(thrown: unknown): S3Error {
 /** Returns the error that replaces a response which the server must not send. */
 export function unconfirmed(thrown: unknown): S3Error {
   crashOnBug(thrown);
-  const reason = summaryOf(thrown) ?? 'its changes cannot be made durable';
+  const reason = findClusterSummary(thrown) ?? 'its changes cannot be made durable';
   const message = `The leader cannot confirm its state: ${reason}. The request may have taken effect.`;
   return new S3Error('ServiceUnavailable', message, { cause: thrown, headers: { [HOP_HEADERS.unconfirmed]: 1 } });
 }

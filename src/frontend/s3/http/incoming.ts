@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ChunkQueue, freePiece } from '../../../base/data/chunk-queue.js';
-import type { Source } from '../body/verified-body.js';
+import type { BodySource } from '../body/verified-body.js';
 import { S3Error } from '../protocol/errors.js';
 import {
   BODY_QUEUE_BYTES,
@@ -11,7 +11,7 @@ import {
   DISCARD_MS,
   VERIFIED_BODY_QUEUE_BYTES,
 } from '../protocol/limits.js';
-import type { Connection } from './connection.js';
+import type { HttpConnection } from './connection.js';
 import type { Ticket } from './ticket.js';
 
 /**
@@ -29,7 +29,7 @@ function headersOf({ rawHeaders }: IncomingMessage): Map<string, string> {
   return headers;
 }
 
-export class Incoming implements Source {
+export class HttpRequestReader implements BodySource {
   readonly headers: ReadonlyMap<string, string>;
   /** The bytes of the body that `next` has returned. */
   readBytes = 0;
@@ -44,7 +44,7 @@ export class Incoming implements Source {
 
   /** @param awaitsContinue true if the client waits for `100 Continue` before it sends the body */
   constructor(
-    private readonly connection: Connection,
+    private readonly connection: HttpConnection,
     private readonly ticket: Pick<Ticket, 'discarded'>,
     private readonly request: IncomingMessage,
     private readonly response: ServerResponse,

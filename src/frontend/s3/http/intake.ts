@@ -7,7 +7,7 @@ import type { Buffer } from 'node:buffer';
 import type { Server } from 'node:http';
 import { must } from '../../../base/assert.js';
 import { BODY_SLICE_BYTES, HEADER_LINE_OVERHEAD_BYTES, HEADER_SLICE_BYTES } from '../protocol/limits.js';
-import type { Connection } from './connection.js';
+import type { HttpConnection } from './connection.js';
 
 type Parse = (data: Buffer) => void;
 
@@ -21,10 +21,10 @@ function memoryOf(slice: Buffer): number {
   return bytes;
 }
 
-const parses = ({ closed, inputIgnored }: Connection): boolean => !closed && !inputIgnored;
+const parses = ({ closed, inputIgnored }: HttpConnection): boolean => !closed && !inputIgnored;
 
 /** Parses slices until the connection is verified or has to stop. Returns the rest. */
-function parseUnverified(connection: Connection, parse: Parse, data: Buffer): Buffer {
+function parseUnverified(connection: HttpConnection, parse: Parse, data: Buffer): Buffer {
   let at = 0;
   // Node must get no data while it has paused the socket.
   while (at < data.length && !connection.verified && parses(connection) && !connection.socket.isPaused()) {
@@ -37,13 +37,13 @@ function parseUnverified(connection: Connection, parse: Parse, data: Buffer): Bu
   return at === 0 ? data : data.subarray(at);
 }
 
-function parseRest(connection: Connection, parse: Parse, rest: Buffer): void {
+function parseRest(connection: HttpConnection, parse: Parse, rest: Buffer): void {
   if (rest.length === 0 || !parses(connection)) return;
   if (connection.socket.isPaused()) connection.socket.unshift(rest);
   else parse(rest);
 }
 
-function begin(server: Server, connection: Connection, first: Buffer): void {
+function begin(server: Server, connection: HttpConnection, first: Buffer): void {
   const { socket } = connection;
   server.emit('connection', socket);
   const parse = must(socket.listeners('data')[0], "Node's HTTP server listens for data") as Parse;
@@ -64,7 +64,7 @@ function begin(server: Server, connection: Connection, first: Buffer): void {
 }
 
 /** Gives the connection to `server` when its first bytes arrive. Until then it needs no parser. */
-export function serveHttp(server: Server, connection: Connection): void {
+export function serveHttp(server: Server, connection: HttpConnection): void {
   const { socket } = connection;
   const close = (): void => connection.close();
   socket.on('error', close).on('end', close);

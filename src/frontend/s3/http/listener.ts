@@ -5,14 +5,14 @@ import { chmod, rm } from 'node:fs/promises';
 import { createServer as createHttpServer, type Server as HttpServer } from 'node:http';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Server as TlsServer } from 'node:tls';
-import { InFlight } from '../../../base/async/in-flight.js';
+import { PendingWork } from '../../../base/async/in-flight.js';
 import type { Cancel } from '../../../base/async/clock.js';
-import type { Handler } from '../api/exchange.js';
-import type { BodyBytes, Limits, Load } from '../api/load.js';
-import { cannotListen, urlOf, type S3Server, type S3ServerOptions } from '../api/server.js';
+import type { S3Handler } from '../api/exchange.js';
+import type { BodyBytes, S3Limits, ServerLoad } from '../api/load.js';
+import { cannotListen, listenerUrl, type S3Server, type S3ServerOptions } from '../api/server.js';
 import type { Hasher } from '../hashing/hasher.js';
 import { Proxies, addressGroup, plainAddress } from '../overload/addresses.js';
-import { Admission } from '../overload/admission.js';
+import { RequestAdmission } from '../overload/admission.js';
 import { limitsWithinDescriptors } from '../overload/descriptors.js';
 import { ownTables } from '../overload/own-tables.js';
 import { S3Error } from '../protocol/errors.js';
@@ -27,9 +27,9 @@ import {
   LINGER_CHECK_MS,
 } from '../protocol/limits.js';
 import { Acceptor } from './acceptor.js';
-import type { Connection, Peer } from './connection.js';
+import type { HttpConnection, Peer } from './connection.js';
 import { Connections } from './connections.js';
-import { Dispatcher, type Arrival } from './dispatcher.js';
+import { RequestDispatcher, type AcceptedRequest } from './dispatcher.js';
 import { Handshakes } from './handshakes.js';
 import { ENVELOPE_BYTES_MAX, FAREWELL, takeEnvelope } from './hop.js';
 import { serveHttp } from './intake.js';
@@ -38,8 +38,8 @@ import { unparsableRequest } from './request-record.js';
 import { Ticket } from './ticket.js';
 
 /**
- * Node's timeouts are off, because `Connection` has its own. Node's answer to a missing Host would bypass the budget
- * for failures.
+ * Node's timeouts are off, because `HttpConnection` has its own. Node's answer to a missing Host would bypass the
+ * budget for failures.
  */
 const HTTP_OPTIONS = {
   requestTimeout: 0,
@@ -73,9 +73,9 @@ export type ListenerOptions = Pick<
   readonly graceMs?: number;
 };
 
-/** Answers the requests of a listener: a `Dispatcher`, or the router of a cluster. */
-export type Responder = Pick<Dispatcher, 'closing' | 'bytesInFlight' | 'nextId' | 'dispatch'>;
-export type MakeResponder = (admission: Admission, proxies: Proxies, limits: Limits) => Responder;
+/** Answers the requests of a listener: a `RequestDispatcher`, or the router of a cluster. */
+export type Responder = Pick<RequestDispatcher, 'closing' | 'bytesInFlight' | 'nextId' | 'dispatch'>;
+export type MakeResponder = (admission: RequestAdmission, proxies: Proxies, limits: S3Limits) => Responder;
 
 /** Returns the server for handshakes, if there are any, and a function that stops the reloading of its certificate. */
 async function createTlsServer(options: ListenerOptions): Promise<[TlsServer?, Cancel?]> {
@@ -110,7 +110,7 @@ function badRequestResponse(error: S3Error): string {
 
 class Listener implements S3Server {
   url = '';
-  readonly limits: Limits;
+  readonly limits: S3Limits;
   /**
    * Only this server listens. It passes each socket to the TLS server, if there is one, and then to the HTTP server.
    */
@@ -118,14 +118,14 @@ class Listener implements S3Server {
   readonly #http: HttpServer;
   /** What a partition's server greets its routers with. */
   readonly #token: string | undefined;
-  readonly #admission: Admission;
+  readonly #admission: RequestAdmission;
   readonly #proxies: Proxies;
   readonly #dispatcher: Responder;
   readonly #connections: Connections;
   readonly #handshakes: Handshakes | undefined;
-  readonly #requests = new InFlight();
+  readonly #requests = new PendingWork();
   /** When each write in progress began, oldest first. */
-  readonly #writes = new Map<Arrival, number>();
+  readonly #writes = new Map<AcceptedRequest, number>();
   #closed: Promise<void> | undefined;
 
   constructor(
@@ -143,11 +143,11 @@ class Listener implements S3Server {
       maxHeaderSize: HEADER_BYTES_MAX + envelopes * ENVELOPE_BYTES_MAX,
     });
     this.limits = limitsWithinDescriptors(options.limits);
-    this.#admission = new Admission(this.limits, tables, clock, shared?.caughtUp);
+    this.#admission = new RequestAdmission(this.limits, tables, clock, shared?.caughtUp);
     this.#proxies = new Proxies(options.trustedProxies);
     this.#dispatcher = makeResponder(this.#admission, this.#proxies, this.limits);
     this.#connections = new Connections(clock, this.limits, tables);
-    const serve = (connection: Connection): void => serveHttp(this.#http, connection);
+    const serve = (connection: HttpConnection): void => serveHttp(this.#http, connection);
     this.#handshakes = tls && new Handshakes(tls, this.#connections, this.#admission.failures, clock, serve);
     const socketOptions = tls === undefined ? { allowHalfOpen: true } : { allowHalfOpen: false, highWaterMark: 1 };
     const connect = (socket: Socket): void => this.#connect(socket);
@@ -165,7 +165,7 @@ class Listener implements S3Server {
     );
   }
 
-  get load(): Load {
+  get load(): ServerLoad {
     return {
       connections: this.#connections.count,
       requests: this.#admission.inFlight,
@@ -196,7 +196,7 @@ class Listener implements S3Server {
       throw cannotListen(this.options, error);
     }
     tcp.on('error', (error) => log('warn', `the S3 server could not accept a connection: ${error.message}`));
-    this.url = urlOf(this.options, (tcp.address() as AddressInfo).port);
+    this.url = listenerUrl(this.options, (tcp.address() as AddressInfo).port);
   }
 
   close(lingerMs = 0): Promise<void> {
@@ -232,7 +232,7 @@ class Listener implements S3Server {
     else this.#handshakes.add(connection);
   }
 
-  #accept(request: Arrival['request'], response: Arrival['response'], expectsContinue: boolean): void {
+  #accept(request: AcceptedRequest['request'], response: AcceptedRequest['response'], expectsContinue: boolean): void {
     const connection = this.#connections.get(request.socket);
     const envelope = this.#token === undefined ? undefined : takeEnvelope(request.rawHeaders, this.#token);
     if (connection === undefined || (this.#token !== undefined && envelope === undefined)) {
@@ -254,7 +254,7 @@ class Listener implements S3Server {
     );
   }
 
-  #dispatchWrite(arrival: Arrival): Promise<void> {
+  #dispatchWrite(arrival: AcceptedRequest): Promise<void> {
     this.#writes.set(arrival, this.options.clock.monotonicMs());
     return this.#dispatcher.dispatch(arrival).finally(() => this.#writes.delete(arrival));
   }
@@ -309,7 +309,7 @@ class Listener implements S3Server {
   }
 
   /** A connection that closed without a word would leave the router unsure whether its last request was executed. */
-  async #sayFarewell(connection: Connection): Promise<void> {
+  async #sayFarewell(connection: HttpConnection): Promise<void> {
     const { socket } = connection;
     await connection.settled();
     if (connection.closed) return;
@@ -323,7 +323,7 @@ class Listener implements S3Server {
 }
 
 /** @throws OperatingError if the certificate or the address cannot be used */
-export async function listenWith(
+export async function startListener(
   options: ListenerOptions,
   makeResponder: MakeResponder,
   release: () => Promise<void> | void,
@@ -338,10 +338,10 @@ export async function listenWith(
 }
 
 /** The server closes `hasher` when it ends. @throws OperatingError if the certificate or the address cannot be used */
-export function listen(options: S3ServerOptions, hasher: Hasher, handler: Handler): Promise<S3Server> {
-  return listenWith(
+export function listen(options: S3ServerOptions, hasher: Hasher, handler: S3Handler): Promise<S3Server> {
+  return startListener(
     options,
-    (admission, proxies) => new Dispatcher(options, hasher, handler, admission, proxies),
+    (admission, proxies) => new RequestDispatcher(options, hasher, handler, admission, proxies),
     () => hasher.close(),
   );
 }

@@ -6,9 +6,9 @@ import type { S3Response } from '../api/exchange.js';
 import type { S3Error } from '../protocol/errors.js';
 import { STALL_MS, WRITE_SLICE_BYTES } from '../protocol/limits.js';
 import { XML_DECLARATION, element, group } from '../protocol/xml.js';
-import type { Connection } from './connection.js';
+import type { HttpConnection } from './connection.js';
 import { HOP_HEADERS } from './hop.js';
-import type { Incoming } from './incoming.js';
+import type { HttpRequestReader } from './incoming.js';
 import type { Ticket } from './ticket.js';
 
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
@@ -25,7 +25,7 @@ export function errorDocument(error: S3Error, resource?: string, requestId?: str
   return XML_DECLARATION + group('Error', ...Object.entries(fields).map(([name, value]) => element(name, value)));
 }
 
-export class Outgoing {
+export class HttpResponseWriter {
   /** The bytes of the body that the kernel has taken. */
   sentBytes = 0;
   /** True once the kernel has taken the entire response. */
@@ -34,9 +34,9 @@ export class Outgoing {
   readonly #common: string[] = [];
 
   constructor(
-    private readonly connection: Connection,
+    private readonly connection: HttpConnection,
     private readonly ticket: Pick<Ticket, 'sent'>,
-    private readonly incoming: Incoming,
+    private readonly incoming: HttpRequestReader,
     private readonly response: ServerResponse,
     private readonly server: { readonly closing: boolean },
   ) {}

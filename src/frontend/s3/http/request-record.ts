@@ -6,8 +6,8 @@ import type { RequestNotes } from '../api/caller.js';
 import type { S3Response } from '../api/exchange.js';
 import type { S3Error } from '../protocol/errors.js';
 import type { RequestUri } from '../protocol/request-uri.js';
-import type { Incoming } from './incoming.js';
-import type { Outgoing } from './outgoing.js';
+import type { HttpRequestReader } from './incoming.js';
+import type { HttpResponseWriter } from './outgoing.js';
 
 function claimedKeyId(authorization: string | undefined, target: RequestUri | undefined): string | undefined {
   if (authorization !== undefined) return /(?:^AWS |Credential=)(\w+)[:/]/.exec(authorization)?.[1];
@@ -43,7 +43,12 @@ export class RequestRecord {
     this.#startedMs = clock.monotonicMs();
   }
 
-  ended(address: string, incoming: Incoming, outgoing: Outgoing, answer: S3Response | undefined): EndedRequest {
+  ended(
+    address: string,
+    incoming: HttpRequestReader,
+    outgoing: HttpResponseWriter,
+    answer: S3Response | undefined,
+  ): EndedRequest {
     const { target } = this;
     const answered = answer?.headers?.['x-amz-version-id'];
     return {

@@ -1,23 +1,23 @@
-/** Presents a request to a `Site`, and notes what the audit log is to record of it. */
+/** Presents a request to a `HttpSite`, and notes what the audit log is to record of it. */
 import { percentEncode } from '../../../base/values/percent-encoding.js';
-import type { Client, Identity } from '../api/caller.js';
-import type { Handler, S3Response } from '../api/exchange.js';
+import type { RequestPeer, SignerIdentity } from '../api/caller.js';
+import type { S3Handler, S3Response } from '../api/exchange.js';
 import type { ScreenedRequest, SiteRequest } from '../api/site.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { parseRequestUri } from '../protocol/request-uri.js';
-import type { Incoming } from './incoming.js';
+import type { HttpRequestReader } from './incoming.js';
 import type { RequestRecord } from './request-record.js';
 import type { Ticket } from './ticket.js';
 
 interface RequestFields {
   readonly method: string;
   readonly url: string;
-  readonly client: Client;
-  readonly incoming: Incoming;
+  readonly client: RequestPeer;
+  readonly incoming: HttpRequestReader;
   readonly ticket: Ticket;
   readonly record: RequestRecord;
-  readonly handler: Handler;
+  readonly handler: S3Handler;
   readonly resources: BodyResources;
   readonly nowSeconds: number;
   /** Tells a cluster's router who has sent the request. */
@@ -67,7 +67,7 @@ export function siteRequest(parts: RequestFields): SiteRequest {
   };
 }
 
-async function runS3(parts: RequestFields, identity: Identity, path: string): Promise<S3Response> {
+async function runS3(parts: RequestFields, identity: SignerIdentity, path: string): Promise<S3Response> {
   const { method, client, incoming, ticket, record, handler, resources, nowSeconds } = parts;
   record.target = parseRequestUri(path, '', undefined);
   const { bucket, key, query, repeats } = record.target;

@@ -2,7 +2,7 @@
  * Takes one request through the limits on load: its admission, its place in the queues, and the price of its failure.
  */
 import type { S3Request } from '../api/exchange.js';
-import { ANONYMOUS, type Admission } from '../overload/admission.js';
+import { ANONYMOUS, type RequestAdmission } from '../overload/admission.js';
 import {
   BYTES_PER_START,
   DISCARD_BYTES_PER_FAILURE,
@@ -13,7 +13,7 @@ import {
 import type { Slots } from '../overload/slots.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { STALL_MS } from '../protocol/limits.js';
-import type { Connection } from './connection.js';
+import type { HttpConnection } from './connection.js';
 
 /** An anonymous client gets these in the normal use of a public bucket. */
 const ORDINARY: ReadonlySet<S3ErrorCode> = new Set([
@@ -32,8 +32,8 @@ export class Ticket {
   #slots: Slots | undefined;
 
   constructor(
-    private readonly admission: Admission,
-    private readonly connection: Connection,
+    private readonly admission: RequestAdmission,
+    private readonly connection: HttpConnection,
   ) {
     this.group = connection.peer.group;
   }

@@ -7,16 +7,16 @@ import type { Buffer } from 'node:buffer';
 import { Duplex } from 'node:stream';
 import type { Tunnel } from '../api/direct.js';
 import { TUNNEL_SILENCE_MS } from '../protocol/limits.js';
-import type { Connection } from './connection.js';
+import type { HttpConnection } from './connection.js';
 import { tunnelHead } from './hop.js';
-import type { Incoming } from './incoming.js';
-import type { Outgoing } from './outgoing.js';
+import type { HttpRequestReader } from './incoming.js';
+import type { HttpResponseWriter } from './outgoing.js';
 
 export class ConnectionTunnel implements Tunnel {
   constructor(
-    private readonly connection: Connection,
-    private readonly incoming: Incoming,
-    private readonly outgoing: Outgoing,
+    private readonly connection: HttpConnection,
+    private readonly incoming: HttpRequestReader,
+    private readonly outgoing: HttpResponseWriter,
   ) {}
 
   async use<T>(work: (stream: Duplex) => Promise<T>): Promise<T> {

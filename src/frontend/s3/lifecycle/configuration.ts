@@ -9,7 +9,7 @@ import { crashOnBug } from '../../../base/errors.js';
 import { DAY_MS, KEY_BYTES_MAX } from '../../../base/limits.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
 import type { Bucket } from '../../../engine/namespace/api/object-store.js';
-import { lifecycleOf } from '../../../engine/namespace/api/lifecycle.js';
+import { storedLifecycleJson } from '../../../engine/namespace/api/lifecycle.js';
 import { S3Error } from '../protocol/errors.js';
 import { OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
@@ -61,7 +61,7 @@ export interface Filter {
   readonly below: number | undefined;
 }
 
-export function filterOf({ Prefix, Filter = {} }: Rule): Filter {
+export function ruleFilter({ Prefix, Filter = {} }: Rule): Filter {
   const {
     Prefix: prefix = Prefix ?? '',
     ObjectSizeGreaterThan: above,
@@ -103,7 +103,7 @@ function* noncurrentFaults(
 }
 
 function* filterFaults(each: Rule): Generator<string> {
-  const { prefix, tags, above = -1, below = Infinity } = filterOf(each);
+  const { prefix, tags, above = -1, below = Infinity } = ruleFilter(each);
   const { Prefix, Tag, And, ObjectSizeGreaterThan, ObjectSizeLessThan } = each.Filter ?? {};
   if (countOf(each.Prefix, each.Filter) > 1) yield 'a rule has either Prefix or Filter';
   if (countOf(Prefix || undefined, Tag, And, ObjectSizeGreaterThan, ObjectSizeLessThan) > 1) {
@@ -131,7 +131,7 @@ function* ruleFaults(each: Rule): Generator<string> {
   }
   if (oldExpiry !== undefined) yield* noncurrentFaults(oldExpiry, 1);
   if (abort !== undefined) yield* rangeFaults('DaysAfterInitiation', abort.DaysAfterInitiation, 1, DAYS_MAX);
-  if ((abort !== undefined || markers === true) && !isPrefixOnly(filterOf(each))) {
+  if ((abort !== undefined || markers === true) && !isPrefixOnly(ruleFilter(each))) {
     yield 'uploads and delete markers cannot be selected by tag or size';
   }
   for (const move of moves) yield* momentFaults('a transition', move, 0);
@@ -207,8 +207,8 @@ export function parseConfiguration(json: string, classes?: readonly string[]): C
 const parsedOf = new WeakMap<Bucket, Configuration>();
 
 /** @throws S3Error if the stored configuration is damaged */
-export function configurationOf(bucket: Bucket): Configuration | undefined {
-  const json = lifecycleOf(bucket.settings);
+export function readLifecycleConfiguration(bucket: Bucket): Configuration | undefined {
+  const json = storedLifecycleJson(bucket.settings);
   if (json !== undefined && !parsedOf.has(bucket)) parsedOf.set(bucket, parseConfiguration(json));
   return parsedOf.get(bucket);
 }

@@ -4,7 +4,7 @@ import type { ObjectSummary } from '../../../engine/namespace/api/object-store.j
 import type { Tag } from '../protocol/tags.js';
 import {
   dateMs,
-  filterOf,
+  ruleFilter,
   isPrefixOnly,
   type Configuration,
   type Filter,
@@ -60,7 +60,7 @@ export class KeyRules {
     private readonly startMs = (datedMs: number): number => datedMs,
   ) {
     for (const rule of Rules) {
-      const filter = filterOf(rule);
+      const filter = ruleFilter(rule);
       if (rule.Status === 'Enabled' && key.startsWith(filter.prefix)) this.#rules.push({ rule, filter });
     }
     this.#hasMinimumSize = TransitionDefaultMinimumObjectSize === 'all_storage_classes_128K';

@@ -1,15 +1,15 @@
 /** Reads and sets the lifecycle configuration of a bucket in XML, and announces in headers what its rules will do. */
 import { asOperatingError } from '../../../base/errors.js';
 import { toMs } from '../../../engine/namespace/api/locks.js';
-import type { Bucket, Metadata, ObjectSummary, Upload } from '../../../engine/namespace/api/object-store.js';
+import type { Bucket, Metadata, ObjectSummary, MultipartUpload } from '../../../engine/namespace/api/object-store.js';
 import type { S3Response } from '../api/exchange.js';
 import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld } from '../../../engine/namespace/api/lifecycle.js';
-import { choiceOf, requiredDocument, type BucketCall } from '../calls/call.js';
+import { readChoiceParameter, requiredDocument, type BucketCall } from '../calls/call.js';
 import { httpTime } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';
 import { objectTags } from '../protocol/tags.js';
 import { element, group, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { configurationOf, MINIMUM_SIZES, validConfiguration } from './configuration.js';
+import { readLifecycleConfiguration, MINIMUM_SIZES, validConfiguration } from './configuration.js';
 import { KeyRules } from './due.js';
 
 const DOCUMENT = 'LifecycleConfiguration';
@@ -58,7 +58,7 @@ function xmlOf(name: string, value: unknown): string {
 }
 
 export function getBucketLifecycle({ bucket }: BucketCall): S3Response {
-  const configuration = configurationOf(bucket);
+  const configuration = readLifecycleConfiguration(bucket);
   if (configuration === undefined) {
     throw new S3Error('NoSuchLifecycleConfiguration', undefined, { fields: { BucketName: bucket.name } });
   }
@@ -71,7 +71,7 @@ export function getBucketLifecycle({ bucket }: BucketCall): S3Response {
 
 export async function putBucketLifecycle(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
-  const minimumSize = choiceOf(request.headers, MINIMUM_SIZE, MINIMUM_SIZES);
+  const minimumSize = readChoiceParameter(request.headers, MINIMUM_SIZE, MINIMUM_SIZES);
   const document = (await requiredDocument(call, DOCUMENT, `Bucket${DOCUMENT}`)).only('Rule');
   const given = { TransitionDefaultMinimumObjectSize: minimumSize, Rules: document.children.map(ruleOfXml) };
   const configuration = validConfiguration(given, store.classes.names());
@@ -88,7 +88,7 @@ export async function deleteBucketLifecycle({ store, bucket }: BucketCall): Prom
 function rulesOf(bucket: Bucket, key: string): KeyRules | undefined {
   if (isLifecycleHeld(bucket.settings)) return undefined;
   try {
-    const configuration = configurationOf(bucket);
+    const configuration = readLifecycleConfiguration(bucket);
     return configuration && new KeyRules(configuration, key);
   } catch (error) {
     asOperatingError(error);
@@ -97,13 +97,13 @@ function rulesOf(bucket: Bucket, key: string): KeyRules | undefined {
 }
 
 /** Returns the value of the header EXPIRATION for a current version that a rule will expire. */
-export function expirationOf(bucket: Bucket, object: ObjectSummary, metadata: Metadata): string | undefined {
+export function expirationHeader(bucket: Bucket, object: ObjectSummary, metadata: Metadata): string | undefined {
   const due = object.age.isCurrent ? rulesOf(bucket, object.key)?.expiry(object, objectTags(metadata)) : undefined;
   return due && `expiry-date="${httpTime({ seconds: due.atMs / 1000 })}", rule-id="${encodeURIComponent(due.rule)}"`;
 }
 
 /** Returns the headers that say when a rule will abort an upload. */
-export function abortHeaders(bucket: Bucket, { key, created }: Upload): Record<string, string> {
+export function abortHeaders(bucket: Bucket, { key, created }: MultipartUpload): Record<string, string> {
   const due = rulesOf(bucket, key)?.upload(toMs(created));
   return due
     ? {

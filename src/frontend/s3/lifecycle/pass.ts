@@ -14,19 +14,19 @@ import type {
   ObjectStore,
   ObjectSummary,
   Precondition,
-  Upload,
+  MultipartUpload,
   UploadUsage,
 } from '../../../engine/namespace/api/object-store.js';
 import { isKeyAway } from '../../../engine/namespace/transactions/split-buckets.js';
 import { LIFECYCLE_SETTING } from '../../../engine/namespace/api/lifecycle.js';
 import { objectTags } from '../protocol/tags.js';
-import { filterOf, type Configuration } from './configuration.js';
+import { ruleFilter, type Configuration } from './configuration.js';
 import { idleUpload, KeyRules, type Due } from './due.js';
 import { STEP_ITEMS } from './limits.js';
 
 const CAUSE = { way: 'lifecycle' } as const;
 
-export interface Pass {
+export interface LifecyclePass {
   readonly store: ObjectStore;
   readonly bucket: Bucket;
   readonly configuration: Configuration;
@@ -39,7 +39,7 @@ export interface Pass {
   readonly dryRun: boolean;
 }
 
-export interface Cursor {
+export interface LifecycleCursor {
   /** Counts the prefixes that are done. The uploads follow the last. */
   readonly prefix: number;
   /** The last key that was visited, and its last version or upload. */
@@ -49,9 +49,9 @@ export interface Cursor {
   readonly noncurrent: number;
 }
 
-export const START: Cursor = { prefix: 0, key: '', noncurrent: 0 };
+export const START: LifecycleCursor = { prefix: 0, key: '', noncurrent: 0 };
 
-export interface Action {
+export interface DueLifecycleAction {
   /** `expire` deletes a current version as DeleteObject does. `remove` removes a noncurrent one permanently. */
   readonly action: 'expire' | 'remove' | 'remove-marker' | 'transition' | 'abort';
   readonly key: string;
@@ -63,36 +63,36 @@ export interface Action {
   readonly error?: OperatingError;
 }
 
-export interface Step {
-  readonly actions: readonly Action[];
+export interface LifecyclePassStep {
+  readonly actions: readonly DueLifecycleAction[];
   /** The versions and uploads that were judged. */
   readonly examined: number;
   /** Undefined after the last step. */
-  readonly next: Cursor | undefined;
+  readonly next: LifecycleCursor | undefined;
 }
 
 /** Returns the prefixes of the enabled rules, without those that a shorter one covers. */
 function prefixesOf({ Rules }: Configuration): string[] {
   const prefixes: string[] = [];
   const rules = Rules.filter((rule) => rule.Status === 'Enabled');
-  for (const prefix of rules.map((rule) => filterOf(rule).prefix).sort()) {
+  for (const prefix of rules.map((rule) => ruleFilter(rule).prefix).sort()) {
     const last = prefixes.at(-1);
     if (last === undefined || !prefix.startsWith(last)) prefixes.push(prefix);
   }
   return prefixes;
 }
 
-const isDue = ({ nowMs }: Pass, due: Due | undefined): due is Due => due !== undefined && due.atMs <= nowMs;
+const isDue = ({ nowMs }: LifecyclePass, due: Due | undefined): due is Due => due !== undefined && due.atMs <= nowMs;
 
 /** A client that has replaced or deleted the rules relies on that at once, also in the middle of a step. */
-function checkRules({ store, bucket }: Pass): void {
+function checkRules({ store, bucket }: LifecyclePass): void {
   if (store.buckets.get(bucket.name)?.settings.get(LIFECYCLE_SETTING) !== bucket.settings.get(LIFECYCLE_SETTING)) {
     throw new ObjectError('ObjectChanged', 'the rules have changed');
   }
 }
 
 /** A change of the tags, the lock or the attributes shows in the time of change. */
-function unchanged(pass: Pass, judged: ObjectSummary): Precondition {
+function unchanged(pass: LifecyclePass, judged: ObjectSummary): Precondition {
   // A bucket without versioning lists the null version, also for a file that has an id from another bucket.
   const state = ({ etag, version, age }: ObjectSummary): string =>
     JSON.stringify([etag, pass.bucket.versioning && version, age]);
@@ -105,7 +105,11 @@ function unchanged(pass: Pass, judged: ObjectSummary): Precondition {
 }
 
 /** Returns the action, or none if its object has changed or gone, or a lock forbids it. */
-async function perform({ dryRun }: Pass, action: Action, change: () => Promise<boolean>): Promise<Action[]> {
+async function perform(
+  { dryRun }: LifecyclePass,
+  action: DueLifecycleAction,
+  change: () => Promise<boolean>,
+): Promise<DueLifecycleAction[]> {
   try {
     return dryRun || (await change()) ? [action] : [];
   } catch (thrown) {
@@ -116,12 +120,18 @@ async function perform({ dryRun }: Pass, action: Action, change: () => Promise<b
 }
 
 /** A key that is leaving this partition is left to its new owner. */
-function unlessMoved(actions: Promise<Action[]>): Promise<Action[]> {
+function unlessMoved(actions: Promise<DueLifecycleAction[]>): Promise<DueLifecycleAction[]> {
   return actions.catch((thrown: unknown) => (isKeyAway(thrown) ? [] : Promise.reject(asOperatingError(thrown))));
 }
 
 /** Returns the failure of the action that is due if the version's tags, which cannot be read, match. */
-function unjudged(pass: Pass, rules: KeyRules, listed: ObjectSummary, newer: number, error: OperatingError): Action {
+function unjudged(
+  pass: LifecyclePass,
+  rules: KeyRules,
+  listed: ObjectSummary,
+  newer: number,
+  error: OperatingError,
+): DueLifecycleAction {
   const subject = { key: listed.key, id: listed.version, size: listed.size, error };
   const expiry = rules.expiry(listed, undefined, newer);
   if (isDue(pass, expiry)) return { action: listed.age.isCurrent ? 'expire' : 'remove', ...subject, due: expiry };
@@ -132,7 +142,7 @@ function unjudged(pass: Pass, rules: KeyRules, listed: ObjectSummary, newer: num
   };
 }
 
-async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): Promise<Action[]> {
+async function visitVersion(pass: LifecyclePass, listed: ObjectSummary, newer: number): Promise<DueLifecycleAction[]> {
   const { store, bucket, nowMs } = pass;
   const { key, version } = listed;
   const rules = new KeyRules(pass.configuration, key, pass.startMs);
@@ -171,7 +181,7 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
     return [];
   }
   const target = store.classes.numberOf(due.storageClass);
-  const action: Action = { action: 'transition', ...subject, due };
+  const action: DueLifecycleAction = { action: 'transition', ...subject, due };
   if (target === undefined) {
     return [{ ...action, error: new OperatingError('EINVAL', `there is no storage class "${due.storageClass}"`) }];
   }
@@ -179,10 +189,10 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
 }
 
 async function visitMarker(
-  pass: Pass,
+  pass: LifecyclePass,
   marker: DeleteMarker & { readonly isLatest: boolean },
   newer: number,
-): Promise<Action[]> {
+): Promise<DueLifecycleAction[]> {
   const { store, bucket } = pass;
   const { key, version, modified, isLatest } = marker;
   const rules = new KeyRules(pass.configuration, key, pass.startMs);
@@ -194,7 +204,7 @@ async function visitMarker(
   return perform(pass, { action: 'remove-marker', key, id: version, size: 0, due }, remove);
 }
 
-async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise<Step> {
+async function versionsStep(pass: LifecyclePass, cursor: LifecycleCursor, prefix: string): Promise<LifecyclePassStep> {
   const options = { prefix, delimiter: '', after: cursor.key, afterVersion: cursor.id, limit: STEP_ITEMS };
   const { versions, next } = await pass.store.versions.list(pass.bucket, options);
   // A listing cannot resume exactly after a null version that was removed. It would count some versions twice.
@@ -228,7 +238,7 @@ async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise
  * A rule counts from the start of an upload, as on Amazon S3. The pool's setting applies only without one, and counts
  * from the last part.
  */
-async function visitUpload(pass: Pass, upload: Upload): Promise<Action[]> {
+async function visitUpload(pass: LifecyclePass, upload: MultipartUpload): Promise<DueLifecycleAction[]> {
   const { store, bucket, configuration, uploadExpiryDays } = pass;
   const { key, id, created } = upload;
   const byRule = new KeyRules(configuration, key, pass.startMs).upload(toMs(created));
@@ -248,11 +258,11 @@ async function visitUpload(pass: Pass, upload: Upload): Promise<Action[]> {
   );
 }
 
-async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
+async function uploadsStep(pass: LifecyclePass, cursor: LifecycleCursor): Promise<LifecyclePassStep> {
   const { store, bucket } = pass;
   const options = { prefix: '', delimiter: '', after: cursor.key, afterId: cursor.id, limit: STEP_ITEMS };
   const { uploads, next } = await store.uploads.list(bucket, options);
-  const actions: Action[] = [];
+  const actions: DueLifecycleAction[] = [];
   for (const upload of uploads) actions.push(...(await visitUpload(pass, upload)));
   return { actions, examined: uploads.length, next: next && { ...cursor, ...next } };
 }
@@ -261,7 +271,7 @@ async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
  * If the configuration changes between two steps, the pass may skip keys.
  * @throws OperatingError if the bucket cannot be listed
  */
-export async function passStep(pass: Pass, cursor: Cursor): Promise<Step> {
+export async function passStep(pass: LifecyclePass, cursor: LifecycleCursor): Promise<LifecyclePassStep> {
   // The rules apply at the source of a mirror, whose changes bring their results.
   const prefix = (await pass.store.isInMirror(pass.bucket, ''))
     ? undefined

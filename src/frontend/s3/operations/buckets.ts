@@ -5,15 +5,15 @@ import { ObjectError, type Bucket } from '../../../engine/namespace/api/object-s
 import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketSummary } from '../api/partition.js';
-import { accessDenied, decide, demand } from '../calls/access.js';
+import { accessDenied, decideCall, demand } from '../calls/access.js';
 import {
-  choiceOf,
-  integerOf,
+  readChoiceParameter,
+  readIntegerParameter,
   invalidArgument,
   notImplemented,
   optionalDocument,
   type BucketCall,
-  type Call,
+  type S3Call,
 } from '../calls/call.js';
 import { userXml, xmlTime } from '../calls/formats.js';
 import { PAGE_BUCKETS_MAX } from '../calls/limits.js';
@@ -28,7 +28,7 @@ import { deleteAllVersions, isForced } from './forced-deletion.js';
 /** Amazon S3 treats its first region differently, and clients expect that. */
 const FIRST_REGION = 'us-east-1';
 
-async function allBuckets({ store, others }: Call): Promise<BucketSummary[]> {
+async function allBuckets({ store, others }: S3Call): Promise<BucketSummary[]> {
   if (others === undefined) return store.buckets.all();
   return [...(await others.buckets()), ...store.buckets.all()].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
@@ -39,7 +39,7 @@ export function bareBucket(name: string, owner: string): Bucket {
 }
 
 /** MinIO shows a user who may not list all buckets those that the user can list or locate. */
-async function usableBuckets(call: Call): Promise<BucketSummary[]> {
+async function usableBuckets(call: S3Call): Promise<BucketSummary[]> {
   const { clock, request } = call;
   const asking = { ...call, request: { ...request, query: new Map([['delimiter', '/']]) } };
   const usable = [];
@@ -47,7 +47,9 @@ async function usableBuckets(call: Call): Promise<BucketSummary[]> {
   for (const summary of await allBuckets(call)) {
     const bucket = bareBucket(summary.name, summary.owner);
     if (
-      (['s3:ListBucket', 's3:GetBucketLocation'] as const).some((action) => decide(asking, { action, bucket }).allowed)
+      (['s3:ListBucket', 's3:GetBucketLocation'] as const).some(
+        (action) => decideCall(asking, { action, bucket }).allowed,
+      )
     ) {
       usable.push(summary);
     }
@@ -59,10 +61,10 @@ async function usableBuckets(call: Call): Promise<BucketSummary[]> {
   return usable;
 }
 
-async function shownBuckets(call: Call): Promise<BucketSummary[]> {
+async function shownBuckets(call: S3Call): Promise<BucketSummary[]> {
   const { identity } = call.request;
   const wanted = { action: 's3:ListAllMyBuckets' } as const;
-  const { allowed, by } = decide(call, wanted);
+  const { allowed, by } = decideCall(call, wanted);
   if (allowed && by !== 'default') return allBuckets(call);
   if (call.authoriser.cameFromMinio(call.request)) return usableBuckets(call);
   demand(call, wanted);
@@ -71,12 +73,12 @@ async function shownBuckets(call: Call): Promise<BucketSummary[]> {
   );
 }
 
-export async function listBuckets(call: Call): Promise<S3Response> {
+export async function listBuckets(call: S3Call): Promise<S3Response> {
   const { region, request } = call;
   const { query, identity } = request;
   const shown = await shownBuckets(call);
   const user = identity?.user.name ?? '';
-  const limit = integerOf(query, 'max-buckets', 1, PAGE_BUCKETS_MAX) ?? PAGE_BUCKETS_MAX;
+  const limit = readIntegerParameter(query, 'max-buckets', 1, PAGE_BUCKETS_MAX) ?? PAGE_BUCKETS_MAX;
   const prefix = query.get('prefix');
   const token = query.get('continuation-token') ?? '';
   const after = bucketOfToken(token);
@@ -101,7 +103,7 @@ export async function listBuckets(call: Call): Promise<S3Response> {
 }
 
 /** Returns the settings of a new bucket. */
-async function readConfiguration(call: Call): Promise<Map<string, string>> {
+async function readConfiguration(call: S3Call): Promise<Map<string, string>> {
   const configuration = await optionalDocument(call, 'CreateBucketConfiguration');
   if (configuration?.optional('Location') ?? configuration?.optional('Bucket')) {
     throw notImplemented('A directory bucket');
@@ -125,25 +127,26 @@ export const WITH_OBJECT_LOCK = 'x-amz-bucket-object-lock-enabled';
  * AWS. The bucket's policy and ACL do not count, or a user could take a name and attract the uploads of another who
  * tries to create it.
  */
-function actsForOwner(call: Call, bucket: Bucket): boolean {
+function actsForOwner(call: S3Call, bucket: Bucket): boolean {
   return (['s3:ListBucket', 's3:PutObject'] as const).some((action) => {
-    const { allowed, by } = decide(call, { action, bucket, key: '*' });
+    const { allowed, by } = decideCall(call, { action, bucket, key: '*' });
     return allowed && by === 'identity policy';
   });
 }
 
-export async function createBucket(call: Call): Promise<S3Response> {
+export async function createBucket(call: S3Call): Promise<S3Response> {
   const { bucket: name, identity, headers } = call.request;
   if (identity === undefined) throw accessDenied(call, 'a new bucket needs a user as its owner');
   const { user } = identity;
   const bucket = bareBucket(name, user.name);
   const taken = call.store.buckets.get(name);
-  const isRepeated = taken?.owner === user.name && decide(call, { action: 's3:CreateBucket', bucket }).allowed;
+  const isRepeated = taken?.owner === user.name && decideCall(call, { action: 's3:CreateBucket', bucket }).allowed;
   // rclone creates the bucket before an upload, and continues after this error.
   if (taken !== undefined && !isRepeated && actsForOwner(call, taken)) throw new S3Error('BucketAlreadyOwnedByYou');
   demand(call, { action: 's3:CreateBucket', bucket });
   const locks =
-    headers.get(WITH_OBJECT_LOCK) !== '' && choiceOf(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
+    headers.get(WITH_OBJECT_LOCK) !== '' &&
+    readChoiceParameter(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
   const versioning = locks ? ({ state: 'enabled', objectLock: true } as const) : undefined;
   if (locks) {
     demand(call, { action: 's3:PutBucketVersioning', bucket });

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import type { Clock } from '../../../base/async/clock.js';
 import type { Checksum, ObjectPart } from '../../../engine/namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type ChecksumAlgorithm, type Digests, type Hashing } from '../api/exchange.js';
-import { choiceOf, notImplemented } from '../calls/call.js';
+import { readChoiceParameter, notImplemented } from '../calls/call.js';
 import { PARTS_AT_A_TIME } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { element } from '../protocol/xml.js';
@@ -36,7 +36,7 @@ export function wantedAlgorithm(headers: ReadonlyMap<string, string>): ChecksumA
   if (name !== undefined && /^(MD5|SHA512|XXHASH\d+)$/.test(name)) {
     throw notImplemented(`The checksum algorithm ${name}`);
   }
-  return choiceOf(headers, 'x-amz-checksum-algorithm', CHECKSUM_ALGORITHMS);
+  return readChoiceParameter(headers, 'x-amz-checksum-algorithm', CHECKSUM_ALGORITHMS);
 }
 
 function typesOfAlgorithm(algorithm: ChecksumAlgorithm): readonly string[] {

@@ -3,15 +3,15 @@ import {
   ObjectError,
   type Checksum,
   type Part,
-  type Upload,
+  type MultipartUpload,
   type UploadName,
   type ObjectInfo,
   type ObjectSummary,
 } from '../../../engine/namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type S3Response } from '../api/exchange.js';
 import { fileOwner } from '../calls/access.js';
-import { choiceOf, integerOf, parseInteger, type BucketCall } from '../calls/call.js';
-import { quoted, unquoted, urlEncoded } from '../calls/formats.js';
+import { readChoiceParameter, readIntegerParameter, parseInteger, type BucketCall } from '../calls/call.js';
+import { quoteEtag, unquoted, urlEncoded } from '../calls/formats.js';
 import { PART_BYTES_MIN, PARTS_AT_A_TIME, PARTS_MAX } from '../calls/limits.js';
 import { plainPart, tableOfParts } from '../encryption/content.js';
 import type { CustomerKey } from '../encryption/customer-key.js';
@@ -31,7 +31,7 @@ import {
   joinEtags,
 } from './checksums.js';
 import { writeCondition } from './conditions.js';
-import { keyCheckOf, optionalKeyOfUpload, uploadNameOf } from './uploads.js';
+import { uploadKeyCheck, optionalKeyOfUpload, parseUploadName } from './uploads.js';
 import { createdHeaders } from './writing.js';
 
 /** A part as the client names it. */
@@ -87,7 +87,7 @@ function choose(listed: readonly ListedPart[], stored: readonly Part[]): Part[] 
  */
 async function verifiedChecksum(
   call: BucketCall,
-  upload: Upload,
+  upload: MultipartUpload,
   parts: readonly Part[],
 ): Promise<Checksum | undefined> {
   const { headers } = call.request;
@@ -104,7 +104,7 @@ async function verifiedChecksum(
     );
   }
   const expected = headers.get(checksumHeader(algorithm));
-  const wantedType = choiceOf(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
+  const wantedType = readChoiceParameter(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
   const impliedType = algorithm.startsWith('CRC') && expected?.includes('-') === false ? 'FULL_OBJECT' : undefined;
   const type = upload.checksumType || checksumType(algorithm, wantedType ?? impliedType);
   if ((wantedType ?? type) !== type) throw new S3Error('BadDigest', `The checksum type of this upload is ${type}.`);
@@ -142,7 +142,7 @@ async function complete(
   // The sender need not be the initiator, whose permission for the ACL, the tags and the lock must not pass to it.
   if (upload.headers !== undefined) await permitNewObject(call, upload.headers, upload.metadata);
   const stored = await store.uploads.parts(bucket, name, 0, PARTS_MAX);
-  const check = keyCheckOf(upload);
+  const check = uploadKeyCheck(upload);
   const key = optionalKeyOfUpload(call, upload);
   // Without the key, the checksums of encrypted parts cannot be read. Their ETags identify them, and the object gets no
   // checksum.
@@ -155,7 +155,7 @@ async function complete(
     check === undefined ? stored : await plainParts(call, stored, key),
   );
   const size = parts.reduce((sum, part) => sum + part.size, 0);
-  if ((integerOf(request.headers, 'x-amz-mp-object-size') ?? size) !== size) {
+  if ((readIntegerParameter(request.headers, 'x-amz-mp-object-size') ?? size) !== size) {
     throw new S3Error('InvalidRequest', `The parts have ${size} bytes, which differs from x-amz-mp-object-size.`);
   }
   const checksum = isSealed ? undefined : await verifiedChecksum(call, upload, parts);
@@ -176,7 +176,7 @@ async function complete(
 
 export async function completeUpload(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
-  const name = uploadNameOf(request);
+  const name = parseUploadName(request);
   const listed = await readList(call);
   const etag = joinEtags(listed);
   const object = await complete(call, name, listed, etag).catch(async (error: unknown) => {
@@ -194,7 +194,7 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
     element('Location', `${request.bucketUrl}/${urlEncoded(name.key)}`),
     element('Bucket', bucket.name),
     element('Key', name.key),
-    element('ETag', quoted(etag)),
+    element('ETag', quoteEtag(etag)),
     checksumXml(object.checksum),
   );
   return { headers: createdHeaders(bucket, object, object.metadata), xml };

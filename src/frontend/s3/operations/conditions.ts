@@ -1,9 +1,9 @@
 /** Evaluates the conditions of reads, writes and deletions (RFC 9110, section 13). */
 import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
-import type { Condition, Terms } from '../api/store.js';
+import type { WriteCondition, Terms } from '../api/store.js';
 import { demandOnObject, type ObjectName } from '../calls/access.js';
-import { integerOf, invalidArgument, type Call } from '../calls/call.js';
-import { checkUnchanged, conditionOf, matches } from '../calls/condition.js';
+import { readIntegerParameter, invalidArgument, type S3Call } from '../calls/call.js';
+import { checkObjectUnchanged, createWriteCondition, matchesEtag } from '../calls/condition.js';
 import { shownSeconds, unquoted } from '../calls/formats.js';
 
 type Headers = ReadonlyMap<string, string>;
@@ -44,9 +44,9 @@ function termsOf(headers: Headers, prefix = ''): Omit<Terms, 'key'> {
  */
 export function checkRead(headers: Headers, object: ObjectSummary, prefix = ''): string | undefined {
   const terms = termsOf(headers, prefix);
-  checkUnchanged(terms, object, prefix);
+  checkObjectUnchanged(terms, object, prefix);
   if (terms.ifNoneMatch !== undefined) {
-    return matches(terms.ifNoneMatch, object.etag) ? `${prefix}If-None-Match` : undefined;
+    return matchesEtag(terms.ifNoneMatch, object.etag) ? `${prefix}If-None-Match` : undefined;
   }
   const since = secondsOf(headers.get(`${prefix}if-modified-since`)) ?? -Infinity;
   return shownSeconds(object.modified) <= since ? `${prefix}If-Modified-Since` : undefined;
@@ -65,22 +65,31 @@ export const DELETE_CONDITIONS = [...WRITE_CONDITIONS, 'x-amz-if-match-size', 'x
  * The result of a condition other than `*` reveals the object's ETag, size or time, so it needs the permission to read
  * the object.
  */
-export async function permitConditions(call: Call, name: ObjectName, headers: Headers): Promise<void> {
+export async function permitConditions(call: S3Call, name: ObjectName, headers: Headers): Promise<void> {
   if (DELETE_CONDITIONS.some((header) => unquoted(headers.get(header) ?? '*') !== '*')) {
     await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
   }
 }
 
 /** Returns the condition under which a request may replace or delete `key`, if it has one. */
-export function writeCondition(headers: Headers, key: string, replaces?: Terms['replaces']): Condition | undefined {
+export function writeCondition(
+  headers: Headers,
+  key: string,
+  replaces?: Terms['replaces'],
+): WriteCondition | undefined {
   const isConditional = replaces !== undefined || WRITE_CONDITIONS.some((name) => headers.has(name));
-  return isConditional ? conditionOf({ key, ...termsOf(headers), replaces }) : undefined;
+  return isConditional ? createWriteCondition({ key, ...termsOf(headers), replaces }) : undefined;
 }
 
 /** Works like `writeCondition`, and also compares the size and the time if the key exists. */
-export function deleteCondition(headers: Headers, key: string): Condition | undefined {
+export function deleteCondition(headers: Headers, key: string): WriteCondition | undefined {
   if (!DELETE_CONDITIONS.some((name) => headers.has(name))) return undefined;
-  const size = integerOf(headers, 'x-amz-if-match-size');
+  const size = readIntegerParameter(headers, 'x-amz-if-match-size');
   const time = 'x-amz-if-match-last-modified-time';
-  return conditionOf({ key, ...termsOf(headers), size, modifiedSeconds: requiredSeconds(time, headers.get(time)) });
+  return createWriteCondition({
+    key,
+    ...termsOf(headers),
+    size,
+    modifiedSeconds: requiredSeconds(time, headers.get(time)),
+  });
 }

@@ -7,29 +7,35 @@ import type { Draft, ObjectInfo, ObjectReader } from '../../../engine/namespace/
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import type { SourceStore } from '../api/partition.js';
 import { checkBucket, demand, demandOnObject, fileOwner, type ObjectName } from '../calls/access.js';
-import { choiceOf, invalidArgument, type BucketCall, type Recheck } from '../calls/call.js';
+import { readChoiceParameter, invalidArgument, type BucketCall, type Recheck } from '../calls/call.js';
 import { preconditionFailed } from '../calls/condition.js';
-import { quoted, xmlTime } from '../calls/formats.js';
+import { quoteEtag, xmlTime } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
 import { wantedClass } from '../calls/storage-class.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
 import { Encrypter, WHOLE_OBJECT } from '../encryption/content.js';
 import { SOURCE_KEY, SSE } from '../encryption/headers.js';
-import { causeOf } from '../events/cause.js';
+import { describeEventCause } from '../events/cause.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { copiedTags, tagsOfHeader } from '../protocol/tags.js';
 import { decodeCopySource } from '../protocol/request-uri.js';
 import { element, xmlDocument } from '../protocol/xml.js';
-import { namedVersion, ownId, shownVersion, versionOf } from '../versions/naming.js';
+import { namedVersion, ownId, shownVersion, parseRequestedVersion } from '../versions/naming.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, checksumValueXml, checksumXml, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { checkRead } from './conditions.js';
-import { copiedDescription, describedBy, REDIRECT_ENTRY, redirectOf, withTags } from '../calls/metadata.js';
-import { parseCopyRange, type ByteRange } from './ranges.js';
+import {
+  copiedDescription,
+  parseDescribingHeaders,
+  REDIRECT_ENTRY,
+  parseRedirectHeader,
+  withTags,
+} from '../calls/metadata.js';
+import { parseCopyRange, type RequestedRange } from './ranges.js';
 import { withObject } from './reading.js';
-import { keyOfUpload, partNumberOf, uploadNameOf } from './uploads.js';
-import { checkedCondition, createdHeaders, describeContent, draftFor, type Destination } from './writing.js';
+import { keyOfUpload, parsePartNumber, parseUploadName } from './uploads.js';
+import { checkedCondition, createdHeaders, describeContent, startDraft, type ObjectStorageOptions } from './writing.js';
 
 export const COPY_SOURCE = 'x-amz-copy-source';
 
@@ -58,7 +64,7 @@ async function sourceOf(call: BucketCall): Promise<Source> {
     name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion',
     name,
   );
-  return { ...name, version: versionOf(bucket, id), recheck, store, namedId: source.versionId };
+  return { ...name, version: parseRequestedVersion(bucket, id), recheck, store, namedId: source.versionId };
 }
 
 /** Returns the tags that a copy inherits, if the sender may read them. */
@@ -123,8 +129,8 @@ async function withCopy(
   call: BucketCall,
   from: Source,
   source: ObjectReader,
-  { start, end }: ByteRange,
-  destination: Destination,
+  { start, end }: RequestedRange,
+  destination: ObjectStorageOptions,
   publish: (draft: Draft, digests: Digests) => Promise<S3Response>,
 ): Promise<S3Response> {
   const { store, hashing } = call;
@@ -137,7 +143,7 @@ async function withCopy(
   }
   const shares = from.store === store && key === undefined && source.info.customerKey === undefined;
   // Shared blobs need no free space, so their size is not announced.
-  const draft = await draftFor(call, destination, shares ? undefined : end - start);
+  const draft = await startDraft(call, destination, shares ? undefined : end - start);
   try {
     if (!shares) {
       const encrypter = key && new Encrypter(draft, key, part);
@@ -164,13 +170,14 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const { headers, key } = request;
   const from = await sourceOf(call);
-  const replaces = (directive: string): boolean => choiceOf(headers, directive, ['COPY', 'REPLACE']) === 'REPLACE';
-  const description = replaces('x-amz-metadata-directive') ? describedBy(headers) : undefined;
+  const replaces = (directive: string): boolean =>
+    readChoiceParameter(headers, directive, ['COPY', 'REPLACE']) === 'REPLACE';
+  const description = replaces('x-amz-metadata-directive') ? parseDescribingHeaders(headers) : undefined;
   const tagging = replaces('x-amz-tagging-directive')
     ? { tags: tagsOfHeader(headers.get('x-amz-tagging')) }
     : undefined;
   const wanted = wantedAlgorithm(headers);
-  const redirect = redirectOf(headers);
+  const redirect = parseRedirectHeader(headers);
   const range = headers.get(`${COPY_SOURCE}-range`);
   if (range !== undefined) {
     throw invalidArgument(`${COPY_SOURCE}-range`, range, 'is only for the parts of a multipart upload');
@@ -211,11 +218,11 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
           precondition,
           lock,
         };
-        const stored = await store.put(bucket, key, draft, { ...options, cause: causeOf(call, 'Copy') });
+        const stored = await store.put(bucket, key, draft, { ...options, cause: describeEventCause(call, 'Copy') });
         const { etag, modified } = stored;
         const result = [
           element('LastModified', xmlTime(modified)),
-          element('ETag', quoted(etag)),
+          element('ETag', quoteEtag(etag)),
           checksumXml(checksum),
         ];
         return { headers: createdHeaders(bucket, stored, metadata), xml: xmlDocument('CopyObjectResult', ...result) };
@@ -226,9 +233,9 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
 
 export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
-  const number = partNumberOf(request);
+  const number = parsePartNumber(request);
   const from = await sourceOf(call);
-  const upload = await store.uploads.get(bucket, uploadNameOf(request));
+  const upload = await store.uploads.get(bucket, parseUploadName(request));
   checkRepeatedLock(call, upload);
   const destination = {
     algorithm: algorithmNamed(upload.checksumAlgorithm),
@@ -249,7 +256,7 @@ export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
         checksum: stored?.value ?? '',
       });
       const { checksum } = digests;
-      const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag))];
+      const result = [element('LastModified', xmlTime(modified)), element('ETag', quoteEtag(etag))];
       return { xml: xmlDocument('CopyPartResult', ...result, checksumValueXml(checksum?.algorithm, checksum?.value)) };
     });
   });

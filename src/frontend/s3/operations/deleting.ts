@@ -6,26 +6,26 @@ import type { S3Response } from '../api/exchange.js';
 import { accessDenied, bypassesGovernance, demandOnObject, type ObjectName } from '../calls/access.js';
 import { invalidArgument, type BucketCall } from '../calls/call.js';
 import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from '../calls/limits.js';
-import { causeOf, causeOfReplicable } from '../events/cause.js';
+import { describeEventCause, causeOfReplicable } from '../events/cause.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
-import { storedKey } from '../protocol/leading-slashes.js';
+import { storedObjectKey } from '../protocol/leading-slashes.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument } from '../protocol/xml.js';
 import {
   DELETE_MARKER,
   namedVersion,
-  objectNameOf,
+  parseObjectName,
   ownId,
   shownVersion,
   VERSION_ID,
-  versionOf,
+  parseRequestedVersion,
 } from '../versions/naming.js';
 import { DELETE_CONDITIONS, deleteCondition, permitConditions } from './conditions.js';
 import { deleteAllVersions, isForced } from './forced-deletion.js';
 
 export async function deleteObject(call: BucketCall): Promise<S3Response> {
   const { store, request } = call;
-  const name = objectNameOf(call);
+  const name = parseObjectName(call);
   const { bucket, key, version } = name;
   const precondition = deleteCondition(request.headers, key);
   if (version === undefined && !DELETE_CONDITIONS.some((each) => request.headers.has(each)) && isForced(call)) {
@@ -71,7 +71,7 @@ async function readDeletions({ request, clock }: BucketCall): Promise<{ deletion
       const text = object.optional(name)?.text;
       if (text !== undefined) conditions.set(header, text.trim());
     }
-    const key = storedKey(object.required('Key').text, request.compat);
+    const key = storedObjectKey(object.required('Key').text, request.compat);
     return { key, versionId: object.optional('VersionId')?.text || undefined, conditions };
   });
   return { deletions, quiet: /^\s*(true|1)\s*$/i.test(document.optional('Quiet')?.text ?? '') };
@@ -87,7 +87,11 @@ async function permit(call: BucketCall, { key, versionId, conditions }: Deletion
     const name = { bucket: call.bucket, key, version: namedVersion(id) };
     await demandOnObject(call, name.version === undefined ? 's3:DeleteObject' : 's3:DeleteObjectVersion', name);
     await permitConditions(call, name, conditions);
-    return { ...name, version: versionOf(call.bucket, id), bypassGovernance: bypassesGovernance(call, name) };
+    return {
+      ...name,
+      version: parseRequestedVersion(call.bucket, id),
+      bypassGovernance: bypassesGovernance(call, name),
+    };
   } catch (error) {
     return asS3Error(error);
   }
@@ -102,7 +106,12 @@ async function attempt(
   if (permitted instanceof S3Error) return permitted;
   const { bucket, key, version, bypassGovernance } = permitted;
   try {
-    const options = { version, precondition: deleteCondition(conditions, key), bypassGovernance, cause: causeOf(call) };
+    const options = {
+      version,
+      precondition: deleteCondition(conditions, key),
+      bypassGovernance,
+      cause: describeEventCause(call),
+    };
     const { marker } = await call.store.delete(bucket, key, options);
     return marker === undefined
       ? ''

@@ -7,7 +7,7 @@ import type { VersionId } from '../../../engine/namespace/api/object-store.js';
 import { accessDenied, demandOnObject } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import { DELETES_AT_A_TIME, FORCED_DELETION_MS, PAGE_ITEMS_MAX } from '../calls/limits.js';
-import { causeOf } from '../events/cause.js';
+import { describeEventCause } from '../events/cause.js';
 import { S3Error } from '../protocol/errors.js';
 
 const HEADER = 'x-minio-force-delete';
@@ -39,7 +39,7 @@ async function deleteVersion(call: BucketCall, key: string, id: VersionId): Prom
     key,
     version,
   });
-  await store.delete(bucket, key, { version, cause: causeOf(call) });
+  await store.delete(bucket, key, { version, cause: describeEventCause(call) });
 }
 
 /**

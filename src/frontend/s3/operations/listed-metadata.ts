@@ -6,9 +6,9 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import { percentEncode } from '../../../base/values/percent-encoding.js';
 import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
-import { decide } from '../calls/access.js';
+import { decideCall } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
-import type { Action } from '../policy/actions.js';
+import type { PolicyAction } from '../policy/actions.js';
 import { objectTags } from '../protocol/tags.js';
 import { element, group } from '../protocol/xml.js';
 import { CONTENT_HEADERS, metadataHeaders } from '../calls/metadata.js';
@@ -31,7 +31,7 @@ async function describe(call: BucketCall, listed: ObjectSummary, byVersion: bool
   const object = await store.head(bucket, key, version);
   // The object may have been replaced since it was listed.
   if (object?.etag !== listed.etag) return '';
-  const may = (action: Action): boolean => decide(call, { action, bucket, key, version, object }).allowed;
+  const may = (action: PolicyAction): boolean => decideCall(call, { action, bucket, key, version, object }).allowed;
   // HeadObject needs the customer's key too.
   const readable = object.customerKey === undefined && may(byVersion ? 's3:GetObjectVersion' : 's3:GetObject');
   const tags = may(byVersion ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging') ? objectTags(object.metadata) : [];

@@ -1,19 +1,24 @@
 /** Lists the objects, the versions and the multipart uploads of a bucket. */
 import type { Time } from '../../../base/async/clock.js';
-import type { Listing, ListOptions, ObjectSummary, ListedVersion } from '../../../engine/namespace/api/object-store.js';
+import type {
+  ObjectListing,
+  ObjectListOptions,
+  ObjectSummary,
+  ListedVersion,
+} from '../../../engine/namespace/api/object-store.js';
 import { versionIdText } from '../../../engine/namespace/api/version-ids.js';
 import type { S3Response } from '../api/exchange.js';
-import { choiceOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls/call.js';
+import { readChoiceParameter, invalidArgument, readPageSize, type BucketCall } from '../calls/call.js';
 import { preciseXmlTime, urlEncoded, userXml, xmlTime } from '../calls/formats.js';
 import { keyOfToken, tokenAfter } from '../protocol/continuation.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { ownId, versionOf } from '../versions/naming.js';
+import { ownId, parseRequestedVersion } from '../versions/naming.js';
 import { listedMetadata } from './listed-metadata.js';
 import { parseUploadId, uploadIdText, uploadXml } from './uploads.js';
 
 /** The parameters that all listings have, and the elements that depend on them. */
 class Page {
-  readonly #options: Omit<ListOptions, 'after'>;
+  readonly #options: Omit<ObjectListOptions, 'after'>;
   readonly #encoding: 'url' | undefined;
   #metadata: ReadonlyMap<ObjectSummary, string> | undefined;
 
@@ -25,16 +30,16 @@ class Page {
     this.#options = {
       prefix: query.get('prefix') ?? '',
       delimiter: query.get('delimiter') ?? '',
-      limit: pageSizeOf(query, limitName),
+      limit: readPageSize(query, limitName),
     };
-    this.#encoding = choiceOf(query, 'encoding-type', ['url']);
+    this.#encoding = readChoiceParameter(query, 'encoding-type', ['url']);
   }
 
-  options(after: string): ListOptions {
+  options(after: string): ObjectListOptions {
     return { ...this.#options, after };
   }
 
-  list(after: string): Promise<Listing> {
+  list(after: string): Promise<ObjectListing> {
     return this.call.store.list(this.call.bucket, this.options(after));
   }
 
@@ -99,9 +104,10 @@ export async function listObjects(call: BucketCall): Promise<S3Response> {
 export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
   const { bucket, request } = call;
   const { query } = request;
-  choiceOf(query, 'list-type', ['2']);
+  readChoiceParameter(query, 'list-type', ['2']);
   const page = new Page(call);
-  const owner = choiceOf(query, 'fetch-owner', ['true', 'false']) === 'true' ? userXml('Owner', bucket.owner) : '';
+  const owner =
+    readChoiceParameter(query, 'fetch-owner', ['true', 'false']) === 'true' ? userXml('Owner', bucket.owner) : '';
   const token = query.get('continuation-token');
   const startAfter = query.get('start-after');
   const after = token ? keyOfToken(token) : (startAfter ?? '');
@@ -136,7 +142,7 @@ export async function listObjectVersions(call: BucketCall): Promise<S3Response> 
   if (versionMarker !== '' && marker === '') {
     throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
   }
-  const afterVersion = versionOf(
+  const afterVersion = parseRequestedVersion(
     bucket,
     await ownId(store, bucket, marker, versionMarker || undefined),
     'version-id-marker',

@@ -3,7 +3,7 @@ import { invalidArgument } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
 
 /** The bytes from `start` up to, but not including, `end`. */
-export interface ByteRange {
+export interface RequestedRange {
   readonly start: number;
   readonly end: number;
 }
@@ -18,7 +18,7 @@ function unsatisfiable(header: string, size: number): S3Error {
  * ranges. The client then gets the entire object, as HTTP allows and Amazon S3 does.
  * @throws S3Error InvalidRange if the range has no byte of the object
  */
-export function parseRange(header: string, size: number): ByteRange | undefined {
+export function parseRange(header: string, size: number): RequestedRange | undefined {
   const [, first = '', last = ''] = /^bytes=(\d*)-(\d*)$/i.exec(header) ?? [];
   if (first === '' && last === '') return undefined;
   if (first !== '' && last !== '' && BigInt(first) > BigInt(last)) return undefined;
@@ -28,7 +28,7 @@ export function parseRange(header: string, size: number): ByteRange | undefined 
 }
 
 /** Parses an `x-amz-copy-source-range` header, which must have both ends, and both inside the object. */
-export function parseCopyRange(header: string, size: number): ByteRange {
+export function parseCopyRange(header: string, size: number): RequestedRange {
   const [, first, last] = /^bytes=(\d+)-(\d+)$/.exec(header) ?? [];
   if (first === undefined || last === undefined || BigInt(first) > BigInt(last)) {
     throw invalidArgument('x-amz-copy-source-range', header, 'must have the form bytes=FIRST-LAST');

@@ -10,38 +10,38 @@ import {
   type ObjectReader,
 } from '../../../engine/namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
-import type { Purpose } from '../api/store.js';
-import { type ObjectName, decide, demandOnObject } from '../calls/access.js';
+import type { ReaderPurpose } from '../api/store.js';
+import { type ObjectName, decideCall, demandOnObject } from '../calls/access.js';
 import {
-  choiceOf,
-  integerOf,
+  readChoiceParameter,
+  readIntegerParameter,
   invalidArgument,
-  pageSizeOf,
+  readPageSize,
   type BucketCall,
   type ReadingCall,
   type Recheck,
 } from '../calls/call.js';
-import { httpTime, quoted } from '../calls/formats.js';
+import { httpTime, quoteEtag } from '../calls/formats.js';
 import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
 import { STORAGE_CLASS } from '../calls/storage-class.js';
-import { sendDirectly, type StoredObject } from '../direct/delegation.js';
+import { sendDirectly, type OpenedObject } from '../direct/delegation.js';
 import { decrypting } from '../encryption/content.js';
 import { CustomerKey } from '../encryption/customer-key.js';
-import { clientKeyOf } from '../encryption/headers.js';
+import { parseCustomerKey } from '../encryption/headers.js';
 import { REPLICATION_STATUS } from '../events/cause.js';
-import { EXPIRATION, expirationOf } from '../lifecycle/operations.js';
-import type { Action } from '../policy/actions.js';
+import { EXPIRATION, expirationHeader } from '../lifecycle/operations.js';
+import type { PolicyAction } from '../policy/actions.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
+import { notFound, parseObjectName, shownVersion, VERSION_ID } from '../versions/naming.js';
 import { addLockHeaders } from '../versions/object-locks.js';
 import { checksumHeaders, checksumValueXml, checksumXml } from './checksums.js';
 import { checkRead, rangeApplies } from './conditions.js';
 import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders, TAG_COUNT } from '../calls/metadata.js';
-import { parseRange, type ByteRange } from './ranges.js';
+import { parseRange, type RequestedRange } from './ranges.js';
 
 /** A request with another method opens the source of a copy. */
-const PURPOSES: Readonly<Partial<Record<string, Purpose>>> = { HEAD: 'describe', GET: 'read' };
+const PURPOSES: Readonly<Partial<Record<string, ReaderPurpose>>> = { HEAD: 'describe', GET: 'read' };
 
 function pastCache(reader: ObjectReader): ObjectReader {
   return {
@@ -55,13 +55,13 @@ function pastCache(reader: ObjectReader): ObjectReader {
 /**
  * Opens an object for `use`, and starts again if the mount changes the file meanwhile. It closes the reader afterwards,
  * unless the response has a `close` of its own.
- * @param keyHeaders see `clientKeyOf`; if the request has a customer key, `use` reads the plaintext
+ * @param keyHeaders see `parseCustomerKey`; if the request has a customer key, `use` reads the plaintext
  */
 export async function withObject(
   call: ReadingCall,
   name: ObjectName,
   recheck: Recheck | undefined,
-  use: (reader: ObjectReader, stored: StoredObject) => Promise<S3Response>,
+  use: (reader: ObjectReader, stored: OpenedObject) => Promise<S3Response>,
   keyHeaders?: string,
 ): Promise<S3Response> {
   const { method, headers } = call.request;
@@ -77,7 +77,11 @@ export async function withObject(
         call.request.notes.refusal = 'other users may not read the file in the mount';
         throw new S3Error('AccessDenied');
       }
-      const key = CustomerKey.open(clientKeyOf(call.request, keyHeaders), reader.info.customerKey?.check, call.random);
+      const key = CustomerKey.open(
+        parseCustomerKey(call.request, keyHeaders),
+        reader.info.customerKey?.check,
+        call.random,
+      );
       const source = isUncached ? pastCache(reader) : reader;
       response = await use(key === undefined ? source : decrypting(source, key), { reader, key });
       return response;
@@ -103,15 +107,15 @@ function isOnlyVisitor(call: ReadingCall, name: ObjectName, object: ObjectInfo):
     action: name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion',
   } as const;
   return (
-    decide(call, wanted).by !== 'identity policy' &&
-    decide({ ...call, request: { ...call.request, identity: undefined } }, wanted).allowed
+    decideCall(call, wanted).by !== 'identity policy' &&
+    decideCall({ ...call, request: { ...call.request, identity: undefined } }, wanted).allowed
   );
 }
 
 /** What a request selects of an object. */
 interface Selection {
   /** Undefined for the entire object. */
-  readonly range?: ByteRange | undefined;
+  readonly range?: RequestedRange | undefined;
   /** The checksum of exactly the selected bytes. */
   readonly checksum?: Checksum | undefined;
   readonly partsCount?: number | undefined;
@@ -131,7 +135,7 @@ function selectPart(info: ObjectInfo, parts: readonly ObjectPart[], number: numb
 
 async function select({ query, headers }: S3Request, reader: ObjectReader): Promise<Selection> {
   const { info } = reader;
-  const number = integerOf(query, 'partNumber', 1, PARTS_MAX);
+  const number = readIntegerParameter(query, 'partNumber', 1, PARTS_MAX);
   const header = headers.get('range');
   if (number !== undefined && header !== undefined) {
     throw new S3Error('InvalidRequest', 'A request cannot have a range and a part number.');
@@ -150,7 +154,8 @@ const PASSIVE_TYPE = /^(application\/pdf|(audio|video)\/[\w.-]+)$/;
 function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, string | number | undefined> {
   const { bucket, request } = call;
   const { query } = request;
-  const may = (action: Action): boolean => decide(call, { action, ...objectNameOf(call), object: info }).allowed;
+  const may = (action: PolicyAction): boolean =>
+    decideCall(call, { action, ...parseObjectName(call), object: info }).allowed;
   const headers = metadataHeaders(info);
   if (
     headers[TAG_COUNT] !== undefined &&
@@ -158,8 +163,8 @@ function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, strin
   ) {
     headers[TAG_COUNT] = undefined;
   }
-  headers.etag = quoted(info.etag);
-  headers[EXPIRATION] = expirationOf(bucket, info, info.metadata);
+  headers.etag = quoteEtag(info.etag);
+  headers[EXPIRATION] = expirationHeader(bucket, info, info.metadata);
   headers['last-modified'] = httpTime(info.modified);
   // As on AWS, STANDARD is not named.
   if (info.storageClass !== undefined) headers[STORAGE_CLASS] = call.store.classes.nameOf(info.storageClass);
@@ -201,7 +206,7 @@ function notModified(call: BucketCall, info: ObjectInfo): S3Response {
 /** Starts a read, so that a change of the file shows while the request can still open it again. */
 async function startContent(
   reader: ObjectReader,
-  { start, end }: ByteRange,
+  { start, end }: RequestedRange,
 ): Promise<Pick<S3Response, 'content' | 'close'>> {
   const pieces = reader.read(start, end);
   const first = await pieces.next();
@@ -217,7 +222,7 @@ export async function answerRead(
   call: BucketCall,
   reader: ObjectReader,
   wantsChecksum = false,
-  stored?: StoredObject,
+  stored?: OpenedObject,
 ): Promise<S3Response> {
   const { request } = call;
   const { info } = reader;
@@ -243,16 +248,16 @@ export async function answerRead(
 
 /** Answers GET and HEAD. */
 export function getObject(call: BucketCall): Promise<S3Response> {
-  const wantsChecksum = choiceOf(call.request.headers, 'x-amz-checksum-mode', ['ENABLED']) !== undefined;
-  return withObject(call, objectNameOf(call), call.recheck, (reader, stored) =>
+  const wantsChecksum = readChoiceParameter(call.request.headers, 'x-amz-checksum-mode', ['ENABLED']) !== undefined;
+  return withObject(call, parseObjectName(call), call.recheck, (reader, stored) =>
     answerRead(call, reader, wantsChecksum, stored),
   );
 }
 
 function partsXml({ headers }: S3Request, { checksum }: ObjectInfo, parts: readonly ObjectPart[]): string {
   if (parts.length === 0) return '';
-  const limit = pageSizeOf(headers, 'x-amz-max-parts');
-  const after = integerOf(headers, 'x-amz-part-number-marker') ?? 0;
+  const limit = readPageSize(headers, 'x-amz-max-parts');
+  const after = readIntegerParameter(headers, 'x-amz-part-number-marker') ?? 0;
   const page = parts.slice(after, after + limit);
   const entries = page.map((part, index) =>
     group(
@@ -281,7 +286,7 @@ export async function getObjectAttributes(call: BucketCall): Promise<S3Response>
   if (!wanted.every((name) => known.includes(name))) {
     throw invalidArgument('x-amz-object-attributes', header, `must list some of ${known.join(', ')}`);
   }
-  const name = objectNameOf(call);
+  const name = parseObjectName(call);
   // As on AWS, the attributes need the permission to read the object too.
   const mayRead = await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
   return withObject(call, name, call.recheck, async (reader) => {

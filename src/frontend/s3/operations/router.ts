@@ -6,7 +6,7 @@
 import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
-import { notImplemented, type BucketCall, type Context } from '../calls/call.js';
+import { notImplemented, type BucketCall, type S3Context } from '../calls/call.js';
 import { checkEncryption, withEncryptionHeaders } from '../encryption/headers.js';
 import { S3Error } from '../protocol/errors.js';
 import { isSubResource } from '../protocol/parameters.js';
@@ -17,7 +17,7 @@ import { refuseAbsentFeatures } from './absent-features.js';
 import { WITH_OBJECT_LOCK } from './buckets.js';
 import { DELETE_CONDITIONS, permitConditions } from './conditions.js';
 import { COPY_SOURCE } from './copying.js';
-import { AS_COPY, ROUTES, type Route } from './routes.js';
+import { AS_COPY, ROUTES, type S3Route } from './routes.js';
 import { isSnowball, putSnowball } from './snowball.js';
 
 /** The headers that change the meaning of a write, so that an operation must not overlook them. */
@@ -39,7 +39,7 @@ function pathPattern(bucket: string, key: string): string {
  * Returns the route, and the request without the parameters that it ignores. Those must not satisfy the condition of a
  * policy.
  */
-function routeOf(request: S3Request): [Route, S3Request] {
+function routeOf(request: S3Request): [S3Route, S3Request] {
   const { method, bucket, key, query, repeats = [], headers } = request;
   const target = `${method} ${pathPattern(bucket, key)}`;
   const isRead = method === 'GET' || method === 'HEAD';
@@ -63,12 +63,12 @@ function routeOf(request: S3Request): [Route, S3Request] {
 }
 
 /** An upload may be aborted in a mirror too. A deletion of several keys is authorised and refused for each. */
-function changesData({ scope, action }: Route, { method }: S3Request): boolean {
+function changesData({ scope, action }: S3Route, { method }: S3Request): boolean {
   return method !== 'GET' && method !== 'HEAD' && scope !== 'keys' && action !== 's3:AbortMultipartUpload';
 }
 
 /** Runs the operation that an authenticated request asks for. @throws OperatingError, which `asS3Error` translates */
-export async function route(context: Context, received: S3Request): Promise<S3Response> {
+export async function route(context: S3Context, received: S3Request): Promise<S3Response> {
   const { store, region, hashing, clock, random, encrypted, authoriser, others } = context;
   const [found, request] = routeOf(received);
   const { action, content } = found;

@@ -1,8 +1,8 @@
 /** The table that maps a request to its operation, and to the action that the sender needs permission for. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
-import type { Content } from '../access/request.js';
+import type { WrittenContent } from '../access/request.js';
 import type { S3Response } from '../api/exchange.js';
-import type { BucketCall, Call } from '../calls/call.js';
+import type { BucketCall, S3Call } from '../calls/call.js';
 import { deleteBucketCors, getBucketCors, putBucketCors } from '../cors/configuration.js';
 import { deleteBucketEncryption, getBucketEncryption, putBucketEncryption } from '../encryption/configuration.js';
 import type { EncryptionUse } from '../encryption/headers.js';
@@ -21,7 +21,7 @@ import {
   putOwnershipControls,
   putPublicAccessBlock,
 } from '../permissions/bucket-settings.js';
-import type { Action } from '../policy/actions.js';
+import type { PolicyAction } from '../policy/actions.js';
 import { element } from '../protocol/xml.js';
 import {
   getBucketVersioning,
@@ -60,7 +60,7 @@ import {
 import { abortUpload, createUpload, listParts, uploadContent, uploadPart } from './uploads.js';
 import { putObject } from './writing.js';
 
-type Operation<C extends Call> = (call: C) => Awaitable<S3Response>;
+type Operation<C extends S3Call> = (call: C) => Awaitable<S3Response>;
 
 interface Details {
   /** The parameters besides the sub-resource. */
@@ -68,27 +68,27 @@ interface Details {
   /** The headers that change the meaning of a write, and that the operation evaluates. */
   readonly guards?: readonly string[];
   /** The action if the request names a version. */
-  readonly versionAction?: Action;
+  readonly versionAction?: PolicyAction;
   /** True if the operation opens the object with `withObject` before it does anything else. */
   readonly opens?: boolean;
   /** Set if the operation evaluates the headers of server-side encryption. */
   readonly encryption?: EncryptionUse;
   /** Reads what the request writes, if its headers do not describe that. */
-  readonly content?: (call: BucketCall) => Promise<Content>;
+  readonly content?: (call: BucketCall) => Promise<WrittenContent>;
 }
 
 /**
  * The router demands `action` for the routes of the scopes `bucket` and `object`. The other operations demand it
  * themselves: those of the scope `service` have no bucket, and the one of the scope `keys` has its keys in its body.
  */
-export type Route = Details & { readonly name: string; readonly action: Action } & (
-    | { readonly scope: 'service'; readonly run: Operation<Call> }
+export type S3Route = Details & { readonly name: string; readonly action: PolicyAction } & (
+    | { readonly scope: 'service'; readonly run: Operation<S3Call> }
     | { readonly scope: 'bucket' | 'object' | 'keys'; readonly run: Operation<BucketCall> }
   );
 
 const inScope =
   (scope: 'bucket' | 'object' | 'keys') =>
-  (name: string, action: Action, run: Operation<BucketCall>, details?: Details): Route => ({
+  (name: string, action: PolicyAction, run: Operation<BucketCall>, details?: Details): S3Route => ({
     scope,
     name,
     action,
@@ -99,7 +99,7 @@ const onBucket = inScope('bucket');
 const onObject = inScope('object');
 const onKeys = inScope('keys');
 
-const versioned = (versionAction?: Action, ...more: string[]): Details => ({
+const versioned = (versionAction?: PolicyAction, ...more: string[]): Details => ({
   versionAction,
   parameters: ['versionId', ...more],
 });
@@ -127,7 +127,7 @@ export const AS_COPY = ' (copy)';
 
 /** Each key is a method, a target and possibly the parameter that names a sub-resource. */
 // prettier-ignore
-export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>({
+export const ROUTES: ReadonlyMap<string, S3Route> = new Map(Object.entries<S3Route>({
   'GET /': { scope: 'service', name: 'ListBuckets', action: 's3:ListAllMyBuckets', run: listBuckets,
     parameters: ['prefix', 'max-buckets', 'continuation-token', 'bucket-region'] },
   'PUT /bucket': { scope: 'service', name: 'CreateBucket', action: 's3:CreateBucket', run: createBucket, guards: [WITH_OBJECT_LOCK] },

@@ -10,14 +10,14 @@ import { posix } from 'node:path';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type { RequestNotes } from '../api/caller.js';
-import type { Body, Handler, S3Request, S3Response } from '../api/exchange.js';
+import type { Body, S3Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Replaced } from '../api/store.js';
 import { archiveTooLarge } from '../archives/errors.js';
 import { ARCHIVE_BYTES_MAX, ARCHIVES_BYTES_MAX, CONTENT_STEP_BYTES } from '../archives/limits.js';
 import type { TarEntry } from '../archives/tar-archive.js';
 import { demand } from '../calls/access.js';
 import { type BucketCall, notImplemented } from '../calls/call.js';
-import { quoted, unquoted } from '../calls/formats.js';
+import { quoteEtag, unquoted } from '../calls/formats.js';
 import { CONTENT_HEADERS } from '../calls/metadata.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { VERSION_ID } from '../versions/naming.js';
@@ -115,7 +115,7 @@ async function presentObjects(call: BucketCall, keys: readonly string[]): Promis
 /** Runs the PUT of one entry, and reports it to the audit log. Returns its response or its error. */
 async function putEntry(
   call: BucketCall,
-  put: Handler,
+  put: S3Handler,
   { key, entry, replaces }: { key: string; entry: TarEntry; replaces: Replaced | null },
 ): Promise<S3Response | S3Error> {
   const { request, clock } = call;
@@ -156,7 +156,7 @@ async function putEntry(
 }
 
 /** A refused entry costs only itself (I16). A failure of the server ends the series, and the client repeats it. */
-async function putEntries(call: BucketCall, put: Handler, entries: readonly TarEntry[]): Promise<void> {
+async function putEntries(call: BucketCall, put: S3Handler, entries: readonly TarEntry[]): Promise<void> {
   const { request } = call;
   const objects = withKeys(request, entries);
   const keys = objects.map(({ key }) => key);
@@ -189,7 +189,7 @@ async function putEntries(call: BucketCall, put: Handler, entries: readonly TarE
   throw new S3Error(error.s3Code, `${summary}. The first is ${JSON.stringify(key)}: ${error.message}`);
 }
 
-async function receiveAndUnpack(call: BucketCall, put: Handler, bytes: number): Promise<S3Response> {
+async function receiveAndUnpack(call: BucketCall, put: S3Handler, bytes: number): Promise<S3Response> {
   const sent = Buffer.alloc(bytes);
   let filled = 0;
   const { md5 } = await call.request.body.receive(async (data) => {
@@ -204,11 +204,11 @@ async function receiveAndUnpack(call: BucketCall, put: Handler, bytes: number): 
     const entries = await readTar(archive, call.clock);
     await putEntries(call, put, entries);
   });
-  return { headers: { etag: quoted(md5) } };
+  return { headers: { etag: quoteEtag(md5) } };
 }
 
 /** @param put authorises and stores one object */
-export async function putSnowball(call: BucketCall, put: Handler): Promise<S3Response> {
+export async function putSnowball(call: BucketCall, put: S3Handler): Promise<S3Response> {
   const { bucket, request } = call;
   const { compat, notes, signature, headers, body } = request;
   if (compat === undefined) throw notImplemented('A snowball upload without "--compat minio"');

@@ -1,13 +1,13 @@
 /** Reads and sets the tags of objects and buckets. */
-import type { Content } from '../access/request.js';
+import type { WrittenContent } from '../access/request.js';
 import type { S3Response } from '../api/exchange.js';
 import { metadataCheck, requiredDocument, type BucketCall } from '../calls/call.js';
-import { causeOf } from '../events/cause.js';
+import { describeEventCause } from '../events/cause.js';
 import { S3Error } from '../protocol/errors.js';
 import { BUCKET_TAGS_MAX, OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { decodeTags, objectTags, TAGS, tagsOfXml, type Tag } from '../protocol/tags.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { headObject, notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
+import { headObject, notFound, parseObjectName, shownVersion, VERSION_ID } from '../versions/naming.js';
 
 function tagging(tags: Tag[]): S3Response {
   const sorted = tags.sort(([a], [b]) => (a < b ? -1 : 1));
@@ -20,14 +20,14 @@ async function tagsOfBody(call: BucketCall, countMax: number): Promise<string | 
   return tagsOfXml(document.only('TagSet').required('TagSet'), countMax);
 }
 
-export async function taggingContent(call: BucketCall): Promise<Content> {
+export async function taggingContent(call: BucketCall): Promise<WrittenContent> {
   return { headers: new Map([['x-amz-tagging', (await tagsOfBody(call, OBJECT_TAGS_MAX)) ?? '']]) };
 }
 
 /** Returns the headers of the response. */
 async function setObjectTags(call: BucketCall, tags: string | undefined): Promise<S3Response['headers']> {
   const { store, bucket } = call;
-  const name = objectNameOf(call);
+  const name = parseObjectName(call);
   // The response names the version that was changed, even if a newer one arrives meanwhile.
   const version = name.version ?? (bucket.versioning && (await headObject(call)).version);
   if (
@@ -37,7 +37,7 @@ async function setObjectTags(call: BucketCall, tags: string | undefined): Promis
       new Map([[TAGS, tags]]),
       version,
       metadataCheck(call),
-      causeOf(call),
+      describeEventCause(call),
     ))
   ) {
     throw await notFound(call, name);

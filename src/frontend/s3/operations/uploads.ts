@@ -1,17 +1,23 @@
 /** Starts multipart uploads, receives and lists their parts, and aborts them. */
-import { ObjectError, type Upload, type UploadName } from '../../../engine/namespace/api/object-store.js';
-import { decodeAcl } from '../access/acl.js';
-import type { Content } from '../access/request.js';
+import { ObjectError, type MultipartUpload, type UploadName } from '../../../engine/namespace/api/object-store.js';
+import { decodeS3Acl } from '../access/acl.js';
+import type { WrittenContent } from '../access/request.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
-import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from '../calls/call.js';
+import {
+  readChoiceParameter,
+  readIntegerParameter,
+  readPageSize,
+  parseInteger,
+  type BucketCall,
+} from '../calls/call.js';
 import { preconditionFailed } from '../calls/condition.js';
-import { quoted, userXml, xmlTime } from '../calls/formats.js';
+import { quoteEtag, userXml, xmlTime } from '../calls/formats.js';
 import { PARTS_MAX } from '../calls/limits.js';
 import { wantedClass } from '../calls/storage-class.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
 import { plainPart } from '../encryption/content.js';
 import { CustomerKey } from '../encryption/customer-key.js';
-import { clientKeyOf } from '../encryption/headers.js';
+import { parseCustomerKey } from '../encryption/headers.js';
 import { abortHeaders } from '../lifecycle/operations.js';
 import { permitNewObject, policyHeaders } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
@@ -26,7 +32,7 @@ import {
   wantedAlgorithm,
 } from './checksums.js';
 import { requiredSeconds } from './conditions.js';
-import { metadataOf } from '../calls/metadata.js';
+import { parseMetadataHeaders } from '../calls/metadata.js';
 import { describeContent, withBody } from './writing.js';
 
 /** The fixed width makes the order of the texts that of the numbers. */
@@ -36,14 +42,14 @@ export function parseUploadId(text: string): number | undefined {
   return /^00[01][\da-f]{13}$/.test(text) ? parseInt(text, 16) : undefined;
 }
 
-export function uploadNameOf({ key, query }: S3Request): UploadName {
+export function parseUploadName({ key, query }: S3Request): UploadName {
   const id = parseUploadId(query.get('uploadId') ?? '');
   if (id === undefined || id === 0) throw new S3Error('NoSuchUpload');
   return { key, id };
 }
 
 /** A missing upload has no content, so that only a sender with the permission learns that it is missing. */
-export async function uploadContent({ store, bucket, request: { key, query } }: BucketCall): Promise<Content> {
+export async function uploadContent({ store, bucket, request: { key, query } }: BucketCall): Promise<WrittenContent> {
   try {
     const { headers = new Map<string, string>(), initiator } = await store.uploads.get(bucket, {
       key,
@@ -59,28 +65,28 @@ export async function uploadContent({ store, bucket, request: { key, query } }: 
 /** The entry of an upload's headers that holds the check value of its customer key. */
 const KEY_CHECK = 'customer-key-check';
 
-export const keyCheckOf = (upload: Upload): string | undefined => upload.headers?.get(KEY_CHECK);
+export const uploadKeyCheck = (upload: MultipartUpload): string | undefined => upload.headers?.get(KEY_CHECK);
 
 /** Returns the customer key of an upload, if it has one. @throws S3Error unless the request has the same */
-export function keyOfUpload({ request, random }: BucketCall, upload: Upload): CustomerKey | undefined {
-  return CustomerKey.open(clientKeyOf(request), keyCheckOf(upload), random);
+export function keyOfUpload({ request, random }: BucketCall, upload: MultipartUpload): CustomerKey | undefined {
+  return CustomerKey.open(parseCustomerKey(request), uploadKeyCheck(upload), random);
 }
 
 /** Works like `keyOfUpload` for a request that moves no content, and so need not have the key. */
-export function optionalKeyOfUpload(call: BucketCall, upload: Upload): CustomerKey | undefined {
-  return clientKeyOf(call.request) && keyOfUpload(call, upload);
+export function optionalKeyOfUpload(call: BucketCall, upload: MultipartUpload): CustomerKey | undefined {
+  return parseCustomerKey(call.request) && keyOfUpload(call, upload);
 }
 
-export function partNumberOf({ query }: S3Request): number {
+export function parsePartNumber({ query }: S3Request): number {
   return parseInteger('partNumber', query.get('partNumber') ?? '', 1, PARTS_MAX);
 }
 
 /** Returns the elements that describe an upload in both listings. */
-export function uploadXml(upload: Upload, { store, bucket }: BucketCall): string {
+export function uploadXml(upload: MultipartUpload, { store, bucket }: BucketCall): string {
   return [
     element('UploadId', uploadIdText(upload.id)),
     userXml('Initiator', upload.initiator),
-    userXml('Owner', decodeAcl(bucket, upload.metadata).owner ?? bucket.owner),
+    userXml('Owner', decodeS3Acl(bucket, upload.metadata).owner ?? bucket.owner),
     element('StorageClass', store.classes.nameOf(upload.storageClass)),
     element('ChecksumAlgorithm', upload.checksumAlgorithm || undefined),
     element('ChecksumType', upload.checksumType || undefined),
@@ -92,13 +98,13 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
   const { key, headers, identity } = call.request;
   const lock = wantedLock(call);
   const algorithm = wantedAlgorithm(headers);
-  const wantedType = choiceOf(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
+  const wantedType = readChoiceParameter(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
   if (algorithm === undefined && wantedType !== undefined) {
     throw new S3Error('InvalidRequest', 'The header x-amz-checksum-type requires x-amz-checksum-algorithm.');
   }
   const type = algorithm && checksumType(algorithm, wantedType);
   const checksum = { checksumAlgorithm: algorithm ?? '', checksumType: type ?? '' };
-  const metadata = await permitNewObject(call, headers, metadataOf(headers));
+  const metadata = await permitNewObject(call, headers, parseMetadataHeaders(headers));
   const initiator = identity?.user.name ?? '';
   const kept = new Map(policyHeaders(headers));
   const customerKey = keyOfNewObject(call);
@@ -121,8 +127,8 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
 
 export async function uploadPart(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
-  const number = partNumberOf(request);
-  const upload = await store.uploads.get(bucket, uploadNameOf(request));
+  const number = parsePartNumber(request);
+  const upload = await store.uploads.get(bucket, parseUploadName(request));
   checkRepeatedLock(call, upload);
   const key = keyOfUpload(call, upload);
   const { storageClass } = upload;
@@ -134,7 +140,7 @@ export async function uploadPart(call: BucketCall): Promise<S3Response> {
       await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
       const { checksum } = digests;
       return {
-        headers: { etag: quoted(etag), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) },
+        headers: { etag: quoteEtag(etag), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) },
       };
     },
   );
@@ -142,18 +148,20 @@ export async function uploadPart(call: BucketCall): Promise<S3Response> {
 
 export async function listParts(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
-  const limit = pageSizeOf(request.query, 'max-parts');
-  const after = integerOf(request.query, 'part-number-marker') ?? 0;
-  const upload = await store.uploads.get(bucket, uploadNameOf(request));
+  const limit = readPageSize(request.query, 'max-parts');
+  const after = readIntegerParameter(request.query, 'part-number-marker') ?? 0;
+  const upload = await store.uploads.get(bucket, parseUploadName(request));
   const found = await store.uploads.parts(bucket, upload, Math.min(after, PARTS_MAX), limit + 1);
   const key = optionalKeyOfUpload(call, upload);
-  const page = found.slice(0, limit).map((part) => (keyCheckOf(upload) === undefined ? part : plainPart(part, key)));
+  const page = found
+    .slice(0, limit)
+    .map((part) => (uploadKeyCheck(upload) === undefined ? part : plainPart(part, key)));
   const entries = page.map(({ number, modified, etag, size, checksum }) =>
     group(
       'Part',
       element('PartNumber', number),
       element('LastModified', xmlTime(modified)),
-      element('ETag', quoted(etag)),
+      element('ETag', quoteEtag(etag)),
       element('Size', size),
       checksumValueXml(upload.checksumAlgorithm, checksum),
     ),
@@ -173,7 +181,7 @@ export async function listParts(call: BucketCall): Promise<S3Response> {
 }
 
 export async function abortUpload({ store, bucket, request }: BucketCall): Promise<S3Response> {
-  const name = uploadNameOf(request);
+  const name = parseUploadName(request);
   const condition = 'x-amz-if-match-initiated-time';
   const seconds = requiredSeconds(condition, request.headers.get(condition));
   if (seconds !== undefined && seconds !== (await store.uploads.get(bucket, name)).created.seconds) {

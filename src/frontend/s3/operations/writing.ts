@@ -3,10 +3,10 @@ import { newUuid } from '../../../base/data/ids.js';
 import { OPAQUE_ETAG_HEADER } from '../../../base/data/store-protocol.js';
 import type { Bucket, Draft, Metadata, ObjectSummary, PutOptions } from '../../../engine/namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
-import type { Condition } from '../api/store.js';
+import type { WriteCondition } from '../api/store.js';
 import { fileOwner } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
-import { quoted } from '../calls/formats.js';
+import { quoteEtag } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
 import { wantedClass } from '../calls/storage-class.js';
 import { receiveDirectly } from '../direct/delegation.js';
@@ -14,14 +14,14 @@ import { keyOfNewObject } from '../encryption/configuration.js';
 import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
 import type { CustomerKey } from '../encryption/customer-key.js';
 import { causeOfReplicable } from '../events/cause.js';
-import { EXPIRATION, expirationOf } from '../lifecycle/operations.js';
+import { EXPIRATION, expirationHeader } from '../lifecycle/operations.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { createdVersion, VERSION_ID } from '../versions/naming.js';
 import { wantedLock } from '../versions/object-locks.js';
 import { checksumHeaders, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { writeCondition } from './conditions.js';
-import { metadataOf } from '../calls/metadata.js';
+import { parseMetadataHeaders } from '../calls/metadata.js';
 
 function checkSize(bytes: number): void {
   if (bytes > PUT_BYTES_MAX) {
@@ -33,14 +33,14 @@ function checkSize(bytes: number): void {
  * Returns the request's condition for the store. It fails now if the condition is already false, which spares the
  * transfer.
  */
-export async function checkedCondition({ store, bucket, request }: BucketCall): Promise<Condition | undefined> {
+export async function checkedCondition({ store, bucket, request }: BucketCall): Promise<WriteCondition | undefined> {
   const precondition = writeCondition(request.headers, request.key, request.replaces);
   if (precondition !== undefined) precondition(await store.head(bucket, request.key));
   return precondition;
 }
 
 /** Says how an object or a part is stored. */
-export interface Destination {
+export interface ObjectStorageOptions {
   /** The checksum to compute if the client sends none. */
   readonly algorithm: ChecksumAlgorithm | undefined;
   readonly key: CustomerKey | undefined;
@@ -55,7 +55,11 @@ export interface Destination {
 }
 
 /** Starts the content of an object or a part. @param bytes the size of the plaintext, if it is known and needs space */
-export function draftFor(call: BucketCall, destination: Destination, bytes: number | undefined): Promise<Draft> {
+export function startDraft(
+  call: BucketCall,
+  destination: ObjectStorageOptions,
+  bytes: number | undefined,
+): Promise<Draft> {
   const { store, bucket, request } = call;
   const { key, part: number, upload, storageClass } = destination;
   const part = upload === undefined ? undefined : { upload, number };
@@ -89,7 +93,7 @@ export function describeContent(
 /** Receives the request's body, and calls `publish` once it is verified. */
 export async function withBody<T>(
   call: BucketCall,
-  destination: Destination,
+  destination: ObjectStorageOptions,
   publish: (draft: Draft, digests: Digests) => Promise<T>,
 ): Promise<T> {
   const { body } = call.request;
@@ -98,7 +102,7 @@ export async function withBody<T>(
     throw new S3Error('InvalidRequest', `The checksum must be ${algorithm}, not ${body.algorithm}.`);
   }
   checkSize(body.bytes ?? 0);
-  const draft = await draftFor(call, destination, body.bytes);
+  const draft = await startDraft(call, destination, body.bytes);
   try {
     const received = receiveDirectly(call, draft, destination);
     if (received !== undefined) return await publish(draft, await received);
@@ -123,7 +127,7 @@ export async function withBody<T>(
 
 /** Returns the headers that describe a new version. */
 export function createdHeaders(bucket: Bucket, stored: ObjectSummary, metadata: Metadata): S3Response['headers'] {
-  return { [VERSION_ID]: createdVersion(stored.version), [EXPIRATION]: expirationOf(bucket, stored, metadata) };
+  return { [VERSION_ID]: createdVersion(stored.version), [EXPIRATION]: expirationHeader(bucket, stored, metadata) };
 }
 
 /** Returns a random ETag if the client has asked for one. The suffix keeps others from taking it for an MD5. */
@@ -135,7 +139,7 @@ function opaqueEtag({ request, random }: BucketCall): string | undefined {
 export async function putObject(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const lock = wantedLock(call);
-  const metadata = await permitNewObject(call, request.headers, metadataOf(request.headers));
+  const metadata = await permitNewObject(call, request.headers, parseMetadataHeaders(request.headers));
   const key = keyOfNewObject(call);
   const storageClass = wantedClass(call);
   const etag = key === undefined ? opaqueEtag(call) : undefined;
@@ -155,7 +159,7 @@ export async function putObject(call: BucketCall): Promise<S3Response> {
       const stored = await store.put(bucket, request.key, draft, options);
       return {
         headers: {
-          etag: quoted(options.etag),
+          etag: quoteEtag(options.etag),
           ...createdHeaders(bucket, stored, metadata),
           ...checksumHeaders(fullChecksum(digests)),
         },

@@ -1,6 +1,6 @@
 /** Finds the client behind a connection, and the name under which its address is counted. */
 import { must } from '../../../base/assert.js';
-import type { Client } from '../api/caller.js';
+import type { RequestPeer } from '../api/caller.js';
 import { isWithin, parseNetwork, type Network } from '../policy/scalars.js';
 import { S3Error } from '../protocol/errors.js';
 import { FORWARDED_HOPS_MAX } from './limits.js';
@@ -46,7 +46,7 @@ export class Proxies {
    * everything to the left of the last untrusted address may be forged.
    * @throws S3Error if the client's address is malformed, since a policy might allow any address that replaced it
    */
-  clientOf(proxy: Client, headers: ReadonlyMap<string, string>): Client {
+  clientOf(proxy: RequestPeer, headers: ReadonlyMap<string, string>): RequestPeer {
     const hops = headers.get('x-forwarded-for');
     const scheme = headers.get('x-forwarded-proto');
     if (hops === undefined && scheme === undefined) return proxy;

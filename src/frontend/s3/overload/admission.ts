@@ -6,7 +6,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';
 import { DRAFTS_MAX } from '../../../engine/namespace/limits.js';
 import type { S3Request } from '../api/exchange.js';
-import type { LimitName, Limits, Refusals } from '../api/load.js';
+import type { LimitName, S3Limits, Refusals } from '../api/load.js';
 import type { CountKind, LoadTables } from '../api/shared-load.js';
 import { S3Error } from '../protocol/errors.js';
 import { Failures } from './failures.js';
@@ -20,7 +20,7 @@ import {
   UPLOADS_KEY_SHARE,
   WORKER_DOCUMENTS_MIN,
 } from './limits.js';
-import { Rate } from './rate.js';
+import { RateLimiter } from './rate.js';
 import { Scheduler } from './scheduler.js';
 import { Slots } from './slots.js';
 
@@ -35,7 +35,7 @@ type Limit = readonly [name: LimitName, value: number];
 /** The requests in flight and the rate that each name may have. */
 class Allowance {
   readonly inFlight: Counts;
-  readonly #rate: Rate;
+  readonly #rate: RateLimiter;
 
   constructor(
     tables: LoadTables,
@@ -44,7 +44,7 @@ class Allowance {
     private readonly rateLimit: Limit,
   ) {
     this.inFlight = tables.counts(kind);
-    this.#rate = new Rate(rateLimit[1], BURST_MS, tables.dueTimes(kind));
+    this.#rate = new RateLimiter(rateLimit[1], BURST_MS, tables.dueTimes(kind));
   }
 
   /** Returns the limit that another request would exceed, if any. */
@@ -68,7 +68,7 @@ interface Allowances {
   readonly key: Allowance;
 }
 
-export class Admission {
+export class RequestAdmission {
   readonly refusals: Refusals;
   readonly failures: Failures;
   readonly scheduler: Scheduler;
@@ -84,7 +84,7 @@ export class Admission {
 
   /** @param caughtUp see `SharedServing` */
   constructor(
-    limits: Limits,
+    limits: S3Limits,
     tables: LoadTables,
     readonly clock: Clock,
     caughtUp?: () => Promise<void> | undefined,

@@ -4,22 +4,22 @@
  * answers.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import type { Limits } from '../api/load.js';
+import type { S3Limits } from '../api/load.js';
 import type { LoadTables } from '../api/shared-load.js';
 import { FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX, HANDSHAKE_DELAY_MS_MAX } from './limits.js';
-import { Rate } from './rate.js';
+import { RateLimiter } from './rate.js';
 
 export class Failures {
-  readonly #byAddress: Rate;
-  readonly #total: Rate;
+  readonly #byAddress: RateLimiter;
+  readonly #total: RateLimiter;
 
   constructor(
-    limits: Limits,
+    limits: S3Limits,
     private readonly tables: LoadTables,
     private readonly clock: Pick<Clock, 'monotonicMs'>,
   ) {
-    this.#byAddress = new Rate(limits.address_failures, FAILURE_BURST_MS, tables.dueTimes('addressFailures'));
-    this.#total = new Rate(limits.failures, FAILURE_BURST_MS, tables.dueTimes('failures'));
+    this.#byAddress = new RateLimiter(limits.address_failures, FAILURE_BURST_MS, tables.dueTimes('addressFailures'));
+    this.#total = new RateLimiter(limits.failures, FAILURE_BURST_MS, tables.dueTimes('failures'));
   }
 
   /**

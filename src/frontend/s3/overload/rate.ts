@@ -7,7 +7,7 @@ import type { DueTimes } from '../api/shared-load.js';
 /** Absorbs the rounding errors of a sum of intervals. */
 const TOLERANCE_MS = 1e-6;
 
-export class Rate {
+export class RateLimiter {
   readonly #intervalMs: number;
 
   /** @param burstMs the events of this much time may come at once */

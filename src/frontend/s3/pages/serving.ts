@@ -1,7 +1,7 @@
 /** Answers a visitor of a website. Every object is read with the rights of an anonymous GetObject. */
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demandOnOpening, findBucket } from '../calls/access.js';
-import type { BucketCall, Context } from '../calls/call.js';
+import type { BucketCall, S3Context } from '../calls/call.js';
 import { metadataHeaders, REDIRECT_HEADER } from '../calls/metadata.js';
 import { answerRead, withObject } from '../operations/reading.js';
 import { asS3Error, type S3Error } from '../protocol/errors.js';
@@ -59,7 +59,7 @@ async function answerError(call: BucketCall, website: Website, error: S3Error): 
 }
 
 /** @throws S3Error if the website has no page for the error */
-export async function servePage(context: Context, request: S3Request): Promise<S3Response> {
+export async function servePage(context: S3Context, request: S3Request): Promise<S3Response> {
   const outer = { ...context, request };
   const call = { ...outer, bucket: findBucket(outer, request.bucket, undefined) };
   const website = requiredWebsite(call.bucket);

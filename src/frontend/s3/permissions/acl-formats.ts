@@ -1,5 +1,5 @@
 /** Reads an ACL from the headers or the XML of a request, and writes it as XML. */
-import { PERMISSIONS, type Acl, type Grant, type Grantee, type Permission } from '../access/acl.js';
+import { PERMISSIONS, type S3Acl, type Grant, type Grantee, type Permission } from '../access/acl.js';
 import { GRANTS_MAX } from '../access/limits.js';
 import { invalidArgument, type BucketCall } from '../calls/call.js';
 import { userXml } from '../calls/formats.js';
@@ -38,7 +38,7 @@ export const cannedName = (headers: Headers): string | undefined => headers.get(
 export const namesAcl = (headers: Headers): boolean => ACL_HEADERS.some((name) => headers.get(name));
 
 /** @param owner undefined for the bucket's owner */
-export function cannedAcl(name: string, owner: string | undefined): Acl {
+export function cannedAcl(name: string, owner: string | undefined): S3Acl {
   const grants = CANNED_GRANTS.get(name);
   if (grants === undefined) throw invalidArgument(CANNED, name, 'is not a canned ACL');
   if (owner !== undefined) return { owner, grants: [...grantsTo({ user: owner }, 'FULL_CONTROL'), ...grants] };
@@ -58,7 +58,7 @@ function granteeOf({ store, bucket }: Place, type: string, value: string): Grant
   );
 }
 
-function limited(owner: string | undefined, grants: readonly Grant[]): Acl {
+function limited(owner: string | undefined, grants: readonly Grant[]): S3Acl {
   if (grants.length > GRANTS_MAX) throw new S3Error('MalformedACLError', `An ACL has at most ${GRANTS_MAX} grants.`);
   return { owner, grants };
 }
@@ -79,7 +79,7 @@ function grantsOfHeader(place: Place, permission: Permission, header: string): G
  * Returns the ACL that the headers ask for, which by default is `private`.
  * @param owner undefined for the bucket's owner
  */
-export function aclOfHeaders(place: Place, headers: Headers, owner: string | undefined): Acl {
+export function aclOfHeaders(place: Place, headers: Headers, owner: string | undefined): S3Acl {
   const canned = cannedName(headers);
   const grants = PERMISSIONS.flatMap((permission) =>
     grantsOfHeader(place, permission, headers.get(grantHeader(permission)) ?? ''),
@@ -90,7 +90,7 @@ export function aclOfHeaders(place: Place, headers: Headers, owner: string | und
 }
 
 /** @param owner undefined for the bucket's owner */
-export function aclOfXml(place: Place, document: XmlElement, owner: string | undefined): Acl {
+export function aclOfXml(place: Place, document: XmlElement, owner: string | undefined): S3Acl {
   const named = document.only('Owner', 'AccessControlList').optional('Owner')?.optional('ID')?.text.trim();
   if (named !== undefined && named !== (owner ?? place.bucket.owner)) {
     throw new S3Error('AccessDenied', 'An ACL cannot change the owner.');
@@ -117,7 +117,7 @@ function granteeXml(to: Grantee, bucketOwner: string): string {
 const isGroup = ({ to }: Grant): number => Number(typeof to === 'string' && to !== 'bucket-owner');
 
 /** The grants to groups come first. */
-export function aclDocument({ owner, grants }: Acl, bucketOwner: string): string {
+export function aclDocument({ owner, grants }: S3Acl, bucketOwner: string): string {
   const list = [...grants]
     .sort((a, b) => isGroup(b) - isGroup(a))
     .map(({ to, permission }) => group('Grant', granteeXml(to, bucketOwner), element('Permission', permission)));

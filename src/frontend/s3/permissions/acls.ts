@@ -1,19 +1,19 @@
 /** Reads and sets the ACLs of buckets and objects. */
 import { ACL_ENTRY, type Bucket, type Metadata } from '../../../engine/namespace/api/object-store.js';
-import { decodeAcl, encodeAcl, encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type Acl } from '../access/acl.js';
-import type { Content } from '../access/request.js';
+import { decodeS3Acl, encodeS3Acl, encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type S3Acl } from '../access/acl.js';
+import type { WrittenContent } from '../access/request.js';
 import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied } from '../calls/access.js';
 import { optionalDocument, type BucketCall } from '../calls/call.js';
-import { causeOf } from '../events/cause.js';
+import { describeEventCause } from '../events/cause.js';
 import { S3Error } from '../protocol/errors.js';
 import type { XmlElement } from '../protocol/xml.js';
-import { headObject, notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
+import { headObject, notFound, parseObjectName, shownVersion, VERSION_ID } from '../versions/naming.js';
 import { ACL_HEADERS, aclDocument, aclOfHeaders, aclOfXml, cannedAcl, cannedName, namesAcl } from './acl-formats.js';
 
 /** @throws S3Error AccessDenied */
-export function checkNotBlocked(call: BucketCall, acl: Acl): void {
+export function checkNotBlocked(call: BucketCall, acl: S3Acl): void {
   if (acl.grants.some(isPublicGrant) && call.authoriser.rulesOf(call.bucket).blocks.has('BlockPublicAcls')) {
     throw accessDenied(call, 'Block Public Access forbids a public ACL');
   }
@@ -45,7 +45,7 @@ function minioAccepts({ request }: BucketCall, document: XmlElement | undefined)
   return document.optional('AccessControlList')?.children[0]?.optional('Permission')?.text.trim() === 'FULL_CONTROL';
 }
 
-function wantedAcl(call: BucketCall, document: XmlElement | undefined, owner: string | undefined): Acl {
+function wantedAcl(call: BucketCall, document: XmlElement | undefined, owner: string | undefined): S3Acl {
   if (call.authoriser.rulesOf(call.bucket).ignoresAcls) {
     // The private ACL is stored, so that an earlier one does not return when ACLs are switched on.
     if (minioAccepts(call, document)) return cannedAcl('private', owner);
@@ -64,7 +64,7 @@ function wantedAcl(call: BucketCall, document: XmlElement | undefined, owner: st
  * Describes the ACL of a PutObjectAcl to policies. A document that only gives the owner full control counts as the
  * canned ACL `private`.
  */
-export async function aclContent(call: BucketCall): Promise<Content> {
+export async function aclContent(call: BucketCall): Promise<WrittenContent> {
   const { headers } = call.request;
   if (namesAcl(headers)) return { headers: new Map([...headers].filter(([name]) => ACL_HEADERS.includes(name))) };
   const document = await optionalDocument(call, 'AccessControlPolicy');
@@ -89,24 +89,33 @@ export async function putBucketAcl(call: BucketCall): Promise<S3Response> {
 export async function getObjectAcl(call: BucketCall): Promise<S3Response> {
   const { authoriser, bucket } = call;
   const { metadata, version } = await headObject(call);
-  const acl = authoriser.rulesOf(bucket).usesObjectAcls ? decodeAcl(bucket, metadata) : PRIVATE_ACL;
+  const acl = authoriser.rulesOf(bucket).usesObjectAcls ? decodeS3Acl(bucket, metadata) : PRIVATE_ACL;
   return { headers: { [VERSION_ID]: shownVersion(bucket, version) }, xml: aclDocument(acl, bucket.owner) };
 }
 
 export async function putObjectAcl(call: BucketCall): Promise<S3Response> {
   const { store, bucket } = call;
   const document = await readRequest(call);
-  const name = objectNameOf(call);
+  const name = parseObjectName(call);
   const info = await headObject(call);
-  const { owner } = decodeAcl(bucket, info.metadata);
-  const stored = encodeAcl(bucket, wantedAcl(call, document, owner));
+  const { owner } = decodeS3Acl(bucket, info.metadata);
+  const stored = encodeS3Acl(bucket, wantedAcl(call, document, owner));
   if (stored !== undefined) await useObjectAcls(call);
   const check = (metadata: Metadata): void => {
     call.recheck?.({ metadata });
-    if (decodeAcl(bucket, metadata).owner !== owner) throw new S3Error('OperationAborted');
+    if (decodeS3Acl(bucket, metadata).owner !== owner) throw new S3Error('OperationAborted');
   };
   const version = bucket.versioning && info.version;
-  if (!(await store.updateMetadata(bucket, name.key, new Map([[ACL_ENTRY, stored]]), version, check, causeOf(call)))) {
+  if (
+    !(await store.updateMetadata(
+      bucket,
+      name.key,
+      new Map([[ACL_ENTRY, stored]]),
+      version,
+      check,
+      describeEventCause(call),
+    ))
+  ) {
     throw await notFound(call, name);
   }
   return { headers: { [VERSION_ID]: shownVersion(bucket, version) } };

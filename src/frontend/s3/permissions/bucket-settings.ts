@@ -2,13 +2,13 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { asOperatingError } from '../../../base/errors.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
-import { encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type Acl } from '../access/acl.js';
+import { encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type S3Acl } from '../access/acl.js';
 import { OWNERSHIPS, PUBLIC_BLOCKS, storedBlocks } from '../access/bucket-rules.js';
 import { POLICY_BODY_BYTES_MAX } from '../access/limits.js';
 import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied, demand } from '../calls/access.js';
-import { choiceOf, requiredDocument, type BucketCall } from '../calls/call.js';
+import { readChoiceParameter, requiredDocument, type BucketCall } from '../calls/call.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
@@ -88,7 +88,7 @@ export function getOwnershipControls(call: BucketCall): S3Response {
   return { xml: xmlDocument('OwnershipControls', group('Rule', element('ObjectOwnership', ownership))) };
 }
 
-const grantsToOthers = ({ grants }: Acl): boolean => grants.some(({ to }) => to !== 'bucket-owner');
+const grantsToOthers = ({ grants }: S3Acl): boolean => grants.some(({ to }) => to !== 'bucket-owner');
 
 export async function putOwnershipControls(call: BucketCall): Promise<S3Response> {
   const { authoriser, store, bucket } = call;
@@ -108,7 +108,7 @@ export async function putOwnershipControls(call: BucketCall): Promise<S3Response
 export function accessSettingsOfNewBucket(call: BucketCall): Map<string, string> {
   const { bucket, request } = call;
   const header = 'x-amz-object-ownership';
-  const ownership = request.headers.get(header) ? choiceOf(request.headers, header, OWNERSHIPS) : undefined;
+  const ownership = request.headers.get(header) ? readChoiceParameter(request.headers, header, OWNERSHIPS) : undefined;
   const acl = call.authoriser.rulesOf(bucket).ignoresAcls
     ? PRIVATE_ACL
     : aclOfHeaders(call, request.headers, undefined);

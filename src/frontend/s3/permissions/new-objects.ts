@@ -1,6 +1,6 @@
 /** Authorises all that a request sets on a new object, and decides who owns the object. */
 import { ACL_ENTRY, type Metadata } from '../../../engine/namespace/api/object-store.js';
-import { encodeAcl, PRIVATE_ACL, type Acl } from '../access/acl.js';
+import { encodeS3Acl, PRIVATE_ACL, type S3Acl } from '../access/acl.js';
 import { demand } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import { CUSTOMER_ALGORITHM, SSE } from '../encryption/headers.js';
@@ -28,7 +28,7 @@ export function policyHeaders(headers: Headers): Headers {
   return new Map([...headers].filter(([name]) => CONTENT_HEADERS.includes(name)));
 }
 
-function aclOfNewObject(call: BucketCall, headers: Headers): Acl {
+function aclOfNewObject(call: BucketCall, headers: Headers): S3Acl {
   const { authoriser, bucket, request } = call;
   const { by } = demand(call, { action: 's3:PutObject', bucket, key: request.key, content: { headers } });
   const { ownership, ignoresAcls } = authoriser.rulesOf(bucket);
@@ -56,11 +56,11 @@ function aclOfNewObject(call: BucketCall, headers: Headers): Acl {
 export async function permitNewObject(call: BucketCall, headers: Headers, described: Metadata): Promise<Metadata> {
   const acl = aclOfNewObject(call, headers);
   const { owner, grants } = acl;
-  const stored = encodeAcl(call.bucket, acl);
+  const stored = encodeS3Acl(call.bucket, acl);
   const bucket = stored === undefined ? call.bucket : await useObjectAcls(call);
   // The wanted grants are left out, or they could permit themselves.
   const object = {
-    metadata: new Map(owner === undefined ? [] : [[ACL_ENTRY, encodeAcl(bucket, { owner, grants: [] }) ?? '']]),
+    metadata: new Map(owner === undefined ? [] : [[ACL_ENTRY, encodeS3Acl(bucket, { owner, grants: [] }) ?? '']]),
   };
   const wanted = { bucket, key: call.request.key, object, isNew: true, content: { headers } };
   if (grants.some(({ to }) => (typeof to === 'string' ? to !== 'bucket-owner' : to.user !== owner))) {

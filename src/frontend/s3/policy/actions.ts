@@ -79,9 +79,9 @@ const BY_TARGET = {
 type ResourceKind = keyof typeof BY_TARGET;
 
 /** An action that an operation of this server needs. */
-export type Action = (typeof BY_TARGET)[ResourceKind][number];
+export type PolicyAction = (typeof BY_TARGET)[ResourceKind][number];
 
-export const ACTIONS: readonly Action[] = Object.values(BY_TARGET).flat();
+export const ACTIONS: readonly PolicyAction[] = Object.values(BY_TARGET).flat();
 
 /**
  * The other actions of Amazon S3. Policies from the manuals of S3 clients list some, so they are accepted, but they
@@ -131,14 +131,14 @@ export const OTHER_SERVICE = /^(admin|kms|s3express|s3tables|s3vectors):[\w*?]+$
 const BY_NAME = new Map(ACTIONS.map((action) => [action.toLowerCase(), action]));
 const TARGETS = Object.fromEntries(
   Object.entries(BY_TARGET).flatMap(([target, actions]) => actions.map((action) => [action, target])),
-) as Record<Action, ResourceKind>;
+) as Record<PolicyAction, ResourceKind>;
 
 /** Finds an action by its name in any case. */
-export function actionNamed(text: string): Action | undefined {
+export function actionNamed(text: string): PolicyAction | undefined {
   return BY_NAME.get(text.toLowerCase());
 }
 
 /** Returns the kind of resource that an action applies to. */
-export function targetOf(action: Action): ResourceKind {
+export function actionResourceKind(action: PolicyAction): ResourceKind {
   return TARGETS[action];
 }

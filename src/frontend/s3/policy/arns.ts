@@ -25,6 +25,6 @@ export function resourceArn(bucket: string, key = ''): string {
 }
 
 /** Returns the name in a role's ARN, whose account must be the pool's or empty. */
-export function roleNamedBy(arn: string): string | undefined {
+export function parseRoleArn(arn: string): string | undefined {
   return ROLE_ARN.exec(arn)?.[1];
 }

@@ -1,14 +1,14 @@
 /** Compiles the Condition element of a statement, with the rules for missing keys and for keys with several values. */
-import { quoted } from './errors.js';
-import { listOf, membersOf } from './json.js';
+import { quotePolicyText } from './errors.js';
+import { asJsonList, readJsonMembers } from './json.js';
 import type { ConditionKey, KeyReference } from './keys.js';
 import { valueInMinio } from './minio.js';
 import { OPERATORS, parseBoolean } from './operators.js';
-import { valueOf, type Evaluation } from './question.js';
-import { LOOKUP_STEPS, parseKey, type Scope } from './templates.js';
+import { conditionKeyValue, type Evaluation } from './question.js';
+import { LOOKUP_STEPS, parseKeyReference, type StatementScope } from './templates.js';
 
 /** One operator applied to one key. */
-export interface Condition {
+export interface PolicyCondition {
   /** The operator as it is written, with its prefix and suffix. */
   readonly operator: string;
   readonly key: ConditionKey;
@@ -16,16 +16,16 @@ export interface Condition {
   readonly holds: (evaluation: Evaluation) => boolean;
 }
 
-type Compile = (reference: KeyReference, values: readonly string[], scope: Scope) => Condition['holds'];
+type Compile = (reference: KeyReference, values: readonly string[], scope: StatementScope) => PolicyCondition['holds'];
 
 /** Returns undefined for a missing key. An empty list counts as missing. */
 function lookUp(
   evaluation: Evaluation,
   reference: KeyReference,
-  { isMinio = false }: Scope,
+  { isMinio = false }: StatementScope,
 ): string | readonly string[] | undefined {
   evaluation.stepsLeft -= LOOKUP_STEPS;
-  const actual = (isMinio ? valueInMinio : valueOf)(evaluation, reference);
+  const actual = (isMinio ? valueInMinio : conditionKeyValue)(evaluation, reference);
   return typeof actual === 'object' && actual.length === 0 ? undefined : actual;
 }
 
@@ -56,24 +56,28 @@ function compilerOf(name: string, isMinio: boolean): Compile | undefined {
   };
 }
 
-function textsOf(value: unknown, { refuse }: Scope): string[] {
-  return listOf(value, refuse).map((item) =>
+function textsOf(value: unknown, { refuse }: StatementScope): string[] {
+  return asJsonList(value, refuse).map((item) =>
     typeof item === 'string' || typeof item === 'number' || typeof item === 'boolean'
       ? String(item)
       : refuse('expected a string, a number, a boolean or a list of them'),
   );
 }
 
-export function parseConditions(element: unknown, scope: Scope): Condition[] {
-  const within = (place: string): Scope => ({ ...scope, refuse: (problem) => scope.refuse(`${place}: ${problem}`) });
-  return [...membersOf(element, scope.refuse)].flatMap(([operator, block]) => {
+export function parseConditions(element: unknown, scope: StatementScope): PolicyCondition[] {
+  const within = (place: string): StatementScope => ({
+    ...scope,
+    refuse: (problem) => scope.refuse(`${place}: ${problem}`),
+  });
+  return [...readJsonMembers(element, scope.refuse)].flatMap(([operator, block]) => {
     const compile =
-      compilerOf(operator, scope.isMinio === true) ?? scope.refuse(`the operator ${quoted(operator)} is not supported`);
-    const keys = membersOf(block, within(operator).refuse);
+      compilerOf(operator, scope.isMinio === true) ??
+      scope.refuse(`the operator ${quotePolicyText(operator)} is not supported`);
+    const keys = readJsonMembers(block, within(operator).refuse);
     if (keys.size === 0) scope.refuse(`${operator} has no condition key`);
     return [...keys].map(([name, value]) => {
-      const reference = parseKey(name, scope);
-      const inner = within(`${operator} of ${quoted(name)}`);
+      const reference = parseKeyReference(name, scope);
+      const inner = within(`${operator} of ${quotePolicyText(name)}`);
       const values = textsOf(value, inner);
       return { operator, key: reference.key, values, holds: compile(reference, values, inner) };
     });

@@ -3,16 +3,16 @@
  */
 import { Buffer } from 'node:buffer';
 import { printable } from '../../../base/printable.js';
-import { actionNamed, ACTIONS, FOREIGN_ACTIONS, MINIO_ACTIONS, OTHER_SERVICE, type Action } from './actions.js';
-import { parseConditions, type Condition } from './conditions.js';
-import { PolicyError, quoted, type Refuse } from './errors.js';
-import { listOf, membersOf, parseJson, stringsOf } from './json.js';
+import { actionNamed, ACTIONS, FOREIGN_ACTIONS, MINIO_ACTIONS, OTHER_SERVICE, type PolicyAction } from './actions.js';
+import { parseConditions, type PolicyCondition } from './conditions.js';
+import { PolicyError, quotePolicyText, type Refuse } from './errors.js';
+import { asJsonList, readJsonMembers, parseJson, readJsonStrings } from './json.js';
 import { REPLACING_ACTIONS, seesExistingTags, type ConditionKey } from './keys.js';
 import { ACTION_PATTERNS_MAX, POLICY_BYTES_MAX, SESSION_POLICY_CHARS_MAX } from './limits.js';
 import { actionsInMinio, DIALECT } from './minio.js';
 import { parseMinioPrincipals, parsePrincipals, type Principals } from './principals.js';
 import { parseResources } from './resources.js';
-import type { Scope, TextTest } from './templates.js';
+import type { StatementScope, TextTest } from './templates.js';
 import { matchesShortText, parseWildcards } from './wildcards.js';
 
 export { PolicyError };
@@ -20,7 +20,7 @@ export { PolicyError };
 export type PolicyUse =
   { readonly kind: 'identity' } | { readonly kind: 'session' } | { readonly kind: 'bucket'; readonly bucket: string };
 
-export interface Statement {
+export interface PolicyStatement {
   readonly effect: 'Allow' | 'Deny';
   readonly sid: string | undefined;
   /** The statement's position in the policy, from 1. */
@@ -29,15 +29,15 @@ export interface Statement {
   readonly principals: Principals | undefined;
   readonly notPrincipal: boolean;
   /** The actions to which it applies, with wildcards and NotAction expanded. */
-  readonly actions: ReadonlySet<Action>;
+  readonly actions: ReadonlySet<PolicyAction>;
   readonly listsResource: TextTest;
   readonly notResource: boolean;
-  readonly conditions: readonly Condition[];
+  readonly conditions: readonly PolicyCondition[];
   readonly usesClaims: boolean;
 }
 
 export interface Policy {
-  readonly statements: readonly Statement[];
+  readonly statements: readonly PolicyStatement[];
   /** See minio.ts. */
   readonly isMinio: boolean;
   /** Each names a part of the document that has no effect here. */
@@ -51,7 +51,7 @@ interface Parsing {
   readonly isMinio: boolean;
   readonly warnings: Set<string>;
   /** The actions of each pattern with wildcards that has occurred. */
-  readonly expansions: Map<string, readonly Action[]>;
+  readonly expansions: Map<string, readonly PolicyAction[]>;
 }
 
 /** An element that has a Not form. */
@@ -85,20 +85,22 @@ function expandAction(
   text: string,
   { bucket, expansions, isMinio, warnings }: Parsing,
   refuse: Refuse,
-): readonly Action[] {
+): readonly PolicyAction[] {
   if (text === '*') return ACTIONS;
   const lower = text.toLowerCase();
-  const ignore = (): Action[] => {
-    warnings.add(`the action ${quoted(text)} has no effect here`);
+  const ignore = (): PolicyAction[] => {
+    warnings.add(`the action ${quotePolicyText(text)} has no effect here`);
     return [];
   };
-  if (bucket !== undefined && !lower.startsWith('s3:')) refuse(`${quoted(text)} is not an action of S3`);
+  if (bucket !== undefined && !lower.startsWith('s3:')) refuse(`${quotePolicyText(text)} is not an action of S3`);
   const known = actionNamed(lower);
   if (known !== undefined) return [known];
   if (OTHER_SERVICE.test(lower)) return ignore();
   // MinIO has checked the actions of its policies, and a later release of it may have more.
   if (!/[*?]/.test(lower)) {
-    return isMinio || LOWER_CASE_FOREIGN.includes(lower) ? ignore() : refuse(`${quoted(text)} is not a known action`);
+    return isMinio || LOWER_CASE_FOREIGN.includes(lower)
+      ? ignore()
+      : refuse(`${quotePolicyText(text)} is not a known action`);
   }
   const earlier = expansions.get(lower);
   if (earlier !== undefined) return earlier;
@@ -108,18 +110,22 @@ function expandAction(
   const pattern = parseWildcards(lower);
   const actions = LOWER_CASE_ACTIONS.filter(({ name }) => matchesShortText(pattern, name)).map(({ action }) => action);
   if (actions.length === 0 && !isMinio && !LOWER_CASE_FOREIGN.some((name) => matchesShortText(pattern, name))) {
-    refuse(`${quoted(text)} matches no known action`);
+    refuse(`${quotePolicyText(text)} matches no known action`);
   }
   expansions.set(lower, actions);
   return actions.length === 0 ? ignore() : actions;
 }
 
-function parseActions({ value, negated, refuse }: Element, effect: Statement['effect'], parsing: Parsing): Set<Action> {
+function parseActions(
+  { value, negated, refuse }: Element,
+  effect: PolicyStatement['effect'],
+  parsing: Parsing,
+): Set<PolicyAction> {
   // Here s3:PutBucketCORS also deletes the rules, so a Deny of MinIO's action for that must stop it.
   const spelled = (text: string): string =>
     effect === 'Deny' && !negated && /^s3:DeleteBucketCors$/i.test(text) ? 's3:PutBucketCORS' : text;
   const listed = new Set(
-    [...new Set(stringsOf(value, refuse))].flatMap((text) => expandAction(spelled(text), parsing, refuse)),
+    [...new Set(readJsonStrings(value, refuse))].flatMap((text) => expandAction(spelled(text), parsing, refuse)),
   );
   const named = negated ? new Set(ACTIONS.filter((action) => !listed.has(action))) : listed;
   return parsing.isMinio ? actionsInMinio(named, effect) : named;
@@ -129,13 +135,13 @@ function parseActions({ value, negated, refuse }: Element, effect: Statement['ef
 function isForOtherService({ value, negated, refuse }: Element, { isMinio }: Parsing): boolean {
   return (
     !negated &&
-    stringsOf(value, refuse).every((text) => OTHER_SERVICE.test(text) || (isMinio && text.startsWith('sts:')))
+    readJsonStrings(value, refuse).every((text) => OTHER_SERVICE.test(text) || (isMinio && text.startsWith('sts:')))
   );
 }
 
 /** A Deny on a tag that is never seen would only seem to protect the object. */
-function checkExistingTags({ value, negated, refuse }: Element, actions: ReadonlySet<Action>): void {
-  const named = negated ? [] : stringsOf(value, refuse).map(actionNamed);
+function checkExistingTags({ value, negated, refuse }: Element, actions: ReadonlySet<PolicyAction>): void {
+  const named = negated ? [] : readJsonStrings(value, refuse).map(actionNamed);
   const blind = REPLACING_ACTIONS.find((action) => named.includes(action));
   if (blind !== undefined) refuse(`s3:ExistingObjectTag has no value for ${blind}`);
   if (![...actions].some(seesExistingTags)) refuse('s3:ExistingObjectTag has no value for any of these actions');
@@ -146,12 +152,12 @@ function parseSid(sid: unknown, refuse: Refuse): string | undefined {
   return typeof sid === 'string' && printable(sid) === sid ? sid : refuse('expected a string of printable characters');
 }
 
-function parseStatement(json: unknown, number: number, parsing: Parsing): Statement {
-  const members = membersOf(json, refuser(`statement ${number}`));
+function parseStatement(json: unknown, number: number, parsing: Parsing): PolicyStatement {
+  const members = readJsonMembers(json, refuser(`statement ${number}`));
   const sid = parseSid(members.get('Sid'), refuser(`statement ${number}, Sid`));
-  const place = sid === undefined ? `statement ${number}` : `statement ${number} (${quoted(sid)})`;
+  const place = sid === undefined ? `statement ${number}` : `statement ${number} (${quotePolicyText(sid)})`;
   const refuse: Refuse = refuser(place);
-  membersOf(json, refuse, ELEMENTS);
+  readJsonMembers(json, refuse, ELEMENTS);
   const element = (name: string): Element => {
     const negated = members.has(`Not${name}`);
     if (members.has(name) === negated) {
@@ -161,7 +167,7 @@ function parseStatement(json: unknown, number: number, parsing: Parsing): Statem
     return { value: members.get(written), negated, refuse: refuser(`${place}, ${written}`) };
   };
   const usedKeys = new Set<ConditionKey>();
-  const scope = (refuse: Refuse): Scope => ({ ...parsing, usedKeys, refuse });
+  const scope = (refuse: Refuse): StatementScope => ({ ...parsing, usedKeys, refuse });
 
   const effect = members.get('Effect');
   if (effect !== 'Allow' && effect !== 'Deny') refuse('Effect must be "Allow" or "Deny"');
@@ -210,7 +216,7 @@ export function parsePolicy(text: string, use: PolicyUse): Policy {
   }
   const refuse: Refuse = refuser('the policy');
   // MinIO exports Id as ID.
-  const members = membersOf(parseJson(text), refuse, ['Version', 'Id', 'ID', 'Dialect', 'Statement']);
+  const members = readJsonMembers(parseJson(text), refuse, ['Version', 'Id', 'ID', 'Dialect', 'Statement']);
   const isMinio = members.has('Dialect');
   if (isMinio && members.get('Dialect') !== DIALECT) refuse(`Dialect must be "${DIALECT}"`);
   const version = members.get('Version');
@@ -227,7 +233,7 @@ export function parsePolicy(text: string, use: PolicyUse): Policy {
     warnings: new Set(),
     expansions: new Map(),
   };
-  const listed = members.has('Statement') ? listOf(members.get('Statement'), refuser('the policy, Statement')) : [];
+  const listed = members.has('Statement') ? asJsonList(members.get('Statement'), refuser('the policy, Statement')) : [];
   const statements = listed.map((statement, i) => parseStatement(statement, i + 1, parsing));
   return { statements, isMinio, warnings: [...parsing.warnings, ...spellingWarnings(text)] };
 }

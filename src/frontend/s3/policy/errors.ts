@@ -13,6 +13,6 @@ export class PolicyError extends OperatingError {
 export type Refuse = (problem: string) => never;
 
 /** Quotes a piece of a policy for a message. */
-export function quoted(text: string): string {
+export function quotePolicyText(text: string): string {
   return `"${printable(text.length > QUOTED_CHARS_MAX ? `${text.slice(0, QUOTED_CHARS_MAX)}…` : text)}"`;
 }

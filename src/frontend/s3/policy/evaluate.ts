@@ -1,25 +1,28 @@
 /** Finds the statement of a policy that decides a request. */
-import type { Policy, Statement } from './document.js';
+import type { Policy, PolicyStatement } from './document.js';
 import { EVALUATION_STEPS_MAX } from './limits.js';
 import { questionInMinio } from './minio.js';
 import { namesCaller } from './principals.js';
-import type { Evaluation, Question } from './question.js';
+import type { Evaluation, PolicyQuestion } from './question.js';
 
-export type { Question };
+export type { PolicyQuestion };
 
 /**
  * As on AWS, the account stands for all its users only in the Principal of a Deny. In an Allow it leaves the decision
  * to their identity policies, and in NotPrincipal it exempts only the root user, which a pool does not have.
  */
-function concernsCaller({ principals, notPrincipal, effect }: Statement, caller: Question['principal']): boolean {
+function concernsCaller(
+  { principals, notPrincipal, effect }: PolicyStatement,
+  caller: PolicyQuestion['principal'],
+): boolean {
   if (principals === undefined) return true;
   if (notPrincipal) return !namesCaller(principals, caller);
   return namesCaller(principals, caller) || (principals.account && effect === 'Deny' && caller !== undefined);
 }
 
 function applies(
-  statement: Statement,
-  { action, resource }: Pick<Question, 'action' | 'resource'>,
+  statement: PolicyStatement,
+  { action, resource }: Pick<PolicyQuestion, 'action' | 'resource'>,
   evaluation: Evaluation,
 ): boolean {
   const { principal, hidesClaims } = evaluation.question;
@@ -38,7 +41,7 @@ function applies(
  * statement's principal, action and resource match. If the work exceeds its limit, the Deny that was being examined
  * counts as a match, and no Allow does.
  */
-export function evaluate({ statements, isMinio }: Policy, question: Question): Statement | undefined {
+export function evaluate({ statements, isMinio }: Policy, question: PolicyQuestion): PolicyStatement | undefined {
   const isBucketPolicy = statements[0]?.principals !== undefined;
   if (isMinio && isBucketPolicy && question.principal !== undefined) return undefined;
   const asked = isMinio ? questionInMinio(question, isBucketPolicy) : question;

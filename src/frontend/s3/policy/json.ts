@@ -1,7 +1,7 @@
 /** Reads the JSON of a policy, and checks the shapes of its elements. */
 import { crashOnBug } from '../../../base/errors.js';
 import { printable } from '../../../base/printable.js';
-import { PolicyError, quoted, type Refuse } from './errors.js';
+import { PolicyError, quotePolicyText, type Refuse } from './errors.js';
 
 /** The tokens of valid JSON that show its structure. */
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]:]/g;
@@ -27,7 +27,7 @@ function refuseDuplicates(json: string): void {
       parent.latest = JSON.parse(previous) as string;
       const place = statementDepth === Infinity ? 'the policy' : `statement ${statements}`;
       if (parent.names.has(parent.latest)) {
-        throw new PolicyError(`${place}: ${quoted(parent.latest)} occurs twice in one JSON object`);
+        throw new PolicyError(`${place}: ${quotePolicyText(parent.latest)} occurs twice in one JSON object`);
       }
       parent.names.add(parent.latest);
     }
@@ -48,21 +48,25 @@ export function parseJson(text: string): unknown {
 }
 
 /** Returns the members of a JSON object. If `known` is given, any other member is refused. */
-export function membersOf(value: unknown, refuse: Refuse, known?: readonly string[]): ReadonlyMap<string, unknown> {
+export function readJsonMembers(
+  value: unknown,
+  refuse: Refuse,
+  known?: readonly string[],
+): ReadonlyMap<string, unknown> {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) refuse('expected a JSON object');
   const unknown = known && Object.keys(value).find((name) => !known.includes(name));
-  if (unknown !== undefined) refuse(`the element ${quoted(unknown)} is not supported`);
+  if (unknown !== undefined) refuse(`the element ${quotePolicyText(unknown)} is not supported`);
   return new Map(Object.entries(value));
 }
 
 /** A single item stands for a list of one. */
-export function listOf(value: unknown, refuse: Refuse): readonly unknown[] {
+export function asJsonList(value: unknown, refuse: Refuse): readonly unknown[] {
   if (!Array.isArray(value)) return [value];
   return value.length > 0 ? value : refuse('the list is empty');
 }
 
-export function stringsOf(value: unknown, refuse: Refuse): string[] {
-  return listOf(value, refuse).map((item) =>
+export function readJsonStrings(value: unknown, refuse: Refuse): string[] {
+  return asJsonList(value, refuse).map((item) =>
     typeof item === 'string' ? item : refuse('expected a string or a list of strings'),
   );
 }

@@ -1,5 +1,5 @@
 /** The condition keys that a policy may use in conditions and variables. */
-import { targetOf, type Action } from './actions.js';
+import { actionResourceKind, type PolicyAction } from './actions.js';
 
 const KEYS = [
   'aws:currenttime',
@@ -83,15 +83,15 @@ export function parseConditionKey(text: string): KeyReference | undefined {
 }
 
 /** The actions that replace or remove an object. As on AWS, the tags of that object cannot decide them. */
-export const REPLACING_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:DeleteObject', 's3:DeleteObjectVersion'];
+export const REPLACING_ACTIONS: readonly PolicyAction[] = ['s3:PutObject', 's3:DeleteObject', 's3:DeleteObjectVersion'];
 
-const WITHOUT_EXISTING_TAGS = new Set<Action>([
+const WITHOUT_EXISTING_TAGS = new Set<PolicyAction>([
   ...REPLACING_ACTIONS,
   's3:AbortMultipartUpload',
   's3:ListMultipartUploadParts',
 ]);
 
 /** Returns true if s3:ExistingObjectTag can have a value for this action. */
-export function seesExistingTags(action: Action): boolean {
-  return targetOf(action) === 'object' && !WITHOUT_EXISTING_TAGS.has(action);
+export function seesExistingTags(action: PolicyAction): boolean {
+  return actionResourceKind(action) === 'object' && !WITHOUT_EXISTING_TAGS.has(action);
 }

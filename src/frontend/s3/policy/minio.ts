@@ -2,19 +2,19 @@
  * The meaning of a policy that has the element `"Dialect": "MinIO"`. MinIO reads the same words differently from AWS,
  * so without this element one of its policies could allow more here than it did there, or less.
  */
-import { ACTIONS, targetOf, type Action } from './actions.js';
+import { ACTIONS, actionResourceKind, type PolicyAction } from './actions.js';
 import { resourceArn } from './arns.js';
-import { membersOf, parseJson } from './json.js';
+import { readJsonMembers, parseJson } from './json.js';
 import { PolicyError } from './errors.js';
 import type { KeyReference } from './keys.js';
 import { MINIO_TEXT_CHARS_MAX, POLICY_BYTES_MAX } from './limits.js';
-import { valueOf, type Evaluation, type Question } from './question.js';
+import { conditionKeyValue, type Evaluation, type PolicyQuestion } from './question.js';
 
 export const DIALECT = 'MinIO';
 /** A valid policy has six levels, and a much deeper document would exhaust the stack. */
 const NESTING_MAX = 16;
 
-const READS_POLICY: readonly Action[] = [
+const READS_POLICY: readonly PolicyAction[] = [
   ...([
     's3:GetBucketAcl',
     's3:GetObjectAcl',
@@ -30,7 +30,7 @@ const READS_POLICY: readonly Action[] = [
   ] as const),
 ];
 /** MinIO has none of these ways to publish data, so only a user who could publish there gets them. */
-const WRITES_POLICY: readonly Action[] = [
+const WRITES_POLICY: readonly PolicyAction[] = [
   ...([
     's3:PutBucketAcl',
     's3:PutObjectAcl',
@@ -42,7 +42,7 @@ const WRITES_POLICY: readonly Action[] = [
 ];
 
 /** For an action of this server, the actions of which MinIO needs any one. The default is the action itself. */
-const NEEDED = new Map<Action, readonly Action[]>([
+const NEEDED = new Map<PolicyAction, readonly PolicyAction[]>([
   ['s3:GetObject', ['s3:GetObject', 's3:GetObjectVersion']],
   ['s3:GetObjectVersion', ['s3:GetObject', 's3:GetObjectVersion']],
   ['s3:ListBucketVersions', ['s3:ListBucket', 's3:ListBucketVersions']],
@@ -57,7 +57,7 @@ const NEEDED = new Map<Action, readonly Action[]>([
 ]);
 
 /** Returns the actions of this server to which a statement applies, from those that it names. */
-export function actionsInMinio(named: ReadonlySet<Action>, effect: 'Allow' | 'Deny'): Set<Action> {
+export function actionsInMinio(named: ReadonlySet<PolicyAction>, effect: 'Allow' | 'Deny'): Set<PolicyAction> {
   const actions = new Set(
     ACTIONS.filter((action) => (NEEDED.get(action) ?? [action]).some((needed) => named.has(needed))),
   );
@@ -70,24 +70,27 @@ export function actionsInMinio(named: ReadonlySet<Action>, effect: 'Allow' | 'De
  * Returns the question that MinIO would ask in place of this one. In an identity policy the name of a bucket ends with
  * a slash, so `BUCKET/*` also covers the actions on the bucket.
  */
-export function questionInMinio(question: Question, isBucketPolicy: boolean): Pick<Question, 'action' | 'resource'> {
+export function questionInMinio(
+  question: PolicyQuestion,
+  isBucketPolicy: boolean,
+): Pick<PolicyQuestion, 'action' | 'resource'> {
   const { action, resource } = question.partOf ?? question;
-  if (targetOf(action) === 'service') return { action, resource: resourceArn('/') };
-  if (targetOf(action) === 'object' && !READS_POLICY.includes(action) && !WRITES_POLICY.includes(action)) {
+  if (actionResourceKind(action) === 'service') return { action, resource: resourceArn('/') };
+  if (actionResourceKind(action) === 'object' && !READS_POLICY.includes(action) && !WRITES_POLICY.includes(action)) {
     return { action, resource };
   }
   return { action, resource: resource.replace(/\/.*/s, '') + (isBucketPolicy ? '' : '/') };
 }
 
 /** Returns the value that MinIO gives a condition key. */
-export function valueInMinio(evaluation: Evaluation, reference: KeyReference): ReturnType<typeof valueOf> {
+export function valueInMinio(evaluation: Evaluation, reference: KeyReference): ReturnType<typeof conditionKeyValue> {
   const { key, tag } = reference;
   const { action } = evaluation.question.partOf ?? evaluation.question;
   if (key === 's3:locationconstraint') return undefined;
   if (key === 's3:existingobjecttag' && action === 's3:PutObject') {
-    return valueOf(evaluation, { key: 's3:requestobjecttag', tag });
+    return conditionKeyValue(evaluation, { key: 's3:requestobjecttag', tag });
   }
-  const value = valueOf(evaluation, reference);
+  const value = conditionKeyValue(evaluation, reference);
   // MinIO compares the header as the client has spelled it.
   if (key === 's3:x-amz-copy-source' && typeof value === 'string') return [value, `/${value}`];
   return value ?? (['aws:referer', 'aws:useragent', 'aws:username', 's3:versionid'].includes(key) ? '' : undefined);
@@ -116,7 +119,7 @@ function canonical(value: unknown, depth: number, nesting = 0): unknown {
 export function asMinioPolicy(text: string): string {
   if (text.length > MINIO_TEXT_CHARS_MAX) throw new PolicyError(`a policy may have at most ${POLICY_BYTES_MAX} bytes`);
   const members = new Map(
-    membersOf(parseJson(text), (problem) => {
+    readJsonMembers(parseJson(text), (problem) => {
       throw new PolicyError(`the policy: ${problem}`);
     }),
   );

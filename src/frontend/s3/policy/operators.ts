@@ -3,21 +3,21 @@
  * them.
  */
 import { Buffer } from 'node:buffer';
-import { quoted } from './errors.js';
+import { quotePolicyText } from './errors.js';
 import type { Evaluation } from './question.js';
 import { isWithin, parseNetwork, parseNumber, parseTime } from './scalars.js';
 import {
-  anyOf,
+  combineTextTests,
   lacksVariables,
-  matcherOf,
+  compileTemplate,
   parseTemplate,
-  resolve,
-  type Scope,
+  resolveTemplate,
+  type StatementScope,
   type Template,
   type TextTest,
 } from './templates.js';
 
-type Compile = (values: readonly string[], scope: Scope) => TextTest;
+type Compile = (values: readonly string[], scope: StatementScope) => TextTest;
 
 interface Operator {
   readonly compile: Compile;
@@ -32,7 +32,8 @@ const COMPARE_STEPS = 4;
 const ARN_FIELDS = 6;
 
 function strings(syntax: 'wildcards' | 'literal'): Compile {
-  return (values, scope) => anyOf(values.map((value) => matcherOf(parseTemplate(value, syntax, scope))));
+  return (values, scope) =>
+    combineTextTests(values.map((value) => compileTemplate(parseTemplate(value, syntax, scope))));
 }
 
 function lowerCase(pieces: readonly string[], evaluation: Evaluation): string | undefined {
@@ -48,15 +49,15 @@ const stringsIgnoringCase: Compile = (values, scope) => {
     const wanted = lowerCase([text], evaluation);
     if (wanted === undefined) return false;
     const isWanted = (template: Template): boolean => {
-      const pieces = resolve(template, evaluation);
+      const pieces = resolveTemplate(template, evaluation);
       return pieces !== undefined && lowerCase(pieces.map(String), evaluation) === wanted;
     };
     return fixed.has(wanted) || varying.some(isWanted);
   };
 };
 
-export function parseBoolean(text: string, scope: Scope): boolean {
-  if (!/^(true|false)$/i.test(text)) scope.refuse(`${quoted(text)} is neither true nor false`);
+export function parseBoolean(text: string, scope: StatementScope): boolean {
+  if (!/^(true|false)$/i.test(text)) scope.refuse(`${quotePolicyText(text)} is neither true nor false`);
   return text.toLowerCase() === 'true';
 }
 
@@ -73,7 +74,7 @@ function scalars<T>(
   holds: (actual: T, given: T) => boolean,
 ): Compile {
   return (values, scope) => {
-    const parsed = values.map((value) => parse(value) ?? scope.refuse(`${quoted(value)} is not ${kind}`));
+    const parsed = values.map((value) => parse(value) ?? scope.refuse(`${quotePolicyText(value)} is not ${kind}`));
     return (text, evaluation) => {
       evaluation.stepsLeft -= PARSE_STEPS + COMPARE_STEPS * parsed.length;
       const actual = evaluation.stepsLeft < 0 ? undefined : parse(text);
@@ -85,7 +86,9 @@ function scalars<T>(
 /** Both sides are in base64, which has one padded spelling for any bytes. */
 const binaries: Compile = (values, scope) => {
   for (const value of values) {
-    if (Buffer.from(value, 'base64').toString('base64') !== value) scope.refuse(`${quoted(value)} is not base64`);
+    if (Buffer.from(value, 'base64').toString('base64') !== value) {
+      scope.refuse(`${quotePolicyText(value)} is not base64`);
+    }
   }
   return strings('literal')(values, scope);
 };
@@ -107,12 +110,12 @@ function fieldsOfArn(template: Template): Template[] {
 }
 
 /** Each field of an ARN is matched by itself, so a star does not reach into the next one. */
-function arnMatcher(value: string, scope: Scope): TextTest {
+function arnMatcher(value: string, scope: StatementScope): TextTest {
   const template = parseTemplate(value, 'wildcards', scope);
-  if (value === '*' || (template.length === 1 && !lacksVariables(template))) return matcherOf(template);
-  const fields = fieldsOfArn(template).map(matcherOf);
+  if (value === '*' || (template.length === 1 && !lacksVariables(template))) return compileTemplate(template);
+  const fields = fieldsOfArn(template).map(compileTemplate);
   if (fields.length < ARN_FIELDS || !value.startsWith('arn:')) {
-    scope.refuse(`${quoted(value)} is not an ARN with six fields`);
+    scope.refuse(`${quotePolicyText(value)} is not an ARN with six fields`);
   }
   return (text, evaluation) => {
     let start = 0;
@@ -126,7 +129,7 @@ function arnMatcher(value: string, scope: Scope): TextTest {
   };
 }
 
-const arns: Compile = (values, scope) => anyOf(values.map((value) => arnMatcher(value, scope)));
+const arns: Compile = (values, scope) => combineTextTests(values.map((value) => arnMatcher(value, scope)));
 
 function pair(name: string, negation: string, compile: Compile): [string, Operator][] {
   return [

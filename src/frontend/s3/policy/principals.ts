@@ -1,8 +1,8 @@
 /** Compiles the Principal or NotPrincipal element of a bucket policy. */
 import { ACCOUNT, NAME, userArn } from './arns.js';
-import { quoted, type Refuse } from './errors.js';
-import { membersOf, stringsOf } from './json.js';
-import type { Question } from './question.js';
+import { quotePolicyText, type Refuse } from './errors.js';
+import { readJsonMembers, readJsonStrings } from './json.js';
+import type { PolicyQuestion } from './question.js';
 
 export interface Principals {
   /** True if the element names everyone, which includes anonymous callers. */
@@ -23,7 +23,8 @@ const SESSION = new RegExp(`^arn:aws:sts::([^:]*):(assumed-role)/(${NAME}/${NAME
 const ADVICE = `write "*", or {"AWS": "NAME"} with a user's name or an ARN such as ${userArn('NAME')}`;
 
 function addAws(principals: Principals, text: string, refuse: Refuse): void {
-  const refuseAccount = (): never => refuse(`${quoted(text)} is not in the pool's account, ${ACCOUNT}; ${ADVICE}`);
+  const refuseAccount = (): never =>
+    refuse(`${quotePolicyText(text)} is not in the pool's account, ${ACCOUNT}; ${ADVICE}`);
   const root = ACCOUNT_ARN.exec(text);
   const name = root === null ? text : (root[1] ?? ACCOUNT);
   if (text === '*') {
@@ -38,7 +39,7 @@ function addAws(principals: Principals, text: string, refuse: Refuse): void {
     const [, account, kind, path = ''] =
       USER_OR_ROLE.exec(text) ??
       SESSION.exec(text) ??
-      refuse(`${quoted(text)} is not one user, role or session; ${ADVICE}`);
+      refuse(`${quotePolicyText(text)} is not one user, role or session; ${ADVICE}`);
     if (account !== '' && account !== ACCOUNT) refuseAccount();
     if (kind === 'user') principals.users.add(path);
     else if (kind === 'role') principals.roles.add(path);
@@ -55,18 +56,18 @@ export function parsePrincipals(element: unknown, refuse: Refuse): Principals {
     sessions: new Set(),
   };
   if (principals.everyone) return principals;
-  const members = membersOf(element, () => refuse(ADVICE));
+  const members = readJsonMembers(element, () => refuse(ADVICE));
   if (members.size === 0) refuse(`the element is empty; ${ADVICE}`);
   for (const [type, value] of members) {
     if (type !== 'AWS' && type !== 'CanonicalUser') {
-      refuse(`principals of the type ${quoted(type)} are not supported; ${ADVICE}`);
+      refuse(`principals of the type ${quotePolicyText(type)} are not supported; ${ADVICE}`);
     }
-    for (const text of stringsOf(value, refuse)) {
+    for (const text of readJsonStrings(value, refuse)) {
       if (type === 'AWS') {
         addAws(principals, text, refuse);
       } else {
         principals.users.add(
-          PLAIN_NAME.test(text) ? text : refuse(`the CanonicalUser ${quoted(text)} is not a user's name`),
+          PLAIN_NAME.test(text) ? text : refuse(`the CanonicalUser ${quotePolicyText(text)} is not a user's name`),
         );
       }
     }
@@ -76,7 +77,7 @@ export function parsePrincipals(element: unknown, refuse: Refuse): Principals {
 
 /** MinIO applies a bucket policy only to anonymous callers, so a principal with a name matches nobody. */
 export function parseMinioPrincipals(element: unknown, refuse: Refuse): Principals {
-  const names = element === '*' ? ['*'] : stringsOf(membersOf(element, refuse, ['AWS']).get('AWS'), refuse);
+  const names = element === '*' ? ['*'] : readJsonStrings(readJsonMembers(element, refuse, ['AWS']).get('AWS'), refuse);
   return {
     everyone: names.some((name) => /^\**$/.test(name)),
     account: false,
@@ -87,7 +88,10 @@ export function parseMinioPrincipals(element: unknown, refuse: Refuse): Principa
 }
 
 /** Returns true if the caller is named by itself, by its role or by a star. The account does not count. */
-export function namesCaller({ everyone, users, roles, sessions }: Principals, caller: Question['principal']): boolean {
+export function namesCaller(
+  { everyone, users, roles, sessions }: Principals,
+  caller: PolicyQuestion['principal'],
+): boolean {
   if (everyone || caller === undefined) return everyone;
   if ('user' in caller) return users.has(caller.user);
   return roles.has(caller.role) || (sessions.size > 0 && sessions.has(`${caller.role}/${caller.session}`));

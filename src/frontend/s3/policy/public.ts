@@ -1,5 +1,5 @@
 /** Decides whether a bucket policy is public, in the sense of Block Public Access. */
-import type { Condition } from './conditions.js';
+import type { PolicyCondition } from './conditions.js';
 import type { Policy } from './document.js';
 import type { ConditionKey } from './keys.js';
 import { parseNetwork } from './scalars.js';
@@ -27,7 +27,7 @@ function isFixedIdentity(value: string): boolean {
   return !/[*?]|\$\{|^anonymous$/i.test(value);
 }
 
-function confines({ operator, key, values }: Condition): boolean {
+function confines({ operator, key, values }: PolicyCondition): boolean {
   if (key === 'aws:sourceip') return /^(ForAnyValue:)?IpAddress$/.test(operator) && values.every(isNarrow);
   return IDENTIFYING.has(key) && MATCHING.test(operator) && values.every(isFixedIdentity);
 }

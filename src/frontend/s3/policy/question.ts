@@ -1,13 +1,13 @@
 /** What a policy is asked, and the state of one evaluation. */
-import type { Action } from './actions.js';
+import type { PolicyAction } from './actions.js';
 import { seesExistingTags, type ConditionKey, type KeyReference } from './keys.js';
 
-export interface Question {
-  readonly action: Action;
+export interface PolicyQuestion {
+  readonly action: PolicyAction;
   /** An ARN. An action on the whole service uses `resourceArn('*')`, so that both `*` and `arn:aws:s3:::*` match. */
   readonly resource: string;
   /** Set if AWS needs the action only as a part of another. MinIO asks for that one alone. */
-  readonly partOf?: Pick<Question, 'action' | 'resource'> | undefined;
+  readonly partOf?: Pick<PolicyQuestion, 'action' | 'resource'> | undefined;
   /** True if MinIO would know claims about the caller that this server does not keep. */
   readonly hidesClaims?: boolean | undefined;
   /** The user or the role's session that makes the request. Undefined for an anonymous caller. */
@@ -17,14 +17,17 @@ export interface Question {
 }
 
 /** The work that may still be done. Once it is negative, comparisons stop early and their results mean nothing. */
-export interface Budget {
+export interface EvaluationBudget {
   stepsLeft: number;
 }
 
-export interface Evaluation extends Budget {
-  readonly question: Question;
+export interface Evaluation extends EvaluationBudget {
+  readonly question: PolicyQuestion;
 }
 
-export function valueOf({ question }: Evaluation, { key, tag }: KeyReference): string | readonly string[] | undefined {
+export function conditionKeyValue(
+  { question }: Evaluation,
+  { key, tag }: KeyReference,
+): string | readonly string[] | undefined {
   return key === 's3:existingobjecttag' && !seesExistingTags(question.action) ? undefined : question.value(key, tag);
 }

@@ -1,8 +1,15 @@
 /** Compiles the Resource or NotResource element of a statement. */
 import { ACCOUNT, resourceArn, roleArn } from './arns.js';
-import { quoted } from './errors.js';
-import { stringsOf } from './json.js';
-import { anyOf, matcherOf, parseTemplate, type Scope, type Template, type TextTest } from './templates.js';
+import { quotePolicyText } from './errors.js';
+import { readJsonStrings } from './json.js';
+import {
+  combineTextTests,
+  compileTemplate,
+  parseTemplate,
+  type StatementScope,
+  type Template,
+  type TextTest,
+} from './templates.js';
 import { ANY_CHARACTER, matchesShortText, parseWildcards, STAR } from './wildcards.js';
 
 const ARN = /^arn:([^:]*):([^:]*):([^:]*):([^:]*):(.+)$/s;
@@ -21,7 +28,7 @@ function canBeUnder(template: Template, name: string): boolean {
 }
 
 /** The first five fields are compared here, once, so that a star in one of them cannot match a part of a key. */
-function templatesOf(text: string, bucket: string | undefined, scope: Scope): Template[] {
+function templatesOf(text: string, bucket: string | undefined, scope: StatementScope): Template[] {
   if (text === '*') return [[STAR]];
   const [, partition = '', service = '', region = '', account = '', path = ''] = ARN.exec(text) ?? [];
   const fits = (field: string, value: string): boolean => matchesShortText(parseWildcards(field), value);
@@ -43,19 +50,19 @@ function templatesOf(text: string, bucket: string | undefined, scope: Scope): Te
   if (templates.length > 0) return templates;
   return scope.refuse(
     bucket === undefined
-      ? `${quoted(text)} is not a resource of a pool; write "*", ${resourceArn('BUCKET')}, ${resourceArn('BUCKET', 'KEY')} or ${roleArn('NAME')}`
-      : `${quoted(text)} is not in this bucket; write ${resourceArn(bucket)} or ${resourceArn(bucket, 'KEY')}`,
+      ? `${quotePolicyText(text)} is not a resource of a pool; write "*", ${resourceArn('BUCKET')}, ${resourceArn('BUCKET', 'KEY')} or ${roleArn('NAME')}`
+      : `${quotePolicyText(text)} is not in this bucket; write ${resourceArn(bucket)} or ${resourceArn(bucket, 'KEY')}`,
   );
 }
 
 /** @param bucket the bucket to which a bucket policy belongs */
-export function parseResources(element: unknown, bucket: string | undefined, scope: Scope): TextTest {
-  const templates = stringsOf(element, scope.refuse).flatMap((text) => templatesOf(text, bucket, scope));
-  const matches = anyOf(templates.map(matcherOf));
+export function parseResources(element: unknown, bucket: string | undefined, scope: StatementScope): TextTest {
+  const templates = readJsonStrings(element, scope.refuse).flatMap((text) => templatesOf(text, bucket, scope));
+  const matches = combineTextTests(templates.map(compileTemplate));
   if (scope.isMinio !== true) return matches;
   // In MinIO, a resource without wildcards also matches its name with a slash at the end.
-  const equals = anyOf(
-    templates.filter((template) => !template.includes(STAR) && !template.includes(ANY_CHARACTER)).map(matcherOf),
+  const equals = combineTextTests(
+    templates.filter((template) => !template.includes(STAR) && !template.includes(ANY_CHARACTER)).map(compileTemplate),
   );
   return (text, evaluation) =>
     matches(text, evaluation) || (text.endsWith('/') && equals(text.slice(0, -1), evaluation));

@@ -1,17 +1,17 @@
 /** Text in a policy that may contain variables, such as `home/${aws:username}/*`. */
-import { quoted, type Refuse } from './errors.js';
+import { quotePolicyText, type Refuse } from './errors.js';
 import { parseConditionKey, type ConditionKey, type KeyReference } from './keys.js';
-import { valueOf, type Evaluation } from './question.js';
-import { matchesWildcards, parseWildcards, type Piece } from './wildcards.js';
+import { conditionKeyValue, type Evaluation } from './question.js';
+import { matchesWildcards, parseWildcards, type PatternPiece } from './wildcards.js';
 
 interface Variable extends KeyReference {
   readonly fallback: string | undefined;
 }
 
-export type Template = readonly (Piece | Variable)[];
+export type Template = readonly (PatternPiece | Variable)[];
 
 /** What the parser of one element needs to know about its statement. */
-export interface Scope {
+export interface StatementScope {
   readonly hasVariables: boolean;
   readonly isMinio?: boolean;
   readonly warnings?: Set<string>;
@@ -25,31 +25,33 @@ export interface Scope {
 /** Looking a key up costs about as much as this many comparisons of a character. */
 export const LOOKUP_STEPS = 32;
 
-export function parseKey(text: string, scope: Scope): KeyReference {
+export function parseKeyReference(text: string, scope: StatementScope): KeyReference {
   const reference =
     scope.keyOf?.(text) ??
     parseConditionKey(text) ??
-    scope.refuse(`the condition key ${quoted(text)} is not supported`);
+    scope.refuse(`the condition key ${quotePolicyText(text)} is not supported`);
   if (scope.isMinio === true && reference.key === 'aws:principaltype') {
-    scope.refuse(`${quoted(text)} has other values here than in MinIO`);
+    scope.refuse(`${quotePolicyText(text)} has other values here than in MinIO`);
   }
-  if (reference.key === 'claim') scope.warnings?.add(`the key ${quoted(text)} has no value here`);
+  if (reference.key === 'claim') scope.warnings?.add(`the key ${quotePolicyText(text)} has no value here`);
   scope.usedKeys.add(reference.key);
   return reference;
 }
 
-function parseVariable(name: string, fallback: string | undefined, scope: Scope): string | Variable {
+function parseVariable(name: string, fallback: string | undefined, scope: StatementScope): string | Variable {
   if (fallback === undefined && /^[*?$]$/.test(name)) return name;
-  const { key, tag } = parseKey(name, scope);
-  if (key === 's3:requestobjecttagkeys') scope.refuse(`${quoted(name)} has several values, so it cannot be a variable`);
+  const { key, tag } = parseKeyReference(name, scope);
+  if (key === 's3:requestobjecttagkeys') {
+    scope.refuse(`${quotePolicyText(name)} has several values, so it cannot be a variable`);
+  }
   if (scope.isMinio === true && (fallback !== undefined || key.startsWith('s3:'))) {
-    scope.refuse(`MinIO does not replace the variable ${quoted(name)}`);
+    scope.refuse(`MinIO does not replace the variable ${quotePolicyText(name)}`);
   }
   return { key, tag, fallback };
 }
 
-export function parseTemplate(text: string, syntax: 'wildcards' | 'literal', scope: Scope): Template {
-  const template: (Piece | Variable)[] = [];
+export function parseTemplate(text: string, syntax: 'wildcards' | 'literal', scope: StatementScope): Template {
+  const template: (PatternPiece | Variable)[] = [];
   const variable = /\$\{([^,}]*)(?:, *'([^']*)' *)?\}/y;
   for (let at = 0; ; at = variable.lastIndex) {
     const start = scope.hasVariables ? text.indexOf('${', at) : -1;
@@ -59,12 +61,12 @@ export function parseTemplate(text: string, syntax: 'wildcards' | 'literal', sco
     variable.lastIndex = start;
     const [, name = '', fallback] =
       variable.exec(text) ??
-      scope.refuse(`${quoted(text)} has a malformed variable; write \${KEY} or \${KEY, 'default'}`);
+      scope.refuse(`${quotePolicyText(text)} has a malformed variable; write \${KEY} or \${KEY, 'default'}`);
     template.push(parseVariable(name.trim(), fallback, scope));
   }
 }
 
-export function lacksVariables(template: Template): template is readonly Piece[] {
+export function lacksVariables(template: Template): template is readonly PatternPiece[] {
   return template.every((piece) => typeof piece !== 'object');
 }
 
@@ -72,8 +74,8 @@ export function lacksVariables(template: Template): template is readonly Piece[]
  * Replaces each variable by its value as literal text. Returns undefined if a variable has neither a value nor a
  * default.
  */
-export function resolve(template: Template, evaluation: Evaluation): Piece[] | undefined {
-  const pieces: Piece[] = [];
+export function resolveTemplate(template: Template, evaluation: Evaluation): PatternPiece[] | undefined {
+  const pieces: PatternPiece[] = [];
   for (const piece of template) {
     evaluation.stepsLeft -= typeof piece === 'object' ? LOOKUP_STEPS : 2;
     if (evaluation.stepsLeft < 0) return undefined;
@@ -81,7 +83,7 @@ export function resolve(template: Template, evaluation: Evaluation): Piece[] | u
       pieces.push(piece);
       continue;
     }
-    const value = valueOf(evaluation, piece);
+    const value = conditionKeyValue(evaluation, piece);
     const text = typeof value === 'string' ? value : piece.fallback;
     if (text === undefined) return undefined;
     pieces.push(text);
@@ -92,15 +94,15 @@ export function resolve(template: Template, evaluation: Evaluation): Piece[] | u
 export type TextTest = (text: string, evaluation: Evaluation) => boolean;
 
 /** A template with a variable that has no value matches nothing. */
-export function matcherOf(template: Template): TextTest {
+export function compileTemplate(template: Template): TextTest {
   if (lacksVariables(template)) return (text, evaluation) => matchesWildcards(template, text, evaluation);
   return (text, evaluation) => {
-    const pieces = resolve(template, evaluation);
+    const pieces = resolveTemplate(template, evaluation);
     return pieces !== undefined && matchesWildcards(pieces, text, evaluation);
   };
 }
 
-export function anyOf(tests: readonly TextTest[]): TextTest {
+export function combineTextTests(tests: readonly TextTest[]): TextTest {
   return (text, evaluation) => {
     for (const test of tests) {
       if (evaluation.stepsLeft < 0) break;

@@ -1,5 +1,5 @@
 /** Matches text against patterns with `*` and `?`, within a budget of steps. */
-import type { Budget } from './question.js';
+import type { EvaluationBudget } from './question.js';
 
 /** Matches any text, including none. */
 export const STAR = 0;
@@ -7,9 +7,9 @@ export const STAR = 0;
 export const ANY_CHARACTER = 1;
 
 /** A string in a pattern is literal text, even if it contains `*` or `?`. */
-export type Piece = string | typeof STAR | typeof ANY_CHARACTER;
+export type PatternPiece = string | typeof STAR | typeof ANY_CHARACTER;
 
-export function parseWildcards(text: string): Piece[] {
+export function parseWildcards(text: string): PatternPiece[] {
   return (text.match(/\*+|\?|[^*?]+/g) ?? []).map((piece) => {
     if (piece.startsWith('*')) return STAR;
     return piece === '?' ? ANY_CHARACTER : piece;
@@ -24,7 +24,7 @@ function nextCharacter(text: string, at: number): number {
  * After a mismatch only the latest star takes one more character, since it can also take whatever an earlier star
  * could. The work is therefore at most the product of the two lengths.
  */
-export function matchesWildcards(pattern: readonly Piece[], text: string, budget: Budget): boolean {
+export function matchesWildcards(pattern: readonly PatternPiece[], text: string, budget: EvaluationBudget): boolean {
   let steps = budget.stepsLeft;
   let index = 0;
   let at = 0;
@@ -63,6 +63,6 @@ export function matchesWildcards(pattern: readonly Piece[], text: string, budget
 }
 
 /** Matches without a budget, for text that is known to be short. */
-export function matchesShortText(pattern: readonly Piece[], text: string): boolean {
+export function matchesShortText(pattern: readonly PatternPiece[], text: string): boolean {
   return matchesWildcards(pattern, text, { stepsLeft: 2 ** 30 - 1 });
 }

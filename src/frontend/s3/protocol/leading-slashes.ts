@@ -9,12 +9,12 @@ import type { Compat, S3Request } from '../api/exchange.js';
 import { S3Error } from './errors.js';
 import { decodeCopySource, type RequestUri } from './request-uri.js';
 
-export const storedKey = (key: string, compat: Compat | undefined): string =>
+export const storedObjectKey = (key: string, compat: Compat | undefined): string =>
   compat === undefined ? key : key.replace(/^\/+/, '');
 
 /** The path stays as it was signed. @throws S3Error */
 export function storedTarget(target: RequestUri, compat: Compat | undefined): RequestUri {
-  const key = storedKey(target.key, compat);
+  const key = storedObjectKey(target.key, compat);
   if (key === target.key) return target;
   // Without a key, the request would act on the bucket.
   if (key === '') throw new S3Error('InvalidURI', 'The key consists only of slashes.');
@@ -30,13 +30,13 @@ export function withCompat(request: S3Request, compat: Compat | undefined): S3Re
   let { headers, query } = request;
   const source = decodeCopySource(headers.get('x-amz-copy-source') ?? '');
   if (source?.key.startsWith('/') === true) {
-    const path = percentEncodePath(`${source.bucket}/${storedKey(source.key, compat)}`);
+    const path = percentEncodePath(`${source.bucket}/${storedObjectKey(source.key, compat)}`);
     headers = new Map(headers).set(
       'x-amz-copy-source',
       source.versionId === undefined ? path : `${path}?versionId=${source.versionId}`,
     );
   }
-  const prefix = query.has('uploads') ? storedKey(query.get('prefix') ?? '', compat) : '';
+  const prefix = query.has('uploads') ? storedObjectKey(query.get('prefix') ?? '', compat) : '';
   if (prefix !== '') query = new Map(query).set('prefix', prefix);
   return { ...request, headers, query, compat };
 }

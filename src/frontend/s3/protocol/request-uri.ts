@@ -14,12 +14,12 @@ export interface RequestUri {
   readonly key: string;
   readonly query: ReadonlyMap<string, string>;
   /** The further values of repeated parameters. The router refuses them unless it ignores the parameter. */
-  readonly repeats?: readonly Parameter[];
+  readonly repeats?: readonly QueryParameter[];
   /** Only a request to a website has this. It is the query with its "?", or empty. */
   readonly search?: string;
 }
 
-export type Parameter = readonly [name: string, value: string];
+export type QueryParameter = readonly [name: string, value: string];
 
 /** @param raw has one character for each byte */
 export function percentDecode(raw: string): string {
@@ -50,7 +50,7 @@ export function repeatedParameter(name: string): S3Error {
  * @param repeats receives the further values of a parameter that may be ignored
  * @throws S3Error
  */
-export function parseQuery(raw: string, repeats?: Parameter[]): Map<string, string> {
+export function parseQuery(raw: string, repeats?: QueryParameter[]): Map<string, string> {
   const query = new Map<string, string>();
   if (raw === '') return query;
   for (const pair of raw.replaceAll('+', ' ').split('&')) {
@@ -83,7 +83,7 @@ export function parseRequestUri(url: string, host: string, domain: string | unde
   if (!relative.startsWith('/')) throw new S3Error('InvalidURI');
   const mark = relative.indexOf('?');
   const rawPath = mark < 0 ? relative : relative.slice(0, mark);
-  const repeats: Parameter[] = [];
+  const repeats: QueryParameter[] = [];
   const query = parseQuery(mark < 0 ? '' : relative.slice(mark + 1), repeats);
   const path = percentDecode(rawPath);
   const named = bucketOfHost(host, domain);

@@ -12,7 +12,7 @@ import type { ReplicationStatus } from '../../../engine/namespace/api/outbox.js'
 import { ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, METADATA_ENTRY_OVERHEAD_BYTES } from './limits.js';
 import type { BucketName } from './protocol.js';
 
-export interface Answer {
+export interface CachedAnswer {
   /** The description of the object. Undefined if the object does not exist. */
   readonly info?: ObjectInfo | undefined;
   /**
@@ -23,7 +23,7 @@ export interface Answer {
 }
 
 /** Returns the name of an answer. Only the key, which comes last, can contain a zero byte. */
-export function questionOf(
+export function answerCacheKey(
   call: 'open' | 'replicationStatus',
   bucket: BucketName,
   key: string,
@@ -36,14 +36,14 @@ export function questionOf(
  * Estimates the memory of an answer. A character may take two bytes, and the key is in both the question and the
  * description.
  */
-function bytesOf(question: string, { info, content }: Answer): number {
+function bytesOf(question: string, { info, content }: CachedAnswer): number {
   let bytes = ANSWER_OVERHEAD_BYTES + 4 * question.length + (content?.length ?? 0);
   for (const [name, value] of info?.metadata ?? []) bytes += METADATA_ENTRY_OVERHEAD_BYTES + name.length + value.length;
   return bytes;
 }
 
 export class AnswerCache {
-  readonly #answers = new Map<string, Answer>();
+  readonly #answers = new Map<string, CachedAnswer>();
   /** Holds all contents. Buffers of their own would stay in memory until a full collection. */
   #contents: Buffer | undefined;
   #contentBytes = 0;
@@ -63,13 +63,13 @@ export class AnswerCache {
     return this.#commits;
   }
 
-  get(question: string): Answer | undefined {
+  get(question: string): CachedAnswer | undefined {
     this.validate();
     return this.#answers.get(question);
   }
 
   /** A full cache starts again, which costs each popular object one more call. */
-  keep(question: string, commitsBefore: number, answer: Answer): void {
+  keep(question: string, commitsBefore: number, answer: CachedAnswer): void {
     if (this.commits === undefined || this.validate() !== commitsBefore) return;
     const bytes = bytesOf(question, answer);
     if (bytes > ANSWERS_BYTES_MAX) return;

@@ -5,10 +5,10 @@
  */
 import type { Buffer } from 'node:buffer';
 import { deserialize, serialize } from 'node:v8';
-import { InFlight } from '../../../base/async/in-flight.js';
+import { PendingWork } from '../../../base/async/in-flight.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
-import { errorOf, failureOf, type Failure } from './failures.js';
+import { reviveFailure, serialiseFailure, type SerialisedFailure } from './failures.js';
 import { UNSTARTED_CALLS_MAX } from './limits.js';
 
 /** Functions by their names. Their arguments and results are plain data. */
@@ -20,7 +20,7 @@ const UNANSWERED = 0;
 const PING = '';
 
 type Call = readonly [id: number, name: string, args: readonly unknown[]];
-type Answer = readonly [id: number, value: unknown, failure?: Failure];
+type Answer = readonly [id: number, value: unknown, failure?: SerialisedFailure];
 /** `started` counts all calls that the sender has started so far. */
 type Message = readonly [started: number, calls: readonly Call[], answers: readonly Answer[]];
 
@@ -39,12 +39,12 @@ export interface ChannelOptions {
 }
 
 /** The other side's methods have the type `Remote`. */
-export class Channel<Remote extends Methods<Remote>> {
+export class WorkerChannel<Remote extends Methods<Remote>> {
   /** Runs before each message is sent, and may add calls to it. */
   beforeSending: (() => void) | undefined;
   readonly #options: ChannelOptions;
   readonly #methods = new Map<string, (...args: readonly unknown[]) => unknown>([[PING, () => undefined]]);
-  readonly #running = new InFlight();
+  readonly #running = new PendingWork();
   /** The limit on requests in flight bounds all of these. */
   readonly #waiters = new Map<number, Waiter>();
   readonly #arrived: Call[] = [];
@@ -119,7 +119,7 @@ export class Channel<Remote extends Methods<Remote>> {
       const waiter = this.#waiters.get(id);
       this.#waiters.delete(id);
       if (failure === undefined) waiter?.resolve(value);
-      else waiter?.reject(errorOf(failure));
+      else waiter?.reject(reviveFailure(failure));
     }
   }
 
@@ -182,10 +182,10 @@ export class Channel<Remote extends Methods<Remote>> {
 
   #refuse(id: number, thrown: unknown): void {
     const error = asOperatingError(thrown);
-    this.#answer(id, undefined, failureOf(this.#options.explain?.(error) ?? error));
+    this.#answer(id, undefined, serialiseFailure(this.#options.explain?.(error) ?? error));
   }
 
-  #answer(id: number, value: unknown, failure?: Failure): void {
+  #answer(id: number, value: unknown, failure?: SerialisedFailure): void {
     if (id === UNANSWERED || this.#closedBy !== undefined) return;
     this.#answers.push(failure === undefined ? [id, value] : [id, value, failure]);
     this.sendSoon();

@@ -4,7 +4,7 @@ import { LockError } from '../../../engine/namespace/api/locks.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import { QuotaError } from '../../../engine/namespace/api/quota-error.js';
 import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
-import { ClusterError, Misdirected, summaryOf } from '../api/partition.js';
+import { ClusterError, Misdirected, findClusterSummary } from '../api/partition.js';
 import { S3Error } from '../protocol/errors.js';
 
 /** An error gets the first of these to which it belongs. Their positions also pass between nodes, so they must stay. */
@@ -19,7 +19,7 @@ const CLASSES = [
   OperatingError,
 ] as const;
 
-export interface Failure {
+export interface SerialisedFailure {
   readonly kind: number;
   readonly code: ErrnoName;
   readonly message: string;
@@ -42,7 +42,7 @@ const PROPERTIES = [
   'summary',
 ];
 
-export function failureOf(error: OperatingError): Failure {
+export function serialiseFailure(error: OperatingError): SerialisedFailure {
   const properties = Object.fromEntries(Object.entries(error).filter(([name]) => PROPERTIES.includes(name)));
   const { code, message } = error;
   return {
@@ -50,11 +50,11 @@ export function failureOf(error: OperatingError): Failure {
     code,
     message,
     properties,
-    summary: summaryOf(error.cause),
+    summary: findClusterSummary(error.cause),
   };
 }
 
-export function errorOf({ kind, code, message, properties, summary }: Failure): OperatingError {
+export function reviveFailure({ kind, code, message, properties, summary }: SerialisedFailure): OperatingError {
   const cause = summary === undefined ? undefined : new ClusterError(code, message, { summary });
   // The constructors of the classes differ, but do nothing except set properties.
   const error: OperatingError = Reflect.construct(

@@ -8,7 +8,7 @@ import type { Counts } from '../../../base/data/counts.js';
 import type { DraftSizes } from '../../../engine/namespace/api/draft-sizes.js';
 import { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
 import type { BlobSender } from '../../../data/storage/api/direct.js';
-import type { Channel } from './channel.js';
+import type { WorkerChannel } from './channel.js';
 import {
   DIRECT_OBJECT_BLOBS_MIN,
   DIRECT_PIECES_AHEAD,
@@ -21,11 +21,11 @@ import {
   SMALL_BUFFERS_KEPT,
   SMALL_CONTENT_BYTES,
 } from './limits.js';
-import type { Handle, StoreCalls } from './protocol.js';
-import { SlabAllocator, type Place, type Slabs } from './shared-memory.js';
+import type { WorkerHandle, StoreCalls } from './protocol.js';
+import { SlabAllocator, type SharedMemoryRange, type Slabs } from './shared-memory.js';
 
 export interface LinkOptions extends DraftSizes {
-  readonly channel: Pick<Channel<StoreCalls>, 'call' | 'notify' | 'serve'>;
+  readonly channel: Pick<WorkerChannel<StoreCalls>, 'call' | 'notify' | 'serve'>;
   readonly slabs: Slabs;
   /** Returns counts that include those of the other workers. */
   readonly counts: (kind: 'uploadBytes' | 'uploads' | 'pieces' | 'directPieces') => Counts;
@@ -44,11 +44,11 @@ export interface PieceSupply {
   close(): void;
 }
 
-export class Link {
+export class OwnerLink {
   readonly channel: LinkOptions['channel'];
   readonly blobs: DraftBuffers;
   /** For each draft, the blob that another node is storing. */
-  readonly senders = new Map<Handle, BlobSender>();
+  readonly senders = new Map<WorkerHandle, BlobSender>();
   readonly small: BufferPool;
   /** A small content is at most one blob. */
   readonly smallBytesMax: number;
@@ -86,12 +86,12 @@ export class Link {
     this.#directPiecesTaken = counts('directPieces');
   }
 
-  newHandle(): Handle {
+  newHandle(): WorkerHandle {
     this.#lastHandle++;
     return this.#lastHandle;
   }
 
-  placeOf(buffer: Buffer, bytes: number): Place {
+  placeOf(buffer: Buffer, bytes: number): SharedMemoryRange {
     return this.#memory.placeOf(buffer, bytes);
   }
 

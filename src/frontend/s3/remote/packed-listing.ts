@@ -1,7 +1,7 @@
 /** Carries a page of a listing to a worker in columns. V8 takes several times as long to copy a thousand objects. */
-import type { Listing, ObjectSummary } from '../../../engine/namespace/api/object-store.js';
+import type { ObjectListing, ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 
-export interface PackedListing extends Omit<Listing, 'objects'> {
+export interface PackedListing extends Omit<ObjectListing, 'objects'> {
   readonly keys: readonly string[];
   readonly etags: readonly string[];
   /** The result of `numbersOf` for each object. */
@@ -26,13 +26,13 @@ function numbersOf({ size, modified, version, age, storageClass = 0 }: ObjectSum
   ];
 }
 
-export function packListing({ objects, ...rest }: Listing): PackedListing {
+export function packListing({ objects, ...rest }: ObjectListing): PackedListing {
   const numbers = new Float64Array(NUMBERS * objects.length);
   objects.forEach((object, row) => numbers.set(numbersOf(object), NUMBERS * row));
   return { ...rest, keys: objects.map(({ key }) => key), etags: objects.map(({ etag }) => etag), numbers };
 }
 
-export function unpackListing({ keys, etags, numbers, ...rest }: PackedListing): Listing {
+export function unpackListing({ keys, etags, numbers, ...rest }: PackedListing): ObjectListing {
   const objects = keys.map((key, row): ObjectSummary => {
     const at = (column: number): number => numbers[NUMBERS * row + column] ?? 0;
     const modified = { seconds: at(1), nanoseconds: at(2) };

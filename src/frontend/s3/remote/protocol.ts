@@ -1,12 +1,12 @@
 /** The calls that make up the object store of a worker. README.md explains them. */
 import type * as store from '../../../engine/namespace/api/object-store.js';
-import type { BucketRules, Cause, EventRow, ReplicationStatus } from '../../../engine/namespace/api/outbox.js';
-import type { BlobPlaces, BlobRecipe, EncodedFields, Span } from '../../../data/storage/api/direct.js';
+import type { OutboxRules, Cause, EventRow, ReplicationStatus } from '../../../engine/namespace/api/outbox.js';
+import type { BlobPlaces, BlobRecipe, EncodedFields, DirectSpan } from '../../../data/storage/api/direct.js';
 import type { BucketSummary } from '../api/partition.js';
 import type { ServedOutbox, WithTerms } from '../api/store.js';
 import type { PackedListing } from './packed-listing.js';
-import type { SettingsChange } from './settings.js';
-import type { Place } from './shared-memory.js';
+import type { WorkerSettingsChange } from './settings.js';
+import type { SharedMemoryRange } from './shared-memory.js';
 
 /**
  * Names the bucket that a request was authorised for. `isElsewhere` marks the source of a copy in another partition of
@@ -15,7 +15,7 @@ import type { Place } from './shared-memory.js';
 export type BucketName = readonly [name: string, directory: number, owner: string, isElsewhere?: true];
 
 /** Names a draft, a reader, a range or a listener in the owner. The worker chooses it. */
-export type Handle = number;
+export type WorkerHandle = number;
 
 export type NewDraft = readonly [
   bucket: BucketName,
@@ -23,11 +23,11 @@ export type NewDraft = readonly [
   bytes: number | undefined,
   storageClass: number | undefined,
   part: store.PartName | undefined,
-  owner: store.Owner | undefined,
+  owner: store.FileOwner | undefined,
 ];
 
 /** A draft that is to be published, with its last bytes. A small one does not exist in the owner before that. */
-export type Content = readonly [draft: Handle | NewDraft, last: Place | undefined];
+export type DraftContent = readonly [draft: WorkerHandle | NewDraft, last: SharedMemoryRange | undefined];
 
 /**
  * The metadata for which the worker has authorised a change, or `any`. Undefined stands for none, and so asks what the
@@ -37,7 +37,7 @@ export type Approved = store.Metadata | undefined | 'any';
 /** The result of a change that the worker has authorised, or the metadata that has prevented it. */
 export type Rechecked = boolean | store.Metadata;
 
-export interface Opened {
+export interface OpenedReader {
   readonly info: store.ObjectInfo;
   /** `none`: the owner has closed the object. `content`: it has copied all content to the given place before that. */
   readonly left: 'handle' | 'content' | 'none';
@@ -63,39 +63,39 @@ export interface StoreCalls {
     key: string,
     version: store.VersionId | undefined,
   ) => Promise<store.ObjectInfo | undefined>;
-  list: OnBucket<(bucket: store.Bucket, options: store.ListOptions) => Promise<PackedListing>>;
+  list: OnBucket<(bucket: store.Bucket, options: store.ObjectListOptions) => Promise<PackedListing>>;
 
   /** @param wanted `info` if the content is not needed, or the place for a small content */
   open: (
     bucket: BucketName,
     key: string,
     version: store.VersionId | undefined,
-    reader: Handle,
-    wanted: 'handle' | 'info' | Place,
-  ) => Promise<Opened | undefined>;
-  partsOfObject: (reader: Handle) => Promise<readonly store.ObjectPart[]>;
+    reader: WorkerHandle,
+    wanted: 'handle' | 'info' | SharedMemoryRange,
+  ) => Promise<OpenedReader | undefined>;
+  partsOfObject: (reader: WorkerHandle) => Promise<readonly store.ObjectPart[]>;
   /** @param isDirect see `ObjectReader.readDirectly` */
-  beginRange: (reader: Handle, range: Handle, start: number, end: number, isDirect?: boolean) => void;
+  beginRange: (reader: WorkerHandle, range: WorkerHandle, start: number, end: number, isDirect?: boolean) => void;
   /** Fills a place with the next bytes of a range. */
-  read: (range: Handle, into: Place) => Promise<void>;
+  read: (range: WorkerHandle, into: SharedMemoryRange) => Promise<void>;
   /** See `PinnedRange`. */
-  pinRange: (reader: Handle, range: Handle, start: number, end: number) => void;
-  nextSpan: (range: Handle, bytesMax: number) => Promise<Span>;
-  readSpan: (range: Handle, offset: number, into: Place) => Promise<void>;
+  pinRange: (reader: WorkerHandle, range: WorkerHandle, start: number, end: number) => void;
+  nextSpan: (range: WorkerHandle, bytesMax: number) => Promise<DirectSpan>;
+  readSpan: (range: WorkerHandle, offset: number, into: SharedMemoryRange) => Promise<void>;
 
-  draft: (draft: Handle, wanted: NewDraft) => Promise<void>;
-  append: (draft: Handle, blobs: readonly Place[]) => Promise<void>;
+  draft: (draft: WorkerHandle, wanted: NewDraft) => Promise<void>;
+  append: (draft: WorkerHandle, blobs: readonly SharedMemoryRange[]) => Promise<void>;
   /** The owner reaches the content through `encodeBlob` and `writeBlob`. */
-  appendFrom: (draft: Handle, bytes: number) => Promise<boolean>;
-  share: (draft: Handle, reader: Handle, start: number, end: number) => Promise<void>;
+  appendFrom: (draft: WorkerHandle, bytes: number) => Promise<boolean>;
+  share: (draft: WorkerHandle, reader: WorkerHandle, start: number, end: number) => Promise<void>;
   /** Publishes content under a key. This call and `putPart` close the draft. */
   put: (
     bucket: BucketName,
     key: string,
-    content: Content,
+    content: DraftContent,
     options: WithTerms<store.PutOptions>,
   ) => Promise<store.ObjectSummary>;
-  release: (handle: Handle) => Promise<void>;
+  release: (handle: WorkerHandle) => Promise<void>;
 
   delete: (bucket: BucketName, key: string, options: WithTerms<store.DeleteOptions>) => Promise<store.Deleted>;
   updateMetadata: (
@@ -109,26 +109,26 @@ export interface StoreCalls {
   lock: (
     bucket: BucketName,
     key: string,
-    change: Parameters<store.Versions['lock']>[2],
+    change: Parameters<store.BucketVersions['lock']>[2],
     version: store.VersionId | undefined,
     approved: Approved,
     cause: Cause | undefined,
   ) => Promise<Rechecked>;
-  listVersions: OnBucket<store.Versions['list']>;
-  versionsOf: OnBucket<store.Versions['of']>;
-  bySourceId: OnBucket<store.Versions['bySourceId']>;
-  marker: OnBucket<store.Versions['marker']>;
+  listVersions: OnBucket<store.BucketVersions['list']>;
+  versionsOf: OnBucket<store.BucketVersions['of']>;
+  bySourceId: OnBucket<store.BucketVersions['bySourceId']>;
+  marker: OnBucket<store.BucketVersions['marker']>;
 
   createUpload: OnBucket<store.MultipartUploads['create']>;
   getUpload: OnBucket<store.MultipartUploads['get']>;
   listUploads: OnBucket<store.MultipartUploads['list']>;
   partsOfUpload: OnBucket<store.MultipartUploads['parts']>;
-  usageOfUpload: (upload: store.Upload) => Promise<store.UploadUsage>;
+  usageOfUpload: (upload: store.MultipartUpload) => Promise<store.UploadUsage>;
   abortUpload: (bucket: BucketName, name: store.UploadName) => Promise<void>;
   putPart: (
     bucket: BucketName,
     name: store.UploadName,
-    content: Content,
+    content: DraftContent,
     part: Parameters<store.MultipartUploads['putPart']>[3],
   ) => Promise<store.Part>;
   completeUpload: (
@@ -145,14 +145,14 @@ export interface StoreCalls {
   setVersioning: OnBucket<store.Buckets['setVersioning']>;
 
   targets: ServedOutbox['targets'];
-  setRules: (bucket: BucketName, rules: Partial<BucketRules>) => Promise<BucketRules>;
+  setRules: (bucket: BucketName, rules: Partial<OutboxRules>) => Promise<OutboxRules>;
   enableOutbox: () => Promise<void>;
   replicationStatus: (
     bucket: BucketName,
     key: string,
     version: store.VersionId,
   ) => Promise<ReplicationStatus | undefined>;
-  listen: (bucket: BucketName | undefined, listener: Handle) => Promise<void>;
+  listen: (bucket: BucketName | undefined, listener: WorkerHandle) => Promise<void>;
 
   /** Resolves with true if other partitions exist. This call and the next two are called only in a cluster. */
   othersExist: () => Promise<boolean>;
@@ -162,8 +162,8 @@ export interface StoreCalls {
 
 /** What the owner tells or asks a worker. */
 export interface StoreNotices {
-  settings: (change: SettingsChange) => void;
-  event: (listener: Handle, event?: EventRow) => void;
-  encodeBlob: (draft: Handle, recipe: BlobRecipe) => Promise<EncodedFields>;
-  writeBlob: (draft: Handle, places: BlobPlaces) => Promise<readonly number[]>;
+  settings: (change: WorkerSettingsChange) => void;
+  event: (listener: WorkerHandle, event?: EventRow) => void;
+  encodeBlob: (draft: WorkerHandle, recipe: BlobRecipe) => Promise<EncodedFields>;
+  writeBlob: (draft: WorkerHandle, places: BlobPlaces) => Promise<readonly number[]>;
 }

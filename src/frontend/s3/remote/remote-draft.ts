@@ -8,8 +8,8 @@ import { assert } from '../../../base/assert.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../../base/errors.js';
 import type { Draft, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { RemoteContent } from '../../../data/storage/api/direct.js';
-import type { Link } from './link.js';
-import type { Content, Handle, NewDraft } from './protocol.js';
+import type { OwnerLink } from './link.js';
+import type { DraftContent, WorkerHandle, NewDraft } from './protocol.js';
 import { RemoteReader } from './remote-reader.js';
 
 export class RemoteDraft implements Draft {
@@ -19,7 +19,7 @@ export class RemoteDraft implements Draft {
   #filled = 0;
   /** The full buffers that wait for more, so that a rotating disk can read them back without a seek. */
   readonly #run: Buffer[] = [];
-  /** True once the draft takes its buffers from `Link.blobs`. */
+  /** True once the draft takes its buffers from `OwnerLink.blobs`. */
   #isLarge = false;
   /** Ends when the owner has stored all earlier buffers. It never rejects. */
   #storing: Promise<void> = Promise.resolve();
@@ -27,13 +27,13 @@ export class RemoteDraft implements Draft {
 
   /** @param inOwner what the owner has, or needs to make the draft; undefined once it is published or closed */
   private constructor(
-    private readonly link: Link,
+    private readonly link: OwnerLink,
     private readonly expectedBytes: number,
-    private inOwner: Handle | NewDraft | undefined,
+    private inOwner: WorkerHandle | NewDraft | undefined,
   ) {}
 
   /** A part exists in the owner from the start, so that its upload counts as being in use. */
-  static async open(link: Link, wanted: NewDraft): Promise<RemoteDraft> {
+  static async open(link: OwnerLink, wanted: NewDraft): Promise<RemoteDraft> {
     const [, , bytes = Infinity, , part] = wanted;
     if (bytes <= link.smallBytesMax && part === undefined) return new RemoteDraft(link, bytes, wanted);
     const handle = link.newHandle();
@@ -78,7 +78,7 @@ export class RemoteDraft implements Draft {
   }
 
   /** Has `send` pass the content to the owner, which closes its draft in any case. */
-  async publish<T>(send: (content: Content) => Promise<T>): Promise<T> {
+  async publish<T>(send: (content: DraftContent) => Promise<T>): Promise<T> {
     if (this.#run.length > 0) await this.#storeRun();
     await this.#waitUntilStored();
     const { inOwner } = this;
@@ -101,7 +101,7 @@ export class RemoteDraft implements Draft {
     if (typeof inOwner === 'number') await link.channel.call('release', inOwner).catch(ignoreFailure);
   }
 
-  get #handle(): Handle {
+  get #handle(): WorkerHandle {
     assert(typeof this.inOwner === 'number', 'the owner has the draft');
     return this.inOwner;
   }

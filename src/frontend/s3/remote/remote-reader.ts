@@ -5,8 +5,8 @@ import { ignoreFailure } from '../../../base/errors.js';
 import type { ObjectInfo, ObjectPart, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import { PIECE_BYTES } from './limits.js';
-import type { Link } from './link.js';
-import type { Handle } from './protocol.js';
+import type { OwnerLink } from './link.js';
+import type { WorkerHandle } from './protocol.js';
 
 interface Piece {
   readonly buffer: Buffer;
@@ -14,7 +14,7 @@ interface Piece {
   readonly filled: Promise<void>;
 }
 
-function pinRange(link: Link, reader: Handle, start: number, end: number): PinnedRange {
+function pinRange(link: OwnerLink, reader: WorkerHandle, start: number, end: number): PinnedRange {
   const { channel } = link;
   const range = link.newHandle();
   channel.notify('pinRange', reader, range, start, end);
@@ -46,9 +46,9 @@ export class RemoteReader implements ObjectReader {
    * @param content a small buffer that holds all of the object
    */
   constructor(
-    private readonly link: Link,
+    private readonly link: OwnerLink,
     readonly info: ObjectInfo,
-    public handle: Handle | undefined,
+    public handle: WorkerHandle | undefined,
     private content: Buffer | undefined,
     canPin: boolean,
   ) {

@@ -6,17 +6,17 @@ import { refuse } from '../../../base/errors.js';
 import type * as api from '../../../engine/namespace/api/object-store.js';
 import type { Cause, EventRow, ReplicationStatus } from '../../../engine/namespace/api/outbox.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
-import type { Conditional, Purpose, ServedAccounts, ServedStore, WithTerms } from '../api/store.js';
-import { AnswerCache, questionOf } from './answer-cache.js';
+import type { Conditional, ReaderPurpose, ServedAccounts, ServedStore, WithTerms } from '../api/store.js';
+import { AnswerCache, answerCacheKey } from './answer-cache.js';
 import { RECHECKS_MAX } from './limits.js';
-import { Link, type LinkOptions } from './link.js';
+import { OwnerLink, type LinkOptions } from './link.js';
 import { unpackListing } from './packed-listing.js';
 import {
   storedBytes,
   type Approved,
   type BucketName,
-  type Content,
-  type Handle,
+  type DraftContent,
+  type WorkerHandle,
   type Rechecked,
   type StoreNotices,
 } from './protocol.js';
@@ -33,14 +33,15 @@ export interface RemoteStoreOptions extends LinkOptions {
 
 const nameOf = ({ name, directory, owner }: api.Bucket): BucketName => [name, directory, owner];
 /** The caller may give a user with all of its policies, or an upload with all of its metadata. */
-const ownerOf = ({ uid, gid, name }: api.Owner): api.Owner => (name === undefined ? { uid, gid } : { uid, gid, name });
+const ownerOf = ({ uid, gid, name }: api.FileOwner): api.FileOwner =>
+  name === undefined ? { uid, gid } : { uid, gid, name };
 const uploadOf = ({ key, id }: api.UploadName): api.UploadName => ({ key, id });
 
 function withTerms<Options extends Conditional<object>>(options: Options): WithTerms<Options> {
   return { ...options, precondition: options.precondition?.terms };
 }
 
-function publish<T>(draft: api.Draft, send: (content: Content) => Promise<T>): Promise<T> {
+function publish<T>(draft: api.Draft, send: (content: DraftContent) => Promise<T>): Promise<T> {
   assert(draft instanceof RemoteDraft, 'the draft is of this store');
   return draft.publish(send);
 }
@@ -74,18 +75,18 @@ export class RemoteStore implements ServedStore {
   readonly outbox: ServedStore['outbox'];
   /** The other partitions, if the pool is one of a cluster. */
   readonly others: OtherPartitions;
-  readonly #link: Link;
+  readonly #link: OwnerLink;
   readonly #channel: LinkOptions['channel'];
   readonly #settings: SettingsCopy;
   readonly #answers: AnswerCache;
-  readonly #listeners = new Map<Handle, (event?: EventRow) => void>();
+  readonly #listeners = new Map<WorkerHandle, (event?: EventRow) => void>();
 
   constructor(options: RemoteStoreOptions) {
     const channel = options.channel;
     this.#channel = channel;
     const settings = new SettingsCopy(options.generation);
     this.#settings = settings;
-    this.#link = new Link(options);
+    this.#link = new OwnerLink(options);
     this.#answers = new AnswerCache(options.commits);
     this.accounts = settings.accounts;
     this.classes = settings;
@@ -173,14 +174,14 @@ export class RemoteStore implements ServedStore {
     bucket: api.Bucket,
     key: string,
     version?: api.VersionId,
-    purpose?: Purpose,
+    purpose?: ReaderPurpose,
   ): Promise<api.ObjectReader | undefined> {
     return purpose === undefined
       ? this.#open(nameOf(bucket), key, version)
       : this.#openCached(nameOf(bucket), key, version, purpose);
   }
 
-  list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
+  list(bucket: api.Bucket, options: api.ObjectListOptions): Promise<api.ObjectListing> {
     return this.#channel.call('list', nameOf(bucket), options).then(unpackListing);
   }
 
@@ -234,11 +235,11 @@ export class RemoteStore implements ServedStore {
     bucket: BucketName,
     key: string,
     version: api.VersionId | undefined,
-    purpose: Purpose,
+    purpose: ReaderPurpose,
   ): Promise<api.ObjectReader | undefined> {
     const link = this.#link;
     const answers = this.#answers;
-    const question = questionOf('open', bucket, key, version);
+    const question = answerCacheKey('open', bucket, key, version);
     const kept = answers.get(question);
     if (kept !== undefined && (kept.info === undefined || purpose === 'describe')) {
       return kept.info && new RemoteReader(link, kept.info, undefined, undefined, false);
@@ -271,7 +272,7 @@ export class RemoteStore implements ServedStore {
     version: api.VersionId,
   ): Promise<ReplicationStatus | undefined> {
     const answers = this.#answers;
-    const question = questionOf('replicationStatus', bucket, key, version);
+    const question = answerCacheKey('replicationStatus', bucket, key, version);
     const kept = answers.get(question);
     if (kept !== undefined) return kept.replication;
     const commits = answers.validate();

@@ -19,7 +19,7 @@ const CLASS_NUMBERS = 256;
 
 type TableName = Exclude<keyof Tables, 'deletedUsers'> | 'buckets';
 
-export interface SettingsChange {
+export interface WorkerSettingsChange {
   /** The generation of the settings after this change. Undefined if more rows follow. */
   readonly generation: number | undefined;
   /** A row is undefined if it was deleted. */
@@ -66,11 +66,11 @@ export class SettingsFeed {
   constructor(private readonly store: Source) {}
 
   /** Returns what has changed since the last call. */
-  next(generation: number, rowsMax = Infinity): SettingsChange {
+  next(generation: number, rowsMax = Infinity): WorkerSettingsChange {
     const { accounts, buckets, classes, hasMirrors } = this.store;
     const tables = accounts.revision === this.#revision ? [] : tablesOf(accounts);
     tables.push(['buckets', byName(buckets.all())]);
-    const rows: SettingsChange['rows'][number][] = [];
+    const rows: WorkerSettingsChange['rows'][number][] = [];
     for (const [table, present] of tables) {
       const sent = this.#sent.get(table) ?? new Map<string, object>();
       this.#sent.set(table, sent);
@@ -107,7 +107,7 @@ export class SettingsCopy implements ClassNames {
   hasMirrors = false;
   readonly #tables = new Tables();
   readonly accounts = new CopiedAccounts(this.#tables);
-  #classes: SettingsChange['classes'] = { names: [], numbers: new Map() };
+  #classes: WorkerSettingsChange['classes'] = { names: [], numbers: new Map() };
   #generation = -1;
   /** The requests in flight bound these. */
   #waiting: (() => void)[] = [];
@@ -115,7 +115,7 @@ export class SettingsCopy implements ClassNames {
   /** @param generation returns the owner's present generation */
   constructor(private readonly generation: () => number) {}
 
-  apply({ generation = this.#generation, rows, classes, hasMirrors }: SettingsChange): void {
+  apply({ generation = this.#generation, rows, classes, hasMirrors }: WorkerSettingsChange): void {
     for (const [name, key, row] of rows) {
       const table: Map<string, object> = name === 'buckets' ? this.buckets : this.#tables[name];
       if (row === undefined) table.delete(key);

@@ -10,7 +10,7 @@ import { refuse } from '../../../base/errors.js';
 import { SLAB_BYTES, SLABS_MAX } from './limits.js';
 
 /** A range of the memory. It lies in one slab. */
-export type Place = readonly [address: number, bytes: number];
+export type SharedMemoryRange = readonly [address: number, bytes: number];
 
 /** The memory as one process sees it. */
 export interface Slabs {
@@ -26,7 +26,7 @@ export interface Slabs {
 }
 
 /** @throws OperatingError EPROTO if the worker has named no range of the memory */
-export function bytesAt(slabs: Slabs, [address, bytes]: Place): Buffer {
+export function viewSharedRange(slabs: Slabs, [address, bytes]: SharedMemoryRange): Buffer {
   const offset = address % SLAB_BYTES;
   const isWhole = Number.isInteger(address) && Number.isInteger(bytes);
   if (!isWhole || address < 0 || address >= SLABS_MAX * SLAB_BYTES || bytes < 0 || offset + bytes > SLAB_BYTES) {
@@ -68,7 +68,7 @@ export class SlabAllocator implements BufferMemory {
   }
 
   /** Returns the place of the first bytes of a buffer. */
-  placeOf(buffer: Buffer, bytes: number): Place {
+  placeOf(buffer: Buffer, bytes: number): SharedMemoryRange {
     return [must(this.#addresses.get(buffer.buffer), 'the buffer is shared') + buffer.byteOffset, bytes];
   }
 }

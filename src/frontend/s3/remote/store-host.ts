@@ -5,36 +5,39 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Cancel } from '../../../base/async/clock.js';
-import { lengthOf } from '../../../base/data/bytes.js';
+import { totalLength } from '../../../base/data/bytes.js';
 import { crashOnBug, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import type * as api from '../../../engine/namespace/api/object-store.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import { withCondition } from '../calls/condition.js';
-import type { Channel } from './channel.js';
+import type { WorkerChannel } from './channel.js';
 import { HostedRange } from './hosted-range.js';
 import { SETTINGS_ROWS_AT_A_TIME } from './limits.js';
 import { packListing } from './packed-listing.js';
 import type {
   Approved,
   BucketName,
-  Content,
-  Handle,
+  DraftContent,
+  WorkerHandle,
   NewDraft,
-  Opened,
+  OpenedReader,
   Rechecked,
   StoreCalls,
   StoreNotices,
 } from './protocol.js';
 import { storedBytes } from './protocol.js';
 import { SettingsFeed } from './settings.js';
-import { bytesAt, type Place, type Slabs } from './shared-memory.js';
+import { viewSharedRange, type SharedMemoryRange, type Slabs } from './shared-memory.js';
 
 export interface StoreHostOptions {
   readonly store: api.ObjectStore;
   readonly others?: OtherPartitions | undefined;
-  readonly channel: Pick<Channel<StoreNotices>, 'serve' | 'call' | 'notify' | 'sendSoon' | 'beforeSending' | 'close'>;
+  readonly channel: Pick<
+    WorkerChannel<StoreNotices>,
+    'serve' | 'call' | 'notify' | 'sendSoon' | 'beforeSending' | 'close'
+  >;
   readonly slabs: Slabs;
   /**
    * Returns the generation of the settings, which the caller raises at each change before it calls `settingsChanged`.
@@ -86,11 +89,11 @@ export class StoreHost {
   readonly #options: StoreHostOptions;
   readonly #feed: SettingsFeed;
   /** The worker's limit on requests in flight bounds these. */
-  readonly #drafts = new Map<Handle, HostedDraft>();
-  readonly #readers = new Map<Handle, api.ObjectReader>();
-  readonly #ranges = new Map<Handle, api.ObjectRange>();
-  readonly #pinned = new Map<Handle, PinnedRange>();
-  readonly #listeners = new Map<Handle, Cancel>();
+  readonly #drafts = new Map<WorkerHandle, HostedDraft>();
+  readonly #readers = new Map<WorkerHandle, api.ObjectReader>();
+  readonly #ranges = new Map<WorkerHandle, api.ObjectRange>();
+  readonly #pinned = new Map<WorkerHandle, PinnedRange>();
+  readonly #listeners = new Map<WorkerHandle, Cancel>();
   /** The readers of other partitions. Each holds a slot, for which a running `open` may wait. */
   readonly #foreign = new WeakSet<api.ObjectReader>();
   #isClosing = false;
@@ -158,7 +161,7 @@ export class StoreHost {
     return others.source(named[0]).then((source) => read(source?.store ?? store, this.#bucket(named, source?.bucket)));
   }
 
-  async #release(handle: Handle): Promise<void> {
+  async #release(handle: WorkerHandle): Promise<void> {
     const open =
       this.#drafts.get(handle)?.draft ??
       this.#readers.get(handle) ??
@@ -171,14 +174,14 @@ export class StoreHost {
     await open?.close().catch(ignoreFailure);
   }
 
-  #reader(handle: Handle, start = 0, end = 0): api.ObjectReader {
+  #reader(handle: WorkerHandle, start = 0, end = 0): api.ObjectReader {
     const reader = this.#readers.get(handle) ?? misused('used a reader that is not open');
     const exists =
       Number.isInteger(start) && Number.isInteger(end) && start >= 0 && start <= end && end <= storedBytes(reader.info);
     return exists ? reader : misused('asked for bytes that an object lacks');
   }
 
-  #draft(handle: Handle): HostedDraft {
+  #draft(handle: WorkerHandle): HostedDraft {
     return this.#drafts.get(handle) ?? misused('used a draft that is not open');
   }
 
@@ -189,15 +192,15 @@ export class StoreHost {
     };
   }
 
-  #contentAt({ draft, bytesMax }: HostedDraft, places: readonly Place[]): Uint8Array[] {
+  #contentAt({ draft, bytesMax }: HostedDraft, places: readonly SharedMemoryRange[]): Uint8Array[] {
     const { slabs, store } = this.#options;
-    const blobs = places.map((place) => bytesAt(slabs, place));
+    const blobs = places.map((place) => viewSharedRange(slabs, place));
     const areBlobs = blobs.every(({ length }) => length > 0 && length <= store.blobBytesMax);
-    const fits = areBlobs && draft.size + lengthOf(blobs) <= bytesMax;
+    const fits = areBlobs && draft.size + totalLength(blobs) <= bytesMax;
     return fits ? blobs : misused('sent content that does not fit its draft');
   }
 
-  async #publish<T>([given, last]: Content, publish: (draft: api.Draft) => Promise<T>): Promise<T> {
+  async #publish<T>([given, last]: DraftContent, publish: (draft: api.Draft) => Promise<T>): Promise<T> {
     const hosted = typeof given === 'number' ? this.#draft(given) : await this.#newDraft(given);
     if (typeof given === 'number') this.#drafts.delete(given);
     try {
@@ -209,15 +212,19 @@ export class StoreHost {
     }
   }
 
-  async #open(reader: api.ObjectReader, handle: Handle, wanted: 'handle' | 'info' | Place): Promise<Opened> {
+  async #open(
+    reader: api.ObjectReader,
+    handle: WorkerHandle,
+    wanted: 'handle' | 'info' | SharedMemoryRange,
+  ): Promise<OpenedReader> {
     const { info } = reader;
-    let left: Opened['left'] = 'handle';
+    let left: OpenedReader['left'] = 'handle';
     // The parts of a multipart object must be read from the same version.
     if (info.upload === 0 && wanted === 'info') {
       left = 'none';
     } else if (info.upload === 0 && typeof wanted === 'object' && storedBytes(info) <= wanted[1]) {
       try {
-        const target = bytesAt(this.#options.slabs, wanted);
+        const target = viewSharedRange(this.#options.slabs, wanted);
         let at = 0;
         for await (const piece of reader.read(0, storedBytes(info))) {
           at += piece.length;
@@ -253,7 +260,7 @@ export class StoreHost {
         );
       },
       read: (range, into) =>
-        (this.#ranges.get(range) ?? misused('read a range that is not open')).fill(bytesAt(slabs, into)),
+        (this.#ranges.get(range) ?? misused('read a range that is not open')).fill(viewSharedRange(slabs, into)),
       draft: async (handle, wanted) => void this.#drafts.set(handle, await this.#newDraft(wanted)),
       append: (handle, blobs) => {
         const hosted = this.#draft(handle);
@@ -278,7 +285,8 @@ export class StoreHost {
   /** The calls for content that another node transfers. */
   #directCalls(): Pick<StoreCalls, DirectCall> {
     const { slabs, channel } = this.#options;
-    const pinned = (range: Handle): PinnedRange => this.#pinned.get(range) ?? misused('read a range that is not open');
+    const pinned = (range: WorkerHandle): PinnedRange =>
+      this.#pinned.get(range) ?? misused('read a range that is not open');
     return {
       appendFrom: async (handle, length) => {
         const { draft, bytesMax } = this.#draft(handle);
@@ -298,7 +306,7 @@ export class StoreHost {
           this.#reader(reader, start, end).pinRange?.(start, end) ?? misused('pinned an object of another pool'),
         ),
       nextSpan: (range, bytesMax) => pinned(range).next(bytesMax),
-      readSpan: (range, offset, into) => pinned(range).read(offset, bytesAt(slabs, into)),
+      readSpan: (range, offset, into) => pinned(range).read(offset, viewSharedRange(slabs, into)),
     };
   }
 

@@ -11,11 +11,11 @@ import * as oidc from 'openid-client';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import type { Provider } from '../../../engine/namespace/api/accounts.js';
-import type { Claims } from '../api/caller.js';
+import type { ProviderClaims } from '../api/caller.js';
 import { isPermitted, GOOGLE } from './issuers.js';
 import { SIGN_IN_SECONDS, SIGN_INS_MAX } from './limits.js';
-import { claimsOf } from './persons.js';
-import { clientOf, providerFailure } from './provider-client.js';
+import { selectClaims } from './persons.js';
+import { getProviderClient, providerFailure } from './provider-client.js';
 import { ProviderError } from './provider-fetch.js';
 import { derive } from './web-token.js';
 
@@ -48,13 +48,13 @@ function secretsOf(
  * @param again makes the provider ask for the password although it has a session
  * @throws OperatingError
  */
-export function beginSignIn(
+export function beginCodeFlow(
   provider: Provider,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
   { redirectUri, again }: { readonly redirectUri: string; readonly again: boolean },
 ): Promise<{ url: string; flow: string }> {
   return askProvider(provider, async () => {
-    const { configuration } = await clientOf(provider, clock).current();
+    const { configuration } = await getProviderClient(provider, clock).current();
     const flow = `${clock.now().seconds + SIGN_IN_SECONDS}.${Buffer.from(random.bytes(32)).toString('base64url')}`;
     const { state, nonce, verifier } = secretsOf(provider, flow, redirectUri);
     const url = oidc.buildAuthorizationUrl(configuration, {
@@ -77,13 +77,13 @@ export function beginSignIn(
  * @param query what the provider has added to `redirectUri`
  * @throws OperatingError
  */
-export function finishSignIn(
+export function finishCodeFlow(
   provider: Provider,
   clock: Clock,
   { redirectUri, flow, query }: { readonly redirectUri: string; readonly flow: string; readonly query: string },
-): Promise<Claims> {
+): Promise<ProviderClaims> {
   return askProvider(provider, async () => {
-    const client = clientOf(provider, clock);
+    const client = getProviderClient(provider, clock);
     const { clientId, groupsClaim, policyClaim } = provider.settings;
     const { state, nonce, verifier } = secretsOf(provider, flow, redirectUri);
     const url = Object.assign(new URL(redirectUri), { search: query });
@@ -97,7 +97,7 @@ export function finishSignIn(
     const tokens = await oidc.authorizationCodeGrant(configuration, url, checks);
     // The library relies on TLS instead of the signature, and the operator may have allowed plain HTTP.
     const payload = await client.verify(tokens.id_token ?? '', [clientId]);
-    const claims = claimsOf(provider, payload);
+    const claims = selectClaims(provider, payload);
     // Many providers leave the groups out of an ID token that comes with an access token.
     if (claims.has(groupsClaim) || configuration.serverMetadata().userinfo_endpoint === undefined) return claims;
     const more = await oidc
@@ -117,6 +117,6 @@ export function finishSignIn(
           `Let the provider put it into the ID token, or give ${option} '' if it is not used.`,
         );
       });
-    return claimsOf(provider, { ...more, ...payload });
+    return selectClaims(provider, { ...more, ...payload });
   });
 }

@@ -28,7 +28,7 @@ export function isPermitted(
 }
 
 /** Returns only the certificates, so that a private key in the same file is not stored. */
-export function certificatesIn(pem: string): string {
+export function extractCertificates(pem: string): string {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   try {
     if (blocks.length > 0 || pem === '') return blocks.map((block) => new X509Certificate(block).toString()).join('');

@@ -9,7 +9,7 @@ import {
   type Provider,
   type User,
 } from '../../../engine/namespace/api/accounts.js';
-import type { Claims, Person } from '../api/caller.js';
+import type { ProviderClaims, Person } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { SUBJECT_CHARS_MAX } from './limits.js';
 
@@ -50,7 +50,7 @@ function checkComplete(payload: object, claim: string): void {
  * Keeps the claims that a policy can test, and the nested ones that the provider's settings name, such as
  * realm_access.roles.
  */
-export function claimsOf({ settings }: Provider, payload: object): Claims {
+export function selectClaims({ settings }: Provider, payload: object): ProviderClaims {
   for (const claim of [settings.groupsClaim, settings.policyClaim]) checkComplete(payload, claim);
   const named = [settings.nameClaim, settings.groupsClaim, settings.policyClaim].filter((name) => name !== '');
   const members: [string, unknown][] = [
@@ -70,39 +70,39 @@ export function claimsOf({ settings }: Provider, payload: object): Claims {
   return claims;
 }
 
-export const valuesOf = (claims: Claims, name: string): string[] =>
+export const claimValues = (claims: ProviderClaims, name: string): string[] =>
   name === '' ? [] : [claims.get(name) ?? []].flat();
 
-export const audiencesOf = ({ settings }: Provider): string[] => [settings.clientId, ...settings.audiences];
+export const listAudiences = ({ settings }: Provider): string[] => [settings.clientId, ...settings.audiences];
 
 /**
  * Returns the client to which a token was issued, unless the operator has named it. The audience proves nothing then:
  * at Google, anybody's service account can choose it. Entra ID 1.0, RFC 9068 and Okta have their own names for `azp`.
  */
-export function foreignClient(provider: Provider, claims: Claims): string | undefined {
-  const [client] = ['azp', 'appid', 'client_id', 'cid'].flatMap((claim) => valuesOf(claims, claim));
-  return client === undefined || audiencesOf(provider).includes(client) ? undefined : client;
+export function foreignClient(provider: Provider, claims: ProviderClaims): string | undefined {
+  const [client] = ['azp', 'appid', 'client_id', 'cid'].flatMap((claim) => claimValues(claims, claim));
+  return client === undefined || listAudiences(provider).includes(client) ? undefined : client;
 }
 
 /**
  * Keycloak writes a group as its path. Only the slash of a group at the top is dropped, so that /other/staff is not
  * staff.
  */
-const groupValues = ({ settings }: Provider, claims: Claims): string[] =>
-  valuesOf(claims, settings.groupsClaim).flatMap((value) =>
+const groupValues = ({ settings }: Provider, claims: ProviderClaims): string[] =>
+  claimValues(claims, settings.groupsClaim).flatMap((value) =>
     /^\/[^/]+$/.test(value) ? [value, value.slice(1)] : [value],
   );
 
-export function isAdministrator(provider: Provider, claims: Claims): boolean {
+export function isAdministrator(provider: Provider, claims: ProviderClaims): boolean {
   return (
     foreignClient(provider, claims) === undefined &&
     groupValues(provider, claims).some((value) => provider.settings.adminGroups.includes(value))
   );
 }
 
-export function personOf({ name, settings }: Provider, claims: Claims): Person {
+export function describePerson({ name, settings }: Provider, claims: ProviderClaims): Person {
   const [shown = ''] = [settings.nameClaim, 'email', 'sub']
-    .flatMap((claim) => valuesOf(claims, claim))
+    .flatMap((claim) => claimValues(claims, claim))
     .filter((value) => value !== '');
   return { provider: name, shownName: `sso:${name}:${shown}`, claims };
 }
@@ -112,9 +112,13 @@ export function personOf({ name, settings }: Provider, claims: Claims): Person {
  * The name of a stored user has no colon. A person's is made from the subject, because a person can change most other
  * claims, and could then take over the buckets of another.
  */
-export function userOf(accounts: Pick<AccountView, 'group' | 'policy'>, provider: Provider, claims: Claims): User {
+export function personToUser(
+  accounts: Pick<AccountView, 'group' | 'policy'>,
+  provider: Provider,
+  claims: ProviderClaims,
+): User {
   const { groupMap, policyClaim, uid, gid } = provider.settings;
-  const [subject = ''] = valuesOf(claims, 'sub');
+  const [subject = ''] = claimValues(claims, 'sub');
   const plain = /\p{Surrogate}/u.test(subject) ? undefined : percentEncode(subject);
   const id =
     plain !== undefined && plain.length <= SUBJECT_CHARS_MAX
@@ -123,7 +127,7 @@ export function userOf(accounts: Pick<AccountView, 'group' | 'policy'>, provider
   const values = groupValues(provider, claims);
   const mapped = groupMap.filter(({ value }) => value === '*' || values.includes(value)).map(({ group }) => group);
   const groups = [...new Set([...values.filter((name) => accounts.group(name) !== undefined), ...mapped])];
-  const named = valuesOf(claims, policyClaim).flatMap((value) => value.split(',').map((name) => name.trim()));
+  const named = claimValues(claims, policyClaim).flatMap((value) => value.split(',').map((name) => name.trim()));
   // An import gives MinIO's policy this prefix if its name is a spelling of a built-in one, which allows other things.
   const spellings = (name: string): string[] =>
     BUILT_IN_POLICY_NAMES.includes(policyName(name)) ? [`minio-${name}`, policyName(name)] : [name];

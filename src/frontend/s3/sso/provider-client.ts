@@ -232,7 +232,7 @@ export class ProviderClient {
 const clients = new WeakMap<Provider, ProviderClient>();
 
 /** @throws OperatingError ENOKEY */
-export function clientOf(provider: Provider, clock: Clock): ProviderClient {
+export function getProviderClient(provider: Provider, clock: Clock): ProviderClient {
   if (provider.secrets === undefined) {
     throw new OperatingError('ENOKEY', `the secrets of the provider "${provider.name}" cannot be read`, {
       hint: 'Remove it and add it again.',

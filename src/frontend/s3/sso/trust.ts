@@ -1,15 +1,15 @@
 /** Parses and evaluates the trust policy of a role, which says who may assume it with a provider's token. */
 import { asOperatingError } from '../../../base/errors.js';
 import type { AccountView, Provider, Role, TrustPolicy, User } from '../../../engine/namespace/api/accounts.js';
-import type { Claims } from '../api/caller.js';
+import type { ProviderClaims } from '../api/caller.js';
 import { trusts } from '../api/role-trust.js';
 import { roleArn } from '../policy/arns.js';
-import { parseConditions, type Condition } from '../policy/conditions.js';
-import { PolicyError, quoted, type Refuse } from '../policy/errors.js';
-import { listOf, membersOf, parseJson, stringsOf } from '../policy/json.js';
+import { parseConditions, type PolicyCondition } from '../policy/conditions.js';
+import { PolicyError, quotePolicyText, type Refuse } from '../policy/errors.js';
+import { asJsonList, readJsonMembers, parseJson, readJsonStrings } from '../policy/json.js';
 import type { ConditionKey, KeyReference } from '../policy/keys.js';
 import { EVALUATION_STEPS_MAX } from '../policy/limits.js';
-import type { Evaluation, Question } from '../policy/question.js';
+import type { Evaluation, PolicyQuestion } from '../policy/question.js';
 import { issuerName, PROVIDER_ARN_PREFIX } from './issuers.js';
 import { foreignClient } from './persons.js';
 
@@ -17,7 +17,7 @@ interface TrustStatement {
   readonly effect: 'Allow' | 'Deny';
   /** The name of the provider's issuer. */
   readonly issuer: string;
-  readonly conditions: readonly Condition[];
+  readonly conditions: readonly PolicyCondition[];
   /** A condition tests a claim that the asking client cannot choose. */
   readonly testsToken: boolean;
 }
@@ -32,7 +32,7 @@ const AUTHORISED_PARTY = '';
 function issuerOf(principal: unknown, refuse: Refuse): string {
   const advice = `write {"Federated": "${PROVIDER_ARN_PREFIX}ISSUER"} as "ostraka sso list" shows it; "--trust-user" trusts a user`;
   const wrong = (): never => refuse(`Principal must name one provider; ${advice}`);
-  const [arn = '', ...more] = stringsOf(membersOf(principal, wrong, ['Federated']).get('Federated'), wrong);
+  const [arn = '', ...more] = readJsonStrings(readJsonMembers(principal, wrong, ['Federated']).get('Federated'), wrong);
   const full = arn.replace('arn:aws:iam:::', PROVIDER_ARN_PREFIX.replace('oidc-provider/', ''));
   if (more.length > 0 || (arn.startsWith('arn:') && !full.startsWith(PROVIDER_ARN_PREFIX))) wrong();
   return issuerName(full.replace(PROVIDER_ARN_PREFIX, ''));
@@ -52,7 +52,7 @@ function keyOf(text: string, issuer: string, refuse: Refuse): KeyReference {
     (each) => lower.startsWith(each.toLowerCase()) && text.length > each.length,
   );
   if (prefix === undefined) {
-    refuse(`the condition key ${quoted(text)} is not supported; write ${issuer}:CLAIM or sts:RoleSessionName`);
+    refuse(`the condition key ${quotePolicyText(text)} is not supported; write ${issuer}:CLAIM or sts:RoleSessionName`);
   }
   const claim = text.slice(prefix.length);
   return {
@@ -62,11 +62,11 @@ function keyOf(text: string, issuer: string, refuse: Refuse): KeyReference {
 }
 
 function parseStatement(json: unknown, refuse: Refuse): TrustStatement {
-  const members = membersOf(json, refuse, ['Sid', 'Effect', 'Principal', 'Action', 'Condition']);
+  const members = readJsonMembers(json, refuse, ['Sid', 'Effect', 'Principal', 'Action', 'Condition']);
   const effect = members.get('Effect');
   if (effect !== 'Allow' && effect !== 'Deny') refuse('Effect must be "Allow" or "Deny"');
   const issuer = issuerOf(members.get('Principal'), refuse);
-  const actions = stringsOf(members.get('Action') ?? refuse('Action is missing'), refuse).filter(
+  const actions = readJsonStrings(members.get('Action') ?? refuse('Action is missing'), refuse).filter(
     (action) => !HARMLESS.test(action),
   );
   if (actions.length === 0 || !actions.every((action) => COVERING.test(action))) refuse(`Action must be "${ACTION}"`);
@@ -89,9 +89,9 @@ export function parseTrustPolicy(text: string): TrustStatement[] {
       throw new PolicyError(`${place}: ${problem}`);
     };
   const refuse: Refuse = refuser('the trust policy');
-  const members = membersOf(parseJson(text), refuse, ['Version', 'Id', 'Statement']);
+  const members = readJsonMembers(parseJson(text), refuse, ['Version', 'Id', 'Statement']);
   if ((members.get('Version') ?? '2012-10-17') !== '2012-10-17') refuse('Version must be "2012-10-17"');
-  const statements = listOf(members.get('Statement') ?? refuse('Statement is missing'), refuse);
+  const statements = asJsonList(members.get('Statement') ?? refuse('Statement is missing'), refuse);
   return statements.map((statement, i) => parseStatement(statement, refuser(`statement ${i + 1}`)));
 }
 
@@ -110,7 +110,7 @@ function statementsOf(policy: TrustPolicy): readonly TrustStatement[] | undefine
 
 export interface Applicant {
   readonly provider: Provider;
-  readonly claims: Claims;
+  readonly claims: ProviderClaims;
   readonly user: User;
   readonly sessionName: string;
 }
@@ -124,12 +124,17 @@ export function mayAssume(accounts: Pick<AccountView, 'trustPolicy'>, role: Role
   const policy = accounts.trustPolicy(role.name);
   const statements = policy === undefined ? [] : statementsOf(policy);
   if (statements === undefined) return false;
-  const value: Question['value'] = (key, tag) => {
+  const value: PolicyQuestion['value'] = (key, tag) => {
     if (key !== 'jwt:') return sessionName;
     if (tag === AUTHORISED_PARTY) return claims.get('azp') ?? claims.get('aud');
     return claims.get(tag);
   };
-  const question: Question = { action: 'sts:AssumeRole', resource: roleArn(role.name), principal: undefined, value };
+  const question: PolicyQuestion = {
+    action: 'sts:AssumeRole',
+    resource: roleArn(role.name),
+    principal: undefined,
+    value,
+  };
   const evaluation: Evaluation = { question, stepsLeft: EVALUATION_STEPS_MAX };
   // Only a statement that tests the token can admit one of another client.
   const isOwn = foreignClient(provider, claims) === undefined;

@@ -4,8 +4,8 @@
  */
 import { hasPolicy } from '../../../engine/objects/accounts/references.js';
 import type { AccountView, Provider } from '../../../engine/namespace/api/accounts.js';
-import type { Identity } from '../api/caller.js';
-import { hasRights, personOf, userOf } from './persons.js';
+import type { SignerIdentity } from '../api/caller.js';
+import { hasRights, describePerson, personToUser } from './persons.js';
 import { mayAssume } from './trust.js';
 import type { WebToken } from './web-token.js';
 
@@ -26,7 +26,7 @@ export function webIdentity(
   accounts: WebDirectory,
   token: WebToken,
   policies: readonly string[],
-): Identity | undefined {
+): SignerIdentity | undefined {
   const { keyId, issuedSeconds, role, ...held } = token.claims;
   const provider = presentProvider(accounts, token);
   if (provider === undefined) return undefined;
@@ -34,7 +34,7 @@ export function webIdentity(
     return undefined;
   }
   const claims = new Map(held.claims);
-  const user = userOf(accounts, provider, claims);
+  const user = personToUser(accounts, provider, claims);
   if (role !== undefined) {
     const stored = accounts.role(role.name);
     if (stored?.id !== role.id || !mayAssume(accounts, stored, { provider, claims, user, sessionName: role.session })) {
@@ -46,7 +46,7 @@ export function webIdentity(
   return {
     user,
     keyId: user.name,
-    person: personOf(provider, claims),
+    person: describePerson(provider, claims),
     session: { keyId, issuedSeconds, role, policies },
   };
 }

@@ -8,18 +8,18 @@ import type { AccountView } from '../../../engine/namespace/api/accounts.js';
 import { ROLE_SESSION_SECONDS } from '../../../engine/namespace/limits.js';
 import type { Authoriser } from '../access/authoriser.js';
 import { explain, type Decision, type Wanted } from '../access/request.js';
-import type { Identity } from '../api/caller.js';
+import type { SignerIdentity } from '../api/caller.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import type { SharedServing } from '../api/shared-load.js';
-import { issueToken, TOKEN_CHARS_MAX, type Claims } from '../auth/session-token.js';
-import { ACCOUNT, NAME, roleArn, roleNamedBy, sessionArn, userArn } from '../policy/arns.js';
-import { quoted } from '../policy/errors.js';
+import { issueToken, TOKEN_CHARS_MAX, type SessionClaims } from '../auth/session-token.js';
+import { ACCOUNT, NAME, roleArn, parseRoleArn, sessionArn, userArn } from '../policy/arns.js';
+import { quotePolicyText } from '../policy/errors.js';
 import type { ConditionKey } from '../policy/keys.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
 import { newTemporaryKeyId } from '../sso/web-token.js';
 import { EXTERNAL_ID_CHARS_MAX, OWN_SESSION_SECONDS, SESSION_SECONDS } from './limits.js';
-import { durationOf, invalid, refuseOthers, sessionPoliciesOf } from './parameters.js';
+import { parseSessionDuration, validationError, refuseOthers, parseSessionPolicies } from './parameters.js';
 import { STS_VERSION } from './protocol.js';
 import { assumeRoleWithWebIdentity, WEB_IDENTITY_ACTION, WEB_IDENTITY_PARAMETERS } from './web-identity.js';
 
@@ -33,12 +33,12 @@ export interface StsContext {
 
 interface StsCall extends StsContext {
   readonly request: S3Request;
-  readonly identity: Identity;
+  readonly identity: SignerIdentity;
 }
 
 const SESSION_NAME = new RegExp(`^${NAME}$`);
 
-function arnOf({ user, session }: Identity): string {
+function arnOf({ user, session }: SignerIdentity): string {
   return session?.role === undefined ? userArn(user.name) : sessionArn(session.role.name, session.role.session);
 }
 
@@ -62,15 +62,15 @@ function demand(call: StsCall, wanted: Wanted): Decision {
 function issue(
   { accounts, clock, random, request, identity }: StsCall,
   seconds: number,
-  role: Claims['role'],
+  role: SessionClaims['role'],
   isMinio = false,
 ): string {
-  const policies = sessionPoliciesOf(request.query, accounts, isMinio);
+  const policies = parseSessionPolicies(request.query, accounts, isMinio);
   // The key may have been deleted while the request waited to be admitted.
   const key = accounts.accessKey(identity.keyId);
   if (key === undefined) throw new S3Error('InvalidAccessKeyId');
   if (key.tokenSecret === '') {
-    throw invalid(
+    throw validationError(
       'This access key is too old to obtain temporary credentials. The operator can replace it with "ostraka key rotate".',
     );
   }
@@ -98,7 +98,7 @@ function assumeOwnRights(call: StsCall): string {
   const decision = authoriser.authorise(request, { action: 'sts:AssumeRole' });
   if (decision.statement?.effect === 'Deny') throw denied(call, 'sts:AssumeRole', explain(decision, 'sts:AssumeRole'));
   demand(call, { action: 'sts:GetSessionToken' });
-  const credentials = issue(call, durationOf(request.query, OWN_SESSION_SECONDS), undefined, true);
+  const credentials = issue(call, parseSessionDuration(request.query, OWN_SESSION_SECONDS), undefined, true);
   return (
     credentials +
     group('AssumedRoleUser', element('AssumedRoleId', identity.user.name), element('Arn', arnOf(identity)))
@@ -107,7 +107,7 @@ function assumeOwnRights(call: StsCall): string {
 
 function assumeRole(call: StsCall): string {
   const { query, notes } = call.request;
-  const name = roleNamedBy(query.get('RoleArn') ?? '');
+  const name = parseRoleArn(query.get('RoleArn') ?? '');
   const session = query.get('RoleSessionName') ?? '';
   const externalId = query.get('ExternalId');
   // A deleted role of this pool, or a mistake in the ARN of one, must not yield the user's rights, which may be wider.
@@ -116,13 +116,15 @@ function assumeRole(call: StsCall): string {
   if (!meansRole && (call.request.compat === 'minio' || call.authoriser.cameFromMinio(call.request))) {
     return assumeOwnRights(call);
   }
-  if (name === undefined) throw invalid(`RoleArn must have the form ${roleArn('NAME')}.`);
+  if (name === undefined) throw validationError(`RoleArn must have the form ${roleArn('NAME')}.`);
   if (!SESSION_NAME.test(session)) {
-    throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
+    throw validationError('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
   }
   notes.requested = { role: name, session };
   if (externalId !== undefined && (!/^[\w+=,.@:/-]+$/.test(externalId) || externalId.length > EXTERNAL_ID_CHARS_MAX)) {
-    throw invalid(`ExternalId must have 1 to ${EXTERNAL_ID_CHARS_MAX} letters, digits and characters of +=,.@:/_-`);
+    throw validationError(
+      `ExternalId must have 1 to ${EXTERNAL_ID_CHARS_MAX} letters, digits and characters of +=,.@:/_-`,
+    );
   }
   const role = call.accounts.role(name);
   if (role === undefined) throw denied(call, 'sts:AssumeRole', 'the role does not exist');
@@ -132,7 +134,7 @@ function assumeRole(call: StsCall): string {
   };
   const { by } = demand(call, { action: 'sts:AssumeRole', role, given: (key) => values[key] });
   const max = role.sessionSecondsMax;
-  const seconds = durationOf(query, {
+  const seconds = parseSessionDuration(query, {
     min: ROLE_SESSION_SECONDS.min,
     default: Math.min(ROLE_SESSION_SECONDS.default, max),
     max,
@@ -146,7 +148,7 @@ function assumeRole(call: StsCall): string {
 
 function getSessionToken(call: StsCall): string {
   demand(call, { action: 'sts:GetSessionToken' });
-  return issue(call, durationOf(call.request.query, SESSION_SECONDS), undefined);
+  return issue(call, parseSessionDuration(call.request.query, SESSION_SECONDS), undefined);
 }
 
 /** As on AWS, it needs no permission. */
@@ -187,7 +189,7 @@ export async function runSts(context: StsContext, request: S3Request): Promise<S
   const operation = STS_OPERATIONS.get(action);
   if (operation === undefined) {
     const known = [...STS_OPERATIONS.keys(), WEB_IDENTITY_ACTION];
-    throw new S3Error('InvalidAction', `The action ${quoted(action)} is not one of ${known.join(', ')}.`);
+    throw new S3Error('InvalidAction', `The action ${quotePolicyText(action)} is not one of ${known.join(', ')}.`);
   }
   begin(action, operation.parameters);
   return { xml: group(`${action}Result`, operation.run({ ...context, request, identity })) };

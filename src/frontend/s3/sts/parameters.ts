@@ -2,11 +2,11 @@
 import { asOperatingError } from '../../../base/errors.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
 import type { AccountView } from '../../../engine/namespace/api/accounts.js';
-import { policyText } from '../auth/keyring.js';
-import type { Claims } from '../auth/session-token.js';
+import { findPolicyDocument } from '../auth/keyring.js';
+import type { SessionClaims } from '../auth/session-token.js';
 import { ACCOUNT, NAME } from '../policy/arns.js';
 import { parsePolicy } from '../policy/document.js';
-import { quoted } from '../policy/errors.js';
+import { quotePolicyText } from '../policy/errors.js';
 import { asMinioPolicy } from '../policy/minio.js';
 import { S3Error } from '../protocol/errors.js';
 import { POLICY_ARNS_MAX } from './limits.js';
@@ -16,7 +16,7 @@ type Parameters = ReadonlyMap<string, string>;
 const POLICY_MEMBER = /^PolicyArns\.member\.[1-9]\d*\.arn$/;
 const POLICY_ARN = new RegExp(`^arn:aws:iam::(?:${ACCOUNT})?:policy/(${NAME})$`);
 
-export const invalid = (message: string): S3Error => new S3Error('ValidationError', message);
+export const validationError = (message: string): S3Error => new S3Error('ValidationError', message);
 
 /**
  * A parameter that was ignored, such as the code of an MFA device, could make the client rely on a protection that it
@@ -25,26 +25,26 @@ export const invalid = (message: string): S3Error => new S3Error('ValidationErro
 export function refuseOthers(parameters: Parameters, known: readonly string[]): void {
   for (const name of parameters.keys()) {
     if (name !== 'Action' && name !== 'Version' && !known.includes(POLICY_MEMBER.test(name) ? 'PolicyArns' : name)) {
-      throw invalid(`The parameter ${quoted(name)} is not supported.`);
+      throw validationError(`The parameter ${quotePolicyText(name)} is not supported.`);
     }
   }
 }
 
-export function durationOf(
+export function parseSessionDuration(
   parameters: Parameters,
   range: { readonly min: number; readonly default: number; readonly max: number },
 ): number {
   const text = parameters.get('DurationSeconds') ?? String(range.default);
   if (/^\d+$/.test(text) && Number(text) >= range.min && Number(text) <= range.max) return Number(text);
-  throw invalid(`DurationSeconds must be a number from ${range.min} to ${range.max}.`);
+  throw validationError(`DurationSeconds must be a number from ${range.min} to ${range.max}.`);
 }
 
 /** @param isMinio gives the parameter `Policy` the meaning that it has in MinIO */
-export function sessionPoliciesOf(
+export function parseSessionPolicies(
   parameters: Parameters,
   accounts: AccountView,
   isMinio = false,
-): Pick<Claims, 'policy' | 'policyNames'> {
+): Pick<SessionClaims, 'policy' | 'policyNames'> {
   const given = parameters.get('Policy');
   let policy = given && withoutByteOrderMark(given);
   try {
@@ -54,13 +54,17 @@ export function sessionPoliciesOf(
     throw new S3Error('MalformedPolicyDocument', asOperatingError(error).message);
   }
   // Clients send an empty list as the bare name.
-  if (parameters.get('PolicyArns')) throw invalid('PolicyArns is a list, whose first item is PolicyArns.member.1.arn.');
+  if (parameters.get('PolicyArns')) {
+    throw validationError('PolicyArns is a list, whose first item is PolicyArns.member.1.arn.');
+  }
   const arns = [...parameters].filter(([name]) => POLICY_MEMBER.test(name));
-  if (arns.length > POLICY_ARNS_MAX) throw invalid(`PolicyArns may name at most ${POLICY_ARNS_MAX} policies.`);
+  if (arns.length > POLICY_ARNS_MAX) throw validationError(`PolicyArns may name at most ${POLICY_ARNS_MAX} policies.`);
   const names = arns.map(([, arn]) => {
     const name = POLICY_ARN.exec(arn)?.[1];
-    if (name === undefined) throw invalid(`${quoted(arn)} does not have the form arn:aws:iam::${ACCOUNT}:policy/NAME.`);
-    if (policyText(accounts, name) === undefined) {
+    if (name === undefined) {
+      throw validationError(`${quotePolicyText(arn)} does not have the form arn:aws:iam::${ACCOUNT}:policy/NAME.`);
+    }
+    if (findPolicyDocument(accounts, name) === undefined) {
       throw new S3Error('MalformedPolicyDocument', `The policy "${name}" does not exist.`);
     }
     return name;

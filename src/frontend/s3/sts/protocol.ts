@@ -4,10 +4,10 @@
  */
 import { Buffer } from 'node:buffer';
 import { hash } from 'node:crypto';
-import type { Body, Handler, S3Request, S3Response } from '../api/exchange.js';
+import type { Body, S3Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Authenticated, Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
-import type { Source } from '../body/verified-body.js';
+import type { BodySource } from '../body/verified-body.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { parseQuery } from '../protocol/request-uri.js';
 import { XML_DECLARATION, element, group } from '../protocol/xml.js';
@@ -41,7 +41,7 @@ export function isStsRequest({ method, target, headers }: SignedRequest): boolea
   );
 }
 
-async function readBody(source: Source, announced: number): Promise<Buffer> {
+async function readBody(source: BodySource, announced: number): Promise<Buffer> {
   const tooLarge = (): S3Error =>
     new S3Error('MaxMessageLengthExceeded', `The body may have at most ${BODY_BYTES_MAX} bytes.`);
   if (announced > BODY_BYTES_MAX) throw tooLarge();
@@ -67,9 +67,9 @@ function document(root: string, ...children: readonly string[]): string {
  * @throws S3Error
  */
 export async function answerSts(
-  { authenticator, handler }: { readonly authenticator: Authenticator; readonly handler: Handler },
+  { authenticator, handler }: { readonly authenticator: Authenticator; readonly handler: S3Handler },
   request: SignedRequest,
-  source: Source,
+  source: BodySource,
   { bucketUrl, client, notes, id }: Pick<S3Request, 'bucketUrl' | 'client' | 'notes'> & { readonly id: string },
 ): Promise<S3Response> {
   const isSigned = request.headers.has('authorization') || request.target.query.has('X-Amz-Signature');

@@ -4,18 +4,26 @@ import { asOperatingError } from '../../../base/errors.js';
 import { isoTime } from '../../../base/values/moment.js';
 import type { AccountView, Provider, Role } from '../../../engine/namespace/api/accounts.js';
 import { ROLE_SESSION_SECONDS } from '../../../engine/namespace/limits.js';
-import type { Claims } from '../api/caller.js';
+import type { ProviderClaims } from '../api/caller.js';
 import type { S3Request } from '../api/exchange.js';
 import type { SharedServing } from '../api/shared-load.js';
-import { NAME, roleArn, roleNamedBy, sessionArn, userArn } from '../policy/arns.js';
+import { NAME, roleArn, parseRoleArn, sessionArn, userArn } from '../policy/arns.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
 import { providerArn, PROVIDER_ARN_PREFIX } from '../sso/issuers.js';
 import { IDENTITY_TOKEN_CHARS_MAX, WEB_TOKEN_CHARS_MAX } from '../sso/limits.js';
-import { claimsOf, hasRights, personOf, userOf, valuesOf, audiencesOf, foreignClient } from '../sso/persons.js';
+import {
+  selectClaims,
+  hasRights,
+  describePerson,
+  personToUser,
+  claimValues,
+  listAudiences,
+  foreignClient,
+} from '../sso/persons.js';
 import { mayAssume, type Applicant } from '../sso/trust.js';
 import { issueWebToken, newTemporaryKeyId } from '../sso/web-token.js';
-import { durationOf, invalid, sessionPoliciesOf } from './parameters.js';
+import { parseSessionDuration, validationError, parseSessionPolicies } from './parameters.js';
 
 export const WEB_IDENTITY_ACTION = 'AssumeRoleWithWebIdentity';
 
@@ -46,8 +54,10 @@ interface Context {
  */
 function wantedRole(arn = ''): string | undefined {
   if (arn === '' || arn.startsWith(PROVIDER_ARN_PREFIX) || arn.startsWith('arn:minio:iam:')) return undefined;
-  const name = roleNamedBy(arn);
-  if (name === undefined) throw invalid(`RoleArn must have the form ${roleArn('NAME')}, or be the ARN of a provider.`);
+  const name = parseRoleArn(arn);
+  if (name === undefined) {
+    throw validationError(`RoleArn must have the form ${roleArn('NAME')}, or be the ARN of a provider.`);
+  }
   return name;
 }
 
@@ -55,22 +65,25 @@ function wantedRole(arn = ''): string | undefined {
 async function verify(
   { accounts, clock, providerKeys }: Context,
   { query, notes }: S3Request,
-): Promise<{ provider: Provider; claims: Claims }> {
+): Promise<{ provider: Provider; claims: ProviderClaims }> {
   // A token file often ends with a line break.
   const token = query.get('WebIdentityToken')?.trim() ?? '';
   if (token.length < 4 || token.length > IDENTITY_TOKEN_CHARS_MAX) {
-    throw invalid(`WebIdentityToken must have 4 to ${IDENTITY_TOKEN_CHARS_MAX} characters.`);
+    throw validationError(`WebIdentityToken must have 4 to ${IDENTITY_TOKEN_CHARS_MAX} characters.`);
   }
   if (accounts.providers().length === 0) {
     throw new S3Error('InvalidIdentityToken', 'This server has no OpenID Connect provider.');
   }
-  const { claimedProvider, clientOf } = await import('../sso/provider-client.js');
+  const { claimedProvider, getProviderClient } = await import('../sso/provider-client.js');
   try {
     const provider = await claimedProvider(accounts, token);
     const keys = providerKeys?.bind(undefined, provider.name);
     return {
       provider,
-      claims: claimsOf(provider, await clientOf(provider, clock).verify(token, audiencesOf(provider), keys)),
+      claims: selectClaims(
+        provider,
+        await getProviderClient(provider, clock).verify(token, listAudiences(provider), keys),
+      ),
     };
   } catch (error) {
     notes.refusal = asOperatingError(error).message;
@@ -110,16 +123,16 @@ export async function assumeRoleWithWebIdentity(context: Context, request: S3Req
   const roleName = wantedRole(query.get('RoleArn'));
   const sessionName = query.get('RoleSessionName') ?? '';
   if (roleName !== undefined && !SESSION_NAME.test(sessionName)) {
-    throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
+    throw validationError('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
   }
   if (roleName !== undefined) notes.requested = { role: roleName, session: sessionName };
   const { provider, claims } = await verify(context, request);
-  const user = userOf(accounts, provider, claims);
-  const person = personOf(provider, claims);
+  const user = personToUser(accounts, provider, claims);
+  const person = describePerson(provider, claims);
   notes.tokenUser = person.shownName;
   const role = authorise(accounts, request, roleName, { provider, claims, user, sessionName });
   const max = role?.sessionSecondsMax ?? ROLE_SESSION_SECONDS.max;
-  const seconds = durationOf(query, {
+  const seconds = parseSessionDuration(query, {
     min: ROLE_SESSION_SECONDS.min,
     default: Math.min(ROLE_SESSION_SECONDS.default, max),
     max,
@@ -132,7 +145,7 @@ export async function assumeRoleWithWebIdentity(context: Context, request: S3Req
     : { groups: user.groups, policies: user.policies };
   const { text, secret } = issueWebToken(
     provider,
-    { keyId, ...times, claims: [...claims], ...held, ...sessionPoliciesOf(query, accounts) },
+    { keyId, ...times, claims: [...claims], ...held, ...parseSessionPolicies(query, accounts) },
     random,
   );
   if (text.length > WEB_TOKEN_CHARS_MAX) {
@@ -151,11 +164,11 @@ export async function assumeRoleWithWebIdentity(context: Context, request: S3Req
   const [id, arn] = role
     ? [`${role.name}:${sessionName}`, sessionArn(role.name, sessionName)]
     : [user.name, userArn(user.name)];
-  const audience = valuesOf(claims, 'aud').find((each) => audiencesOf(provider).includes(each));
+  const audience = claimValues(claims, 'aud').find((each) => listAudiences(provider).includes(each));
   return [
     group('Credentials', ...credentials, element('Expiration', isoTime(times.expiresSeconds))),
     group('AssumedRoleUser', element('AssumedRoleId', id), element('Arn', arn)),
-    element('SubjectFromWebIdentityToken', valuesOf(claims, 'sub')[0]),
+    element('SubjectFromWebIdentityToken', claimValues(claims, 'sub')[0]),
     element('Audience', audience),
     element('Provider', providerArn(provider)),
   ].join('');

@@ -50,7 +50,11 @@ export function namedVersion(text: string | undefined, name = 'versionId'): Vers
 }
 
 /** A bucket that never had versioning has only the version "null". @throws S3Error InvalidArgument */
-export function versionOf(bucket: Bucket, text: string | undefined, name = 'versionId'): VersionId | undefined {
+export function parseRequestedVersion(
+  bucket: Bucket,
+  text: string | undefined,
+  name = 'versionId',
+): VersionId | undefined {
   const version = namedVersion(text, name);
   if ((version ?? 0) !== 0 && bucket.versioning === undefined) {
     throw invalidArgument(name, text, 'is not a version in this bucket');
@@ -58,8 +62,8 @@ export function versionOf(bucket: Bucket, text: string | undefined, name = 'vers
   return version;
 }
 
-export function objectNameOf({ bucket, request: { key, query } }: BucketCall): ObjectName {
-  return { bucket, key, version: versionOf(bucket, query.get('versionId')) };
+export function parseObjectName({ bucket, request: { key, query } }: BucketCall): ObjectName {
+  return { bucket, key, version: parseRequestedVersion(bucket, query.get('versionId')) };
 }
 
 /** Returns the header value for an existing version. A bucket that never had versioning shows none. */
@@ -95,7 +99,7 @@ export async function notFound(call: ReadingCall, name: ObjectName): Promise<S3E
 
 /** Describes the version that a request names. @throws S3Error if there is none */
 export async function headObject(call: BucketCall): Promise<ObjectInfo> {
-  const name = objectNameOf(call);
+  const name = parseObjectName(call);
   const info = await call.store.head(name.bucket, name.key, name.version);
   if (info === undefined) throw await notFound(call, name);
   call.recheck?.(info);

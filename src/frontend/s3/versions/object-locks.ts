@@ -1,15 +1,21 @@
 /** The retention and the legal hold of an object: their headers, and the operations that read and set them. */
 import { toMs, type LockChange, type Retention } from '../../../engine/namespace/api/locks.js';
-import type { ObjectLock, Upload } from '../../../engine/namespace/api/object-store.js';
-import type { Content } from '../access/request.js';
+import type { ObjectLock, MultipartUpload } from '../../../engine/namespace/api/object-store.js';
+import type { WrittenContent } from '../access/request.js';
 import type { S3Response } from '../api/exchange.js';
 import { bypassesGovernance, checkMayWeakenLocks } from '../calls/access.js';
-import { choiceOf, invalidArgument, metadataCheck, requiredDocument, type BucketCall } from '../calls/call.js';
-import { causeOf } from '../events/cause.js';
+import {
+  readChoiceParameter,
+  invalidArgument,
+  metadataCheck,
+  requiredDocument,
+  type BucketCall,
+} from '../calls/call.js';
+import { describeEventCause } from '../events/cause.js';
 import { S3Error } from '../protocol/errors.js';
 import { parseTimestamp, TIMESTAMP_MS_MAX } from '../protocol/timestamp.js';
 import { element, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { headObject, notFound, objectNameOf } from './naming.js';
+import { headObject, notFound, parseObjectName } from './naming.js';
 
 const MODE = 'x-amz-object-lock-mode';
 const RETAIN_UNTIL = 'x-amz-object-lock-retain-until-date';
@@ -47,8 +53,9 @@ function readLockHeaders(call: BucketCall): ObjectLock | undefined {
   const { headers } = call.request;
   if (!LOCK_HEADERS.some((name) => asksForLock(headers, name))) return undefined;
   checkHasObjectLock(call);
-  const legalHold = asksForLock(headers, LEGAL_HOLD) && choiceOf(headers, LEGAL_HOLD, ['ON', 'OFF']) === 'ON';
-  const mode = asksForLock(headers, MODE) ? choiceOf(headers, MODE, MODES) : undefined;
+  const legalHold =
+    asksForLock(headers, LEGAL_HOLD) && readChoiceParameter(headers, LEGAL_HOLD, ['ON', 'OFF']) === 'ON';
+  const mode = asksForLock(headers, MODE) ? readChoiceParameter(headers, MODE, MODES) : undefined;
   const until = headers.get(RETAIN_UNTIL) || undefined;
   if (mode === undefined && until === undefined) return { retention: undefined, legalHold };
   if (mode === undefined) throw invalidArgument(MODE, undefined, `is required with ${RETAIN_UNTIL}`);
@@ -74,7 +81,7 @@ export function wantedLock(call: BucketCall): ObjectLock | undefined {
  * Some clients repeat an upload's headers with its parts or its completion. A lock that the upload lacks would not take
  * effect.
  */
-export function checkRepeatedLock(call: BucketCall, { lock }: Upload): void {
+export function checkRepeatedLock(call: BucketCall, { lock }: MultipartUpload): void {
   const { retention, legalHold = false } = readLockHeaders(call) ?? {};
   const differs =
     retention !== undefined &&
@@ -96,9 +103,16 @@ export function addLockHeaders(
 }
 
 async function changeLock(call: BucketCall, change: LockChange): Promise<S3Response> {
-  const name = objectNameOf(call);
+  const name = parseObjectName(call);
   if (
-    !(await call.store.versions.lock(name.bucket, name.key, change, name.version, metadataCheck(call), causeOf(call)))
+    !(await call.store.versions.lock(
+      name.bucket,
+      name.key,
+      change,
+      name.version,
+      metadataCheck(call),
+      describeEventCause(call),
+    ))
   ) {
     throw await notFound(call, name);
   }
@@ -126,7 +140,7 @@ function retentionOfXml(document: XmlElement): Retention | undefined {
 const wantedRetention = async (call: BucketCall): Promise<Retention | undefined> =>
   retentionOfXml(await requiredDocument(call, 'Retention', 'ObjectLockRetention'));
 
-export async function retentionContent(call: BucketCall): Promise<Content> {
+export async function retentionContent(call: BucketCall): Promise<WrittenContent> {
   const retention = await wantedRetention(call);
   return {
     headers: new Map(retention && Object.entries({ [MODE]: retention.mode, [RETAIN_UNTIL]: untilText(retention) })),
@@ -137,7 +151,7 @@ export async function putObjectRetention(call: BucketCall): Promise<S3Response> 
   checkHasObjectLock(call);
   const retention = await wantedRetention(call);
   checkFuture(call, 'RetainUntilDate', retention);
-  const bypassGovernance = bypassesGovernance(call, objectNameOf(call), await retentionContent(call));
+  const bypassGovernance = bypassesGovernance(call, parseObjectName(call), await retentionContent(call));
   return changeLock(call, { retention: retention ?? null, bypassGovernance });
 }
 
@@ -155,7 +169,7 @@ async function wantedStatus(call: BucketCall): Promise<'ON' | 'OFF'> {
     .oneOf(['ON', 'OFF'] as const);
 }
 
-export async function legalHoldContent(call: BucketCall): Promise<Content> {
+export async function legalHoldContent(call: BucketCall): Promise<WrittenContent> {
   return { headers: new Map([[LEGAL_HOLD, await wantedStatus(call)]]) };
 }
 

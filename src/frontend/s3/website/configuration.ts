@@ -76,7 +76,7 @@ const storedSchema = v.fallback(v.optional(v.pipe(v.string(), v.parseJson(), web
 /** The store replaces a bucket's settings when they change. */
 const parsed = new WeakMap<Bucket['settings'], Website | undefined>();
 
-export function websiteOf({ settings }: Bucket): Website | undefined {
+export function readWebsite({ settings }: Bucket): Website | undefined {
   if (!parsed.has(settings)) {
     const website = v.parse(storedSchema, settings.get(WEBSITE_SETTING));
     parsed.set(settings, website && faultOf(website) === undefined ? website : undefined);
@@ -86,7 +86,7 @@ export function websiteOf({ settings }: Bucket): Website | undefined {
 
 /** @throws S3Error NoSuchWebsiteConfiguration */
 export function requiredWebsite(bucket: Bucket): Website {
-  const website = websiteOf(bucket);
+  const website = readWebsite(bucket);
   if (website === undefined) {
     throw new S3Error('NoSuchWebsiteConfiguration', undefined, { fields: { BucketName: bucket.name } });
   }

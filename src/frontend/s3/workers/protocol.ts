@@ -3,9 +3,9 @@ import { errnoName, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { DraftSizes } from '../../../engine/namespace/api/draft-sizes.js';
-import type { Limits } from '../api/load.js';
+import type { S3Limits } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
-import type { KeyPair, SharedServing } from '../api/shared-load.js';
+import type { TlsKeyPair, SharedServing } from '../api/shared-load.js';
 import { SLAB_BYTES } from '../remote/limits.js';
 import type { Slabs } from '../remote/shared-memory.js';
 import type { PackedRequest } from './ended-request.js';
@@ -29,10 +29,10 @@ export interface WorkerSettings extends Pick<
 > {
   /** The daemon's `ownBuild`. After an upgrade of the installed files, a new worker has another. */
   readonly build: string;
-  readonly keyPair: KeyPair | undefined;
+  readonly keyPair: TlsKeyPair | undefined;
   readonly worker: number;
   readonly workers: number;
-  readonly limits: Limits;
+  readonly limits: S3Limits;
   readonly sizes: DraftSizes;
   readonly ticketKeys: Uint8Array;
   readonly websites: { readonly domain: string | undefined; readonly reserved: readonly string[] } | undefined;
@@ -44,7 +44,7 @@ export interface WorkerCalls {
   /** Resolves when the worker accepts connections. */
   start: (settings: WorkerSettings) => Promise<void>;
   reserveHosts: (names: readonly string[]) => void;
-  useKeyPair: (pair: KeyPair) => void;
+  useKeyPair: (pair: TlsKeyPair) => void;
   /** See `S3Server.close`. */
   close: (lingerMs: number) => Promise<void>;
 }

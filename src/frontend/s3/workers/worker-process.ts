@@ -11,8 +11,8 @@ import { nativeIo } from '../../../base/native/native-io.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
-import type { KeyPair, ProviderKeys } from '../api/shared-load.js';
-import { Channel } from '../remote/channel.js';
+import type { TlsKeyPair, ProviderKeys } from '../api/shared-load.js';
+import { WorkerChannel } from '../remote/channel.js';
 import { CALLS_PER_TICK } from '../remote/limits.js';
 import type { StoreNotices } from '../remote/protocol.js';
 import { StoreHost } from '../remote/store-host.js';
@@ -61,7 +61,7 @@ export class WorkerProcess {
   readonly exited: Promise<string>;
   /** Resolves after that, when the worker's last calls have ended and nothing is left open for it. */
   readonly released: Promise<void>;
-  readonly #channel: Channel<WorkerCalls & StoreNotices>;
+  readonly #channel: WorkerChannel<WorkerCalls & StoreNotices>;
   readonly #host: StoreHost;
   /** Fails the calls that wait for a provider, which must not delay a stop. The requests in flight bound them. */
   readonly #providerWaits = new Set<(error: OperatingError) => void>();
@@ -95,7 +95,7 @@ export class WorkerProcess {
     };
     const explain = (error: OperatingError): OperatingError =>
       (error.code === 'EROFS' ? partition?.refusal?.() : undefined) ?? error;
-    const channel = new Channel({ send, clock, callsPerTick: CALLS_PER_TICK, explain });
+    const channel = new WorkerChannel({ send, clock, callsPerTick: CALLS_PER_TICK, explain });
     this.#channel = channel;
     channel.serve(this.#calls());
     this.#host = new StoreHost({ ...options, channel, slabs });
@@ -146,7 +146,7 @@ export class WorkerProcess {
     this.#channel.notify('reserveHosts', names);
   }
 
-  useKeyPair(pair: KeyPair): void {
+  useKeyPair(pair: TlsKeyPair): void {
     this.#channel.notify('useKeyPair', pair);
   }
 
@@ -167,7 +167,9 @@ export class WorkerProcess {
   #providerKeys(name: string, refetch: boolean): Promise<ProviderKeys> {
     const { store, clock } = this.options;
     const provider = store.accounts.provider(name) ?? refuse('ENOENT', `the provider "${name}" has been removed`);
-    const keys = import('../sso/provider-client.js').then(({ clientOf }) => clientOf(provider, clock).keys(refetch));
+    const keys = import('../sso/provider-client.js').then(({ getProviderClient }) =>
+      getProviderClient(provider, clock).keys(refetch),
+    );
     return new Promise((resolve, reject) => {
       this.#providerWaits.add(reject);
       void keys.then(resolve, reject).finally(() => this.#providerWaits.delete(reject));

@@ -5,16 +5,16 @@
  * This file and what it imports must not load the HTTP layer, which the daemon does not need.
  */
 import type { Cancel } from '../../../base/async/clock.js';
-import { InFlight } from '../../../base/async/in-flight.js';
+import { PendingWork } from '../../../base/async/in-flight.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { allSettled, asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { ownBuild } from '../../../base/own-build.js';
 import { backoffMs } from '../../../base/tasks/backoff.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
-import type { BodyBytes, Limits, Load } from '../api/load.js';
-import { urlOf, type S3Server, type S3ServerOptions, type WorkersState } from '../api/server.js';
-import type { KeyPair } from '../api/shared-load.js';
+import type { BodyBytes, S3Limits, ServerLoad } from '../api/load.js';
+import { listenerUrl, type S3Server, type S3ServerOptions, type WorkersState } from '../api/server.js';
+import type { TlsKeyPair } from '../api/shared-load.js';
 import { limitsWithinDescriptors } from '../overload/descriptors.js';
 import { SharedTables, sharedTablesBytes } from '../overload/shared-tables.js';
 import { CLOSE_GRACE_MS, DRAIN_GRACE_MS, FAREWELL_MS } from '../protocol/limits.js';
@@ -44,20 +44,20 @@ export interface WorkerServerOptions extends Omit<S3ServerOptions, 'store' | 'si
 
 class WorkerServer implements S3Server {
   readonly url: string;
-  readonly limits: Limits;
+  readonly limits: S3Limits;
   readonly #tablesFile = createMemoryFile('ostraka-s3-load');
   readonly #tables: SharedTables;
   readonly #ticketKeys: Uint8Array;
   /** By their numbers. A process is here from its start to its exit, and in `#serving` once it accepts connections. */
   readonly #processes = new Map<number, WorkerProcess>();
   readonly #serving = new Set<WorkerProcess>();
-  readonly #pending = new InFlight();
+  readonly #pending = new PendingWork();
   readonly #pauses = new Map<number, Cancel>();
   readonly #watches: readonly Cancel[];
   /** What the requests of dead workers had transferred. It keeps the counters of bytes from falling. */
   readonly #lost = { bytesIn: 0, bytesOut: 0 };
   /** The last valid certificate. A new worker gets it even if the files are broken by then. */
-  #keyPair: KeyPair | undefined;
+  #keyPair: TlsKeyPair | undefined;
   #stopReloading: Cancel | undefined;
   #replaced = 0;
   #failure: OperatingError | undefined;
@@ -68,7 +68,7 @@ class WorkerServer implements S3Server {
     private readonly listener: number,
   ) {
     const { workers, random, store } = options;
-    this.url = urlOf(options, nativeIo().adoptListener(listener));
+    this.url = listenerUrl(options, nativeIo().adoptListener(listener));
     this.limits = limitsWithinDescriptors(options.limits);
     this.#tables = new SharedTables(mapMemory(this.#tablesFile, 0, sharedTablesBytes(workers), true), workers);
     this.#tables.setSeed(random.bytes(SEED_BYTES));
@@ -82,7 +82,7 @@ class WorkerServer implements S3Server {
     ];
   }
 
-  get load(): Load {
+  get load(): ServerLoad {
     const tables = this.#tables;
     return {
       connections: tables.total('connections'),

@@ -10,9 +10,9 @@ import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { ownBuild } from '../../../base/own-build.js';
 import type { S3Server, S3ServerOptions } from '../api/server.js';
-import type { KeyPair } from '../api/shared-load.js';
+import type { TlsKeyPair } from '../api/shared-load.js';
 import { sharedTablesBytes, WorkerTables } from '../overload/shared-tables.js';
-import { Channel } from '../remote/channel.js';
+import { WorkerChannel } from '../remote/channel.js';
 import type { StoreCalls } from '../remote/protocol.js';
 import { RemoteStore } from '../remote/remote-store.js';
 import { startS3Server } from '../server.js';
@@ -31,15 +31,15 @@ import {
 export class S3Worker {
   readonly #messages = new Messages(new Socket({ fd: DESCRIPTORS.channel }));
   readonly #clock = commonClock();
-  readonly #channel = new Channel<StoreCalls & DaemonCalls>({
+  readonly #channel = new WorkerChannel<StoreCalls & DaemonCalls>({
     send: (message) => this.#messages.send(message),
     clock: systemClock,
   });
   #tables: WorkerTables | undefined;
   #server: S3Server | undefined;
   #reserved: readonly string[] = [];
-  #keyPair: KeyPair | undefined;
-  #useKeyPair: ((pair: KeyPair) => void) | undefined;
+  #keyPair: TlsKeyPair | undefined;
+  #useKeyPair: ((pair: TlsKeyPair) => void) | undefined;
   /** The last progress that was sent. */
   #progress: string | undefined;
 

@@ -12,7 +12,7 @@ export interface Row {
 }
 
 /** Keys from `start` (inclusive) to `end` (exclusive) in bytewise order. */
-export interface Range {
+export interface IndexRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
   /** The most rows to return. */
@@ -25,7 +25,7 @@ export interface Range {
  */
 export interface Transaction {
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
-  scan(range: Range): Awaitable<Row[]>;
+  scan(range: IndexRange): Awaitable<Row[]>;
   put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
   /** The current size of the transaction's log entry. It must stay below LOG_ENTRY_BYTES_MAX. */
@@ -45,7 +45,7 @@ export interface IndexView {
   /** Epoch of the entry at that position. */
   readonly epoch: number;
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
-  scan(range: Range): Awaitable<Row[]>;
+  scan(range: IndexRange): Awaitable<Row[]>;
   close(): void;
 }
 
@@ -69,7 +69,7 @@ export interface IndexStore {
    * should copy them.
    */
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
-  scan(range: Range): Awaitable<Row[]>;
+  scan(range: IndexRange): Awaitable<Row[]>;
   /**
    * Opens a view of the current state, for callers that read all of it, such as check and export. Commits continue, and
    * take extra disk space until the view is closed. A read of the view fails with EBUSY if too much has been committed

@@ -8,7 +8,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
-import { ByteReader, DecodeError, put, viewOf } from '../../../base/data/bytes.js';
+import { ByteReader, DecodeError, put, viewBytes } from '../../../base/data/bytes.js';
 import { KiB, LOG_ENTRY_BYTES_MAX } from '../../../base/limits.js';
 import { INDEX_KEY_BYTES_MAX, LOG_ENTRY_OVERHEAD_BYTES } from '../limits.js';
 import { compareKeys } from './keys.js';
@@ -126,7 +126,7 @@ export function visitKeys(payload: Uint8Array, visitor: KeyVisitor): void {
 export function valueBehind(payload: Uint8Array, keyEnd: number): Buffer | null {
   cursor = keyEnd;
   const mark = varintOf(payload);
-  return mark === 0 ? null : viewOf(payload, cursor, cursor + mark - 1);
+  return mark === 0 ? null : viewBytes(payload, cursor, cursor + mark - 1);
 }
 
 /**

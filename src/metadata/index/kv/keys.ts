@@ -2,14 +2,14 @@
  * An order-preserving encoding of keys. A key is a table tag byte followed by elements, and the bytewise order of keys
  * equals the order of their elements. ../README.md has the layout.
  *
- * Every file operation builds several keys, so this code allocates only the finished key. `keyOf(tag)` restarts one
+ * Every file operation builds several keys, so this code allocates only the finished key. `startKey(tag)` restarts one
  * shared builder, and `end()` copies the key out of it. The caller must therefore finish one key before it begins the
  * next, and must not await in between.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
-import { copyOf, DecodeError } from '../../../base/data/bytes.js';
-import type { Range } from '../api/index-store.js';
+import { copyBytes, DecodeError } from '../../../base/data/bytes.js';
+import type { IndexRange } from '../api/index-store.js';
 import { INDEX_KEY_BYTES_MAX } from '../limits.js';
 
 const ESCAPE = 0x00;
@@ -95,11 +95,11 @@ class KeyBuilder {
 
   /** Returns a copy of the finished key. */
   end(): Buffer {
-    return copyOf(scratch, this.#length);
+    return copyBytes(scratch, this.#length);
   }
 
   /** The range of all keys that begin with what was built so far, at most `limit` rows. */
-  range(limit: number, reverse = false): Range {
+  range(limit: number, reverse = false): IndexRange {
     const start = this.end();
     return { start, end: prefixEnd(start), limit, reverse };
   }
@@ -107,8 +107,8 @@ class KeyBuilder {
 
 const builder = new KeyBuilder();
 
-/** Begins a key of the table `tag`: `keyOf(TAG).number(ino).restText(name).end()`. One chain at a time. */
-export function keyOf(tag: number): KeyBuilder {
+/** Begins a key of the table `tag`: `startKey(TAG).number(ino).restText(name).end()`. One chain at a time. */
+export function startKey(tag: number): KeyBuilder {
   return builder.start(tag);
 }
 

@@ -7,7 +7,7 @@
  * is valid as long as the overlay's rows are only added, and the underlying state changes only where they hide it.
  */
 import { Buffer } from 'node:buffer';
-import type { Range, Row } from '../api/index-store.js';
+import type { IndexRange, Row } from '../api/index-store.js';
 import { compareKeys, keyAfter } from './keys.js';
 import type { SortedRows } from './sorted-rows.js';
 
@@ -16,8 +16,8 @@ const HIDDEN_ROWS_MIN = 32;
 /** Where a page below was not enough the next one is twice as long, up to this. */
 const PAGE_ROWS_MAX = 256;
 
-type Span = Pick<Range, 'start' | 'end'>;
-type Scan = (range: Range) => Row[];
+type Span = Pick<IndexRange, 'start' | 'end'>;
+type Scan = (range: IndexRange) => Row[];
 
 export class Overlay {
   readonly #own: SortedRows<Buffer | null>;
@@ -30,7 +30,7 @@ export class Overlay {
   }
 
   /** Returns the rows of `range`, with the overlay's rows merged over those that `below` returns. */
-  scan(range: Range, below: Scan): Row[] {
+  scan(range: IndexRange, below: Scan): Row[] {
     if (this.#own.size === 0) return below(range);
     const { start, end, limit, reverse = false } = range;
     const own = reverse ? this.#own.entriesReverse(start, end) : this.#own.entries(start, end);
@@ -75,11 +75,11 @@ class RowsBelow {
   readonly #scan: Scan;
   readonly #hidden: Span | undefined;
   /** Of the page that was fetched last, or of the first. */
-  #range: Range;
+  #range: IndexRange;
   #page: readonly Row[] | undefined;
   #at = 0;
 
-  constructor(range: Range, scan: Scan, hidden: Span | undefined) {
+  constructor(range: IndexRange, scan: Scan, hidden: Span | undefined) {
     this.#range = range;
     this.#scan = scan;
     this.#hidden = hidden;
@@ -98,7 +98,7 @@ class RowsBelow {
     this.#at++;
   }
 
-  #next(): Range {
+  #next(): IndexRange {
     const { reverse = false } = this.#range;
     let { start, end, limit } = this.#range;
     const last = this.#page?.at(-1);

@@ -1,7 +1,7 @@
 /** Iterates over many rows without holding all of them in memory or blocking the event loop. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
-import type { Range, Row } from '../api/index-store.js';
+import type { IndexRange, Row } from '../api/index-store.js';
 import { keyAfter } from './keys.js';
 
 /**
@@ -10,8 +10,8 @@ import { keyAfter } from './keys.js';
  * @param clock if given, is used to yield to the event loop between pages; otherwise the caller must yield
  */
 export async function* pages(
-  source: { scan(range: Range): Awaitable<Row[]> },
-  range: Range,
+  source: { scan(range: IndexRange): Awaitable<Row[]> },
+  range: IndexRange,
   clock?: Pick<Clock, 'yield'>,
 ): AsyncGenerator<Row[], void, undefined> {
   for (let page = range; ;) {

@@ -2,7 +2,7 @@
  * Extends the log's interface of the working replica with what the index store needs: synchronous reads of the applied
  * state.
  */
-import type { Range, Row } from '../api/index-store.js';
+import type { IndexRange, Row } from '../api/index-store.js';
 import { assert } from '../../../base/assert.js';
 import type { OperatingError } from '../../../base/errors.js';
 import type { LogPoint, WorkingReplica } from '../../quorum/api/state-machine.js';
@@ -13,7 +13,7 @@ export interface ReplicaView {
   readonly point: LogPoint;
   /** @throws OperatingError EBUSY if the view has been invalidated; otherwise the same errors as the replica's `get` */
   get(key: Uint8Array): Buffer | undefined;
-  scan(range: Range): Row[];
+  scan(range: IndexRange): Row[];
   close(): void;
 }
 
@@ -29,7 +29,7 @@ export interface ReadableReplica extends WorkingReplica {
    * Returns up to `range.limit` rows of a range, in order.
    * @throws the same errors as `get`
    */
-  scan(range: Range): Row[];
+  scan(range: IndexRange): Row[];
   /**
    * Why the replica's file cannot be written at present. Its memory buffer is bounded, so commits may be refused until
    * this clears.
@@ -47,7 +47,7 @@ export interface ReadableReplica extends WorkingReplica {
 }
 
 /** Asserts that the range's limit is valid. */
-export function checkRange({ limit }: Range): void {
+export function checkRange({ limit }: IndexRange): void {
   assert(
     Number.isInteger(limit) && limit >= 1 && limit <= INDEX_SCAN_ROWS_MAX,
     () => `scan of ${limit} rows; 1 … ${INDEX_SCAN_ROWS_MAX}`,

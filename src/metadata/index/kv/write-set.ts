@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import { encodeWrites, WRITES_HEADER_BYTES_MAX, writeBytes } from './entry.js';
-import type { Range, Row } from '../api/index-store.js';
+import type { IndexRange, Row } from '../api/index-store.js';
 import { INDEX_KEY_BYTES_MAX } from '../limits.js';
 import { Overlay } from './overlay.js';
 import { SortedRows } from './sorted-rows.js';
@@ -44,7 +44,7 @@ export class WriteSet {
   }
 
   /** Rows of `range` as this transaction sees them. `below` scans the state before it. */
-  scan(range: Range, below: (range: Range) => Row[]): Row[] {
+  scan(range: IndexRange, below: (range: IndexRange) => Row[]): Row[] {
     return new Overlay(this.#rows).scan(range, below);
   }
 }

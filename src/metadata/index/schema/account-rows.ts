@@ -1,7 +1,7 @@
 /** The rows of users, groups, roles, stored policies and access keys. Each is keyed by its name, which is ASCII. */
 import { type ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import type { Row } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import { KeyReader, startKey } from '../kv/keys.js';
 import { TABLES } from './tables.js';
 import { decodeRow } from './values.js';
 
@@ -68,12 +68,12 @@ export interface AccessKeyRow {
   readonly policy?: string | undefined;
 }
 
-export const userKey = (name: string): Buffer => keyOf(TABLES.user).restText(name).end();
-export const deletedUserKey = (name: string): Buffer => keyOf(TABLES.deletedUser).restText(name).end();
-export const groupKey = (name: string): Buffer => keyOf(TABLES.group).restText(name).end();
-export const roleKey = (name: string): Buffer => keyOf(TABLES.role).restText(name).end();
-export const policyKey = (name: string): Buffer => keyOf(TABLES.policy).restText(name).end();
-export const accessKeyKey = (id: string): Buffer => keyOf(TABLES.accessKey).restText(id).end();
+export const userKey = (name: string): Buffer => startKey(TABLES.user).restText(name).end();
+export const deletedUserKey = (name: string): Buffer => startKey(TABLES.deletedUser).restText(name).end();
+export const groupKey = (name: string): Buffer => startKey(TABLES.group).restText(name).end();
+export const roleKey = (name: string): Buffer => startKey(TABLES.role).restText(name).end();
+export const policyKey = (name: string): Buffer => startKey(TABLES.policy).restText(name).end();
+export const accessKeyKey = (id: string): Buffer => startKey(TABLES.accessKey).restText(id).end();
 /** Returns the name in any of these keys. */
 export const parseAccountKey = (key: Uint8Array): string => new KeyReader(key).restText();
 

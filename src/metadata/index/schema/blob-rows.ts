@@ -9,8 +9,8 @@ import { checkVersion } from './inode-row.js';
 import { TABLES, blobKey, freeKey } from './tables.js';
 import { isBorrowed, type BlobId } from '../../../base/data/ids.js';
 import type { Loan } from '../../../base/data/location.js';
-import type { Range } from '../api/index-store.js';
-import { keyOf, parseKey } from '../kv/keys.js';
+import type { IndexRange } from '../api/index-store.js';
+import { startKey, parseKey } from '../kv/keys.js';
 import { decodeRow } from './values.js';
 
 const VERSION = 1;
@@ -44,7 +44,7 @@ export function decodeReferences(value: Uint8Array): number {
  * Returns a blob's reference count, given its references row. A blob without that row has one reference.
  * @throws DecodeError
  */
-export function referencesOf(row: Buffer | undefined): number {
+export function referenceCount(row: Buffer | undefined): number {
   return row === undefined ? 1 : decodeReferences(row);
 }
 
@@ -78,16 +78,16 @@ export const BORROWED = { used: 0, returning: 1, lost: 2 } as const;
 type BorrowedPart = keyof typeof BORROWED;
 
 export const borrowedKey = (part: BorrowedPart, local: BlobId): Buffer =>
-  keyOf(TABLES.borrowed).number(BORROWED[part]).number(local).end();
-export const borrowedRange = (part: BorrowedPart, limit: number): Range =>
-  keyOf(TABLES.borrowed).number(BORROWED[part]).range(limit);
+  startKey(TABLES.borrowed).number(BORROWED[part]).number(local).end();
+export const borrowedRange = (part: BorrowedPart, limit: number): IndexRange =>
+  startKey(TABLES.borrowed).number(BORROWED[part]).range(limit);
 export const borrowedIdKey = (lender: number, blob: BlobId): Buffer =>
-  keyOf(TABLES.borrowedId).number(lender).number(blob).end();
-export const borrowedIdRange = (lender: number, limit: number): Range =>
-  keyOf(TABLES.borrowedId).number(lender).range(limit);
+  startKey(TABLES.borrowedId).number(lender).number(blob).end();
+export const borrowedIdRange = (lender: number, limit: number): IndexRange =>
+  startKey(TABLES.borrowedId).number(lender).range(limit);
 export const lentKey = (blob: BlobId, borrower: number): Buffer =>
-  keyOf(TABLES.lent).number(blob).number(borrower).end();
-export const lentRange = (blob: BlobId, limit: number): Range => keyOf(TABLES.lent).number(blob).range(limit);
+  startKey(TABLES.lent).number(blob).number(borrower).end();
+export const lentRange = (blob: BlobId, limit: number): IndexRange => startKey(TABLES.lent).number(blob).range(limit);
 /** The key of the row that holds the highest serial number of a borrower's requests. No blob has the id 0. */
 export const loanFenceKey = (borrower: number): Buffer => lentKey(0, borrower);
 

@@ -1,10 +1,10 @@
 /** The rows of S3 buckets. Each is keyed by its name, which is ASCII. */
-import { layoutSchema, type Layout } from '../../../base/data/bucket-layout.js';
+import { layoutSchema, type BucketLayout } from '../../../base/data/bucket-layout.js';
 import { type ByteReader, ByteWriter } from '../../../base/data/bytes.js';
-import type { Range, Row } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { KeyReader, startKey } from '../kv/keys.js';
 import { parseNumberKey, TABLES } from './tables.js';
-import { decodeRow, readJson } from './values.js';
+import { decodeRow, readJsonField } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);
@@ -36,7 +36,7 @@ export interface BucketRow {
   readonly defaultRetention?: DefaultRetention;
 }
 
-export const bucketKey = (name: string): Buffer => keyOf(TABLES.bucket).restText(name).end();
+export const bucketKey = (name: string): Buffer => startKey(TABLES.bucket).restText(name).end();
 
 export function putMap(to: ByteWriter, map: ReadonlyMap<string, string>): ByteWriter {
   to.varint(map.size);
@@ -128,14 +128,14 @@ export interface LayoutRow {
   readonly directory: number;
   /** The number of this partition. */
   readonly partition: number;
-  readonly layout: Layout;
+  readonly layout: BucketLayout;
   /** The counter of inode numbers when the partition last gained keys. A snapshot with a lower id lacks those. */
   readonly arrivedAt: number;
   /** The epoch of the index's last recovery when the row was written, or 0. */
   readonly recovery: number;
 }
 
-export const layoutKey = (directory: number): Buffer => keyOf(TABLES.layout).number(directory).end();
+export const layoutKey = (directory: number): Buffer => startKey(TABLES.layout).number(directory).end();
 
 export function encodeLayoutRow({ partition, arrivedAt, layout, recovery }: LayoutRow): Buffer {
   return writer
@@ -153,7 +153,7 @@ export function decodeLayoutRow({ key, value }: Row): LayoutRow {
   return decodeRow(value, 'layout', (reader) => {
     const partition = reader.varint();
     const arrivedAt = reader.varint();
-    const layout = readJson(reader, 'layout', layoutSchema);
+    const layout = readJsonField(reader, 'layout', layoutSchema);
     return {
       directory: parseNumberKey(key),
       partition,
@@ -166,6 +166,6 @@ export function decodeLayoutRow({ key, value }: Row): LayoutRow {
 
 /** The row that leads from another partition's file with hard links to its copy, while its bucket moves. */
 export const movedLinkKey = (directory: number, partition: number, ino: number): Buffer =>
-  keyOf(TABLES.movedLink).number(directory).number(partition).number(ino).end();
-export const movedLinkRange = (directory: number, limit: number): Range =>
-  keyOf(TABLES.movedLink).number(directory).range(limit);
+  startKey(TABLES.movedLink).number(directory).number(partition).number(ino).end();
+export const movedLinkRange = (directory: number, limit: number): IndexRange =>
+  startKey(TABLES.movedLink).number(directory).range(limit);

@@ -3,7 +3,7 @@ import { ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
 import { BLOB_SHARDS_MAX } from '../../../base/limits.js';
 import type { Row } from '../api/index-store.js';
-import { keyOf, KeyReader } from '../kv/keys.js';
+import { startKey, KeyReader } from '../kv/keys.js';
 import { changedInode, INODE_CLASS_MASK, INODE_CLASS_SHIFT, type InodeRow } from './inode-row.js';
 import { parseNumberKey, TABLES } from './tables.js';
 import { decodeRow } from './values.js';
@@ -13,11 +13,12 @@ const CLASS_NUMBER_MAX = INODE_CLASS_MASK >>> INODE_CLASS_SHIFT;
 const writer = new ByteWriter(128);
 
 /** Returns the number of an inode's storage class. */
-export const classOf = ({ flags }: Pick<InodeRow, 'flags'>): number => (flags & INODE_CLASS_MASK) >>> INODE_CLASS_SHIFT;
+export const inodeStorageClass = ({ flags }: Pick<InodeRow, 'flags'>): number =>
+  (flags & INODE_CLASS_MASK) >>> INODE_CLASS_SHIFT;
 
 /** Returns the row in another class, or the same object if it has that class. */
 export function withClass(row: InodeRow, storageClass: number): InodeRow {
-  if (classOf(row) === storageClass) return row;
+  if (inodeStorageClass(row) === storageClass) return row;
   return changedInode(row, { flags: (row.flags & ~INODE_CLASS_MASK) | (storageClass << INODE_CLASS_SHIFT) });
 }
 
@@ -38,7 +39,7 @@ export interface ClassRow {
   readonly firstBlob: BlobId;
 }
 
-export const classKey = (number: number): Buffer => keyOf(TABLES.storageClass).number(number).end();
+export const classKey = (number: number): Buffer => startKey(TABLES.storageClass).number(number).end();
 
 export function encodeClass({ name, k, m, compressionLevel, group, firstBlob }: ClassRow): Buffer {
   return writer.reset().u8(VERSION).text(name).u8(k).u8(m).u8(compressionLevel).text(group).varint(firstBlob).copy();
@@ -57,7 +58,7 @@ export function decodeClass({ key, value }: Row): ClassRow {
   return row;
 }
 
-export const diskGroupKey = (disk: DiskNumber): Buffer => keyOf(TABLES.diskGroup).number(disk).end();
+export const diskGroupKey = (disk: DiskNumber): Buffer => startKey(TABLES.diskGroup).number(disk).end();
 export const encodeDiskGroup = (group: string): Buffer => writer.reset().u8(VERSION).text(group).copy();
 
 /** @throws DecodeError */
@@ -74,7 +75,7 @@ export interface ConversionRow {
   readonly bytes: number;
 }
 
-export const conversionKey = (ino: number): Buffer => keyOf(TABLES.conversion).number(ino).end();
+export const conversionKey = (ino: number): Buffer => startKey(TABLES.conversion).number(ino).end();
 
 export function encodeConversion({ storageClass = -1, bytes }: ConversionRow): Buffer {
   writer.reset().u8(VERSION);
@@ -113,7 +114,7 @@ export interface ClassWalkRow {
 }
 
 export const classWalkKey = ({ serial, kind, ino }: ClassWalkRow): Buffer =>
-  keyOf(TABLES.classWalk).number(serial).number(WALK_KINDS.indexOf(kind)).number(ino).end();
+  startKey(TABLES.classWalk).number(serial).number(WALK_KINDS.indexOf(kind)).number(ino).end();
 
 export const encodeClassWalk = ({ storageClass, cursor }: ClassWalkRow): Buffer =>
   writer.reset().u8(VERSION).u8(storageClass).varint(cursor).copy();

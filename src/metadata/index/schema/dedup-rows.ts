@@ -3,9 +3,9 @@ import * as v from 'valibot';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { integer, type Infer } from '../../../base/data/schemas.js';
-import { keyOf } from '../kv/keys.js';
+import { startKey } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
-import { settingKey } from './pool-rows.js';
+import { settingRowKey } from './pool-rows.js';
 import { TABLES } from './tables.js';
 
 const VERSION = 1;
@@ -14,10 +14,10 @@ const HASH_BYTES = 8;
 const writer = new ByteWriter(64);
 
 export const chunkHashKey = (storageClass: number, hash: Uint8Array): Buffer =>
-  keyOf(TABLES.chunkHash).number(storageClass).rest(hash.subarray(0, HASH_BYTES)).end();
+  startKey(TABLES.chunkHash).number(storageClass).rest(hash.subarray(0, HASH_BYTES)).end();
 
 /** Says that the bytes from `start` to `end` are stored in a blob, from `blobOffset` on. */
-export interface Copy {
+export interface DuplicateRange {
   readonly start: number;
   readonly end: number;
   readonly blob: BlobId;
@@ -25,7 +25,7 @@ export interface Copy {
 }
 
 /** @param copies ranges of the chunk, in order and without overlaps */
-export function encodeCopies(copies: readonly Copy[]): Buffer {
+export function encodeCopies(copies: readonly DuplicateRange[]): Buffer {
   writer.reset().u8(VERSION);
   for (const { start, end, blob, blobOffset } of copies) {
     writer.varint(start).varint(end).varint(blob).varint(blobOffset);
@@ -34,10 +34,10 @@ export function encodeCopies(copies: readonly Copy[]): Buffer {
 }
 
 /** @throws DecodeError */
-export function decodeCopies(value: Uint8Array): Copy[] {
+export function decodeCopies(value: Uint8Array): DuplicateRange[] {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'chunk hash');
-  const copies: Copy[] = [];
+  const copies: DuplicateRange[] = [];
   while (reader.remaining > 0) {
     const copy = { start: reader.varint(), end: reader.varint(), blob: reader.varint(), blobOffset: reader.varint() };
     if (copy.end <= copy.start || copy.start < (copies.at(-1)?.end ?? 0)) {
@@ -48,11 +48,11 @@ export function decodeCopies(value: Uint8Array): Copy[] {
   return copies;
 }
 
-export const examinedKey = (blob: BlobId): Buffer => keyOf(TABLES.examined).number(blob).end();
+export const examinedKey = (blob: BlobId): Buffer => startKey(TABLES.examined).number(blob).end();
 /** The value of a blob that no later run examines. */
 export const FINISHED = 0;
 
-export const savingKey = (): Buffer => settingKey('.dedup-saving');
+export const savingKey = (): Buffer => settingRowKey('.dedup-saving');
 
 export const savingSchema = v.object({
   /** The space that shared data would take if each file had its own copy, less what it takes. Parity does not count. */

@@ -105,8 +105,8 @@ export interface InodeRow {
    */
   readonly etag: string;
   /**
-   * With `parent`, the order row that holds a name of this inode. This is only a hint, which `nameOf` verifies: it is 0
-   * for inodes of format version 1, and outdated if a file has lost that one of its names.
+   * With `parent`, the order row that holds a name of this inode. This is only a hint, which `findEntryName` verifies:
+   * it is 0 for inodes of format version 1, and outdated if a file has lost that one of its names.
    */
   readonly cookie: number;
   /** The number of the file's version in a versioned bucket, or 0. */
@@ -132,7 +132,7 @@ export type InodeDraft = { -readonly [Part in keyof InodeRow]: InodeRow[Part] };
  * Returns a mutable copy of a row. The fields are listed explicitly, in a fixed order, so that all rows have one shape
  * in V8. Spreading produces many shapes, which makes every property read slow.
  */
-export function draftOf(row: InodeRow): InodeDraft {
+export function draftInode(row: InodeRow): InodeDraft {
   return {
     ino: row.ino,
     mode: row.mode,
@@ -162,7 +162,7 @@ export function draftOf(row: InodeRow): InodeDraft {
 
 /** Returns a copy of the row with the given changes. Undefined values in `changes` are ignored. */
 export function changedInode(row: InodeRow, changes: Partial<Omit<InodeRow, 'ino' | 'btime'>>): InodeRow {
-  const draft = draftOf(row);
+  const draft = draftInode(row);
   const parts: Record<string, unknown> = draft;
   // Visit only the fields that are present: `changes` has many shapes, so each property read is slow.
   for (const part in changes) {

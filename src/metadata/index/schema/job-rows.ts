@@ -4,8 +4,8 @@
  * itself interprets.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
-import type { Range } from '../api/index-store.js';
-import { keyOf, parseKey } from '../kv/keys.js';
+import type { IndexRange } from '../api/index-store.js';
+import { startKey, parseKey } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES, tableRange } from './tables.js';
 
@@ -13,8 +13,8 @@ const VERSION = 1;
 const writer = new ByteWriter(512);
 
 /** Returns the key of a run. The current run is number 0, and finished runs are numbered from 1. */
-export const jobKey = (kind: string, run = 0): Buffer => keyOf(TABLES.job).text(kind).number(run).end();
-export const jobRange = (limit: number): Range => tableRange(TABLES.job, limit);
+export const jobKey = (kind: string, run = 0): Buffer => startKey(TABLES.job).text(kind).number(run).end();
+export const jobRange = (limit: number): IndexRange => tableRange(TABLES.job, limit);
 export const parseJobKey = (key: Uint8Array): { kind: string; run: number } =>
   parseKey(key, (reader) => ({ kind: reader.text(), run: reader.number() }));
 

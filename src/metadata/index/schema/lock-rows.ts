@@ -2,8 +2,8 @@
  * The rows that say which entries of a directory are locked, or hold something locked. They are ordered by the end of
  * the lock, so one read tells whether a tree of any size may be renamed.
  */
-import type { Range } from '../api/index-store.js';
-import { keyOf, parseKey } from '../kv/keys.js';
+import type { IndexRange } from '../api/index-store.js';
+import { startKey, parseKey } from '../kv/keys.js';
 import { TABLES } from './tables.js';
 
 /** The end of a legal hold and of the attributes `i` and `a`. */
@@ -20,11 +20,11 @@ export interface LockedEntry {
 }
 
 export const lockedEntryKey = ({ directory, untilMs, ino }: LockedEntry): Buffer =>
-  keyOf(TABLES.lockedEntry).number(directory).number(untilMs).number(ino).end();
+  startKey(TABLES.lockedEntry).number(directory).number(untilMs).number(ino).end();
 
 /** The row with the latest end in a directory. */
-export const lastLockedEntryRange = (directory: number): Range =>
-  keyOf(TABLES.lockedEntry).number(directory).range(1, true);
+export const lastLockedEntryRange = (directory: number): IndexRange =>
+  startKey(TABLES.lockedEntry).number(directory).range(1, true);
 
 export function parseLockedEntryKey(key: Uint8Array): LockedEntry {
   return parseKey(key, (reader) => ({ directory: reader.number(), untilMs: reader.number(), ino: reader.number() }));

@@ -2,8 +2,8 @@
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { flag, type Infer, integer, text, uuid } from '../../../base/data/schemas.js';
-import type { Range, Row } from '../api/index-store.js';
-import { keyOf, KeyReader } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { startKey, KeyReader } from '../kv/keys.js';
 import { parseNumberKey, TABLES } from './tables.js';
 import { decodeJson, encodeJson } from './values.js';
 
@@ -27,7 +27,7 @@ export const transferSchema = v.object({
   base: v.optional(treeStateSchema),
   target: treeStateSchema,
 });
-export type Transfer = Infer<typeof transferSchema>;
+export type TreeTransfer = Infer<typeof transferSchema>;
 
 export const positionSchema = v.object({ count: whole, offset: whole, hash: whole });
 
@@ -113,7 +113,7 @@ export interface ReceivedRow {
 
 const receivedSchema = v.object({ ...treeStateSchema.entries, definitions: v.optional(text) });
 
-export const mirrorKey = (directory: number): Buffer => keyOf(TABLES.replica).number(directory).end();
+export const mirrorKey = (directory: number): Buffer => startKey(TABLES.replica).number(directory).end();
 export const encodeMirror = ({ holds, adopted, receipt }: MirrorRow): Buffer => encodeJson({ holds, adopted, receipt });
 
 /** @throws DecodeError */
@@ -122,9 +122,9 @@ export function decodeMirror({ key, value }: Row): MirrorRow {
 }
 
 export const receivedKey = (directory: number, snapshot: number): Buffer =>
-  keyOf(TABLES.received).number(directory).number(snapshot).end();
-export const receivedRange = (directory: number, limit: number): Range =>
-  keyOf(TABLES.received).number(directory).range(limit);
+  startKey(TABLES.received).number(directory).number(snapshot).end();
+export const receivedRange = (directory: number, limit: number): IndexRange =>
+  startKey(TABLES.received).number(directory).range(limit);
 export const encodeReceived = ({ state, definitions }: ReceivedRow): Buffer => encodeJson({ ...state, definitions });
 
 /** @throws DecodeError */
@@ -144,7 +144,7 @@ export function decodeReceived({ key, value }: Row): ReceivedRow {
 
 /** While changes are applied, this row holds the inode that a sender's id has in the base, or has been given since. */
 export const bindingKey = (id: number, when: 'base' | 'now'): Buffer =>
-  keyOf(TABLES.binding)
+  startKey(TABLES.binding)
     .number(id)
     .number(Number(when === 'now'))
     .end();

@@ -1,8 +1,8 @@
 /** The rows of S3 objects and multipart uploads. An object's key is a string with one character for each byte here. */
 import type { Time } from '../../../base/async/clock.js';
 import { type ByteReader, ByteWriter } from '../../../base/data/bytes.js';
-import type { Range, Row } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { KeyReader, startKey } from '../kv/keys.js';
 import { getMap, putMap } from './bucket-rows.js';
 import { TABLES } from './tables.js';
 import { decodeRow } from './values.js';
@@ -62,7 +62,7 @@ export interface UploadRow {
   readonly partsId?: number | undefined;
 }
 
-export const partsIdOf = ({ id, partsId = id }: Pick<UploadRow, 'id' | 'partsId'>): number => partsId;
+export const uploadPartsId = ({ id, partsId = id }: Pick<UploadRow, 'id' | 'partsId'>): number => partsId;
 
 interface UploadLock {
   readonly retention: { readonly mode: 'governance' | 'compliance'; readonly untilMs: number } | undefined;
@@ -101,16 +101,18 @@ export function parseEtag(stored: string): {
   return { etag, encryption: { size: Number(size), check } };
 }
 
-export const objectKey = (ino: number): Buffer => keyOf(TABLES.object).number(ino).end();
-export const objectPartsKey = (ino: number): Buffer => keyOf(TABLES.objectParts).number(ino).end();
+export const objectKey = (ino: number): Buffer => startKey(TABLES.object).number(ino).end();
+export const objectPartsKey = (ino: number): Buffer => startKey(TABLES.objectParts).number(ino).end();
 export const uploadKey = (bucket: number, key: string, id: number): Buffer =>
-  keyOf(TABLES.upload).number(bucket).text(key).number(id).end();
-export const uploadRange = (bucket: number, limit: number): Range => keyOf(TABLES.upload).number(bucket).range(limit);
+  startKey(TABLES.upload).number(bucket).text(key).number(id).end();
+export const uploadRange = (bucket: number, limit: number): IndexRange =>
+  startKey(TABLES.upload).number(bucket).range(limit);
 export const partKey = (upload: number, number: number): Buffer =>
-  keyOf(TABLES.part).number(upload).number(number).end();
-export const partRange = (upload: number, limit: number): Range => keyOf(TABLES.part).number(upload).range(limit);
+  startKey(TABLES.part).number(upload).number(number).end();
+export const partRange = (upload: number, limit: number): IndexRange =>
+  startKey(TABLES.part).number(upload).range(limit);
 /** Marks a completed or aborted upload whose parts are still to be removed. */
-export const endedUploadKey = (upload: number): Buffer => keyOf(TABLES.endedUpload).number(upload).end();
+export const endedUploadKey = (upload: number): Buffer => startKey(TABLES.endedUpload).number(upload).end();
 
 const getTime = (reader: ByteReader): Time => ({ seconds: reader.varint(), nanoseconds: reader.varint() });
 

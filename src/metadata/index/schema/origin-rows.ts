@@ -1,8 +1,8 @@
 /** The rows that record which versions a migration has copied. A row outlives its version, so it holds only digests. */
 import { sha256Of } from '../../../base/crypto/sha256.js';
 import { ByteWriter } from '../../../base/data/bytes.js';
-import type { Range, Row } from '../api/index-store.js';
-import { keyOf, parseKey } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { startKey, parseKey } from '../kv/keys.js';
 import { TABLES } from './tables.js';
 import { decodeRow } from './values.js';
 
@@ -21,14 +21,14 @@ export interface OriginRow {
 export const originDigest = (text: string): string => sha256Of(text).toString('base64url').slice(0, 20);
 
 export function originKey(bucket: number, key: string, origin: string): Buffer {
-  return keyOf(TABLES.origin).number(bucket).text(originDigest(key)).text(origin).end();
+  return startKey(TABLES.origin).number(bucket).text(originDigest(key)).text(origin).end();
 }
-export const originRange = (bucket: number, key: string, limit: number): Range =>
-  keyOf(TABLES.origin).number(bucket).text(originDigest(key)).range(limit);
-export const bucketOriginRange = (bucket: number, limit: number): Range =>
-  keyOf(TABLES.origin).number(bucket).range(limit);
+export const originRange = (bucket: number, key: string, limit: number): IndexRange =>
+  startKey(TABLES.origin).number(bucket).text(originDigest(key)).range(limit);
+export const bucketOriginRange = (bucket: number, limit: number): IndexRange =>
+  startKey(TABLES.origin).number(bucket).range(limit);
 /** The bucket's first row. Its time is the start of the last run that has recorded every key. */
-export const recordedKey = (bucket: number): Buffer => keyOf(TABLES.origin).number(bucket).text('').text('').end();
+export const recordedKey = (bucket: number): Buffer => startKey(TABLES.origin).number(bucket).text('').text('').end();
 
 export function encodeOrigin({ version, modifiedMs }: Omit<OriginRow, 'origin'>): Buffer {
   return writer.reset().u8(VERSION).varint(version).varint(modifiedMs).copy();

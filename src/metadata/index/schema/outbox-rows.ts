@@ -5,8 +5,8 @@
 import * as v from 'valibot';
 import { ByteWriter } from '../../../base/data/bytes.js';
 import { count, flag, type Infer, text, texts } from '../../../base/data/schemas.js';
-import type { Range, Row } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { KeyReader, startKey } from '../kv/keys.js';
 import { getMap, putMap } from './bucket-rows.js';
 import { TABLES } from './tables.js';
 import { decodeJson, decodeRow, encodeJson } from './values.js';
@@ -56,7 +56,7 @@ const targetSchema = v.looseObject({
 });
 export type TargetRow = Pick<Infer<typeof targetSchema>, keyof typeof targetSchema.entries>;
 
-export const targetKey = (name: string): Buffer => keyOf(TABLES.target).restText(name).end();
+export const targetKey = (name: string): Buffer => startKey(TABLES.target).restText(name).end();
 export const encodeTarget = (row: TargetRow): Buffer => encodeJson(row);
 export const decodeTarget = ({ value }: Row): TargetRow => decodeJson(value, 'target', targetSchema);
 
@@ -90,9 +90,9 @@ export interface EventRow {
 }
 
 export const queuedKey = (target: string, number: number): Buffer =>
-  keyOf(TABLES.queued).text(target).number(number).end();
-export const queuedRange = (target: string, limit: number, reverse = false): Range =>
-  keyOf(TABLES.queued).text(target).range(limit, reverse);
+  startKey(TABLES.queued).text(target).number(number).end();
+export const queuedRange = (target: string, limit: number, reverse = false): IndexRange =>
+  startKey(TABLES.queued).text(target).range(limit, reverse);
 
 export function parseQueuedKey(key: Uint8Array): { target: string; number: number } {
   const reader = new KeyReader(key);
@@ -156,9 +156,9 @@ export const REMOVAL = Number.MAX_SAFE_INTEGER - 1;
 
 /** @param key has one character for each byte */
 export const replicationKey = (bucket: number, key: string, version: number): Buffer =>
-  keyOf(TABLES.replication).number(bucket).text(key).number(version).end();
-export const replicationRange = (bucket: number, limit: number): Range =>
-  keyOf(TABLES.replication).number(bucket).range(limit);
+  startKey(TABLES.replication).number(bucket).text(key).number(version).end();
+export const replicationRange = (bucket: number, limit: number): IndexRange =>
+  startKey(TABLES.replication).number(bucket).range(limit);
 
 export function parseReplicationKey(key: Uint8Array): { key: string; version: number } {
   const reader = new KeyReader(key);
@@ -171,7 +171,7 @@ export const decodeReplication = ({ value }: Pick<Row, 'value'>): ReplicationRow
   decodeJson(value, 'replication', replicationSchema);
 
 /** The row of a file that has changed since its last event. Its value is 0. */
-export const unannouncedKey = (ino: number): Buffer => keyOf(TABLES.unannounced).number(ino).end();
+export const unannouncedKey = (ino: number): Buffer => startKey(TABLES.unannounced).number(ino).end();
 
 /** A path in a bucket. The names have one character for each byte. */
 const placeSchema = v.object({ bucket: count, names: texts });
@@ -192,6 +192,6 @@ const walkSchema = v.object({
 /** A directory whose keys still need events. */
 export type EventWalkRow = Infer<typeof walkSchema>;
 
-export const eventWalkKey = (serial: number): Buffer => keyOf(TABLES.eventWalk).number(serial).end();
+export const eventWalkKey = (serial: number): Buffer => startKey(TABLES.eventWalk).number(serial).end();
 export const encodeEventWalk = (row: EventWalkRow): Buffer => encodeJson(row);
 export const decodeEventWalk = ({ value }: Row): EventWalkRow => decodeJson(value, 'event walk', walkSchema);

@@ -1,11 +1,11 @@
 /** Rows about the pool itself: its settings, and the disks that are recorded as offline. */
 import * as v from 'valibot';
 import { integer, type Infer } from '../../../base/data/schemas.js';
-import { ByteWriter, attempt } from '../../../base/data/bytes.js';
+import { ByteWriter, tryDecode } from '../../../base/data/bytes.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 import { OPTIONAL_FEATURES, type OptionalFeature } from '../../../data/disk/identity/features.js';
-import type { Range, Row, IndexStore } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import type { IndexRange, Row, IndexStore } from '../api/index-store.js';
+import { KeyReader, startKey } from '../kv/keys.js';
 import { TABLES, parseNumberKey, tableRange } from './tables.js';
 import { decodeRow } from './values.js';
 
@@ -13,10 +13,10 @@ const VERSION = 1;
 const writer = new ByteWriter(64);
 
 /** Returns the key of a setting. Its value is the text that the operator gave. */
-export const settingKey = (name: string): Buffer => keyOf(TABLES.setting).restText(name).end();
+export const settingRowKey = (name: string): Buffer => startKey(TABLES.setting).restText(name).end();
 /** More rows than any version keeps in the table of settings. */
 export const SETTING_ROWS_MAX = 256;
-export const settingRange = (limit: number): Range => tableRange(TABLES.setting, limit);
+export const settingRange = (limit: number): IndexRange => tableRange(TABLES.setting, limit);
 export const parseSettingKey = (key: Uint8Array): string => new KeyReader(key).restText();
 
 export function encodeSetting(value: string): Buffer {
@@ -29,16 +29,16 @@ export function decodeSetting(value: Uint8Array): string {
 }
 
 /** Counts the changes of the operator's settings, so that the newer of two copies can be recognised. */
-export const settingsRevisionKey = (): Buffer => settingKey('.settings-revision');
+export const settingsRevisionKey = (): Buffer => settingRowKey('.settings-revision');
 
 /**
  * The key of a row that exists while `scrub-interval` has the value with which the pool began, and nobody has set it.
  * It holds the time of the pool's first opening, in seconds since 1970.
  */
-export const scrubPresetKey = (): Buffer => settingKey('.scrub-preset');
+export const scrubPresetKey = (): Buffer => settingRowKey('.scrub-preset');
 
 /** Returns the revision among rows of the table of settings, or 0 if there is none that can be read. */
-export function settingsRevisionOf(rows: readonly Row[]): number {
+export function findSettingsRevision(rows: readonly Row[]): number {
   const row = rows.find(({ key }) => key.equals(settingsRevisionKey()));
   const text = row === undefined ? undefined : settingText(row.value);
   return text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : 0;
@@ -51,7 +51,7 @@ export function isOperatorSetting({ key, value }: Row): boolean {
 }
 
 function settingText(value: Uint8Array): string | undefined {
-  return attempt(() => decodeSetting(value));
+  return tryDecode(() => decodeSetting(value));
 }
 
 /**
@@ -59,13 +59,13 @@ function settingText(value: Uint8Array): string | undefined {
  * records; `clean-stop.ts` defines its value. The next start removes it durably before it writes anything else. Markers
  * begin with a dot, which no setting does.
  */
-export const cleanStopKey = (): Buffer => settingKey('.clean-stop');
+export const cleanStopKey = (): Buffer => settingRowKey('.clean-stop');
 
 /**
  * The key of the marker that holds a `LastSearch` as JSON. Only a partition of a cluster has it, and without it
  * searches all segments.
  */
-export const lastSearchKey = (): Buffer => settingKey('.last-search');
+export const lastSearchKey = (): Buffer => settingRowKey('.last-search');
 
 const lastSearchSchema = v.object({
   /** The epoch in which a search for stranded records last reached all stores. */
@@ -97,33 +97,33 @@ export const lastSearch = (index: Pick<IndexStore, 'get'>): Promise<LastSearch |
  * The key of the marker that holds the results of a partition's passes over all blobs and stores, as JSON
  * (pool/jobs/last-passes.ts).
  */
-export const lastPassesKey = (): Buffer => settingKey('.last-passes');
+export const lastPassesKey = (): Buffer => settingRowKey('.last-passes');
 
 /**
  * The key of the marker that names the group of disks that `ostraka index place` has chosen for the voters, as JSON.
  */
-export const indexGroupKey = (): Buffer => settingKey('.index-group');
+export const indexGroupKey = (): Buffer => settingRowKey('.index-group');
 
 /** The key of the marker that holds how long each disk has been out of use, as JSON (pool/members/outage-times.ts). */
-export const outageTimesKey = (): Buffer => settingKey('.outage-times');
+export const outageTimesKey = (): Buffer => settingRowKey('.outage-times');
 
 /** The key of the marker that holds the number of errors of each disk, as JSON (pool/members/disk-errors.ts). */
-export const diskErrorsKey = (): Buffer => settingKey('.disk-errors');
+export const diskErrorsKey = (): Buffer => settingRowKey('.disk-errors');
 
 /**
  * The key of the marker that holds the disks' device types for smartctl, as JSON
  * (admin/monitoring/events/smart-types.ts).
  */
-export const smartTypesKey = (): Buffer => settingKey('.smart-types');
+export const smartTypesKey = (): Buffer => settingRowKey('.smart-types');
 
 /** The key of the marker that holds the last day that the pool has believed, as JSON (clock-watch.ts). */
-export const clockKey = (): Buffer => settingKey('.clock');
+export const clockKey = (): Buffer => settingRowKey('.clock');
 
 /** The key of a marker that exists once the index may have rows of an optional feature. */
-export const featureKey = (feature: OptionalFeature): Buffer => settingKey(`.${feature}`);
+export const featureKey = (feature: OptionalFeature): Buffer => settingRowKey(`.${feature}`);
 
 /** Returns the optional features that an index uses. */
-export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<OptionalFeature[]> {
+export async function readIndexFeatures(index: Pick<IndexStore, 'get'>): Promise<OptionalFeature[]> {
   const used: OptionalFeature[] = [];
   for (const feature of OPTIONAL_FEATURES) {
     if ((await index.get(featureKey(feature))) !== undefined) used.push(feature);
@@ -132,66 +132,66 @@ export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<Option
 }
 
 /** The key of the row that holds the tokens of the admin API. */
-export const tokensKey = (): Buffer => settingKey('admin-tokens');
+export const tokensKey = (): Buffer => settingRowKey('admin-tokens');
 
 /** The key of the row that holds the name of the console's operator, and the hash of the password. */
-export const operatorKey = (): Buffer => settingKey('console-operator');
+export const operatorKey = (): Buffer => settingRowKey('console-operator');
 
 /** The key of the row that holds the points that the operator has dismissed in `ostraka doctor`. */
-export const dismissedKey = (): Buffer => settingKey('doctor-dismissed');
+export const dismissedKey = (): Buffer => settingRowKey('doctor-dismissed');
 
 /**
  * The key of the row that lists the access keys that have been the root credentials of `ostraka server`. An older index
  * may still have them.
  */
-export const rootKeysKey = (): Buffer => settingKey('server-root-keys');
+export const rootKeysKey = (): Buffer => settingRowKey('server-root-keys');
 
 /** The key of the row that holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
-export const serverSettingsKey = (): Buffer => settingKey('server-settings');
+export const serverSettingsKey = (): Buffer => settingRowKey('server-settings');
 
 /**
  * The key of one of the rows that hold, sealed, the entries that the files of `ostraka apply` manage
  * (pool/managed-entries.ts).
  */
-export const managedEntriesKey = (row: number): Buffer => settingKey(`.managed/${row}`);
+export const managedEntriesKey = (row: number): Buffer => settingRowKey(`.managed/${row}`);
 
 /**
  * The key of the row that holds, sealed, digests of what `ostraka apply` and `server --config` of release 0.5 have
  * applied.
  */
-export const appliedFactsKey = (): Buffer => settingKey('applied-facts');
+export const appliedFactsKey = (): Buffer => settingRowKey('applied-facts');
 
 /** Each backup has a row among the operator's settings, so a recovery of the index keeps the present definitions. */
 export const BACKUP_PREFIX = 'backup/';
-export const backupKey = (name: string): Buffer => settingKey(BACKUP_PREFIX + name);
-export const backupRange = (limit: number): Range => keyOf(TABLES.setting).restText(BACKUP_PREFIX).range(limit);
+export const backupKey = (name: string): Buffer => settingRowKey(BACKUP_PREFIX + name);
+export const backupRange = (limit: number): IndexRange => startKey(TABLES.setting).restText(BACKUP_PREFIX).range(limit);
 
 /** The key of the row that holds the snapshots that were sent last as streams. */
-export const sentBasesKey = (): Buffer => settingKey('.sent-bases');
+export const sentBasesKey = (): Buffer => settingRowKey('.sent-bases');
 
 /** The key of the row that holds the fingerprints of the accounts that other pools have sent. */
-export const importedAccountsKey = (): Buffer => settingKey('.imported-accounts');
+export const importedAccountsKey = (): Buffer => settingRowKey('.imported-accounts');
 
 /**
  * Holds the id of the key that seals new secrets. Its name has no dot, so that a restore keeps it together with the
  * backups' rows.
  */
-export const secretKeyKey = (): Buffer => settingKey('secret-key');
+export const secretKeyKey = (): Buffer => settingRowKey('secret-key');
 
 /** The key of a marker that exists while the voters' files may still hold secrets that have been sealed since. */
-export const plainRemnantsKey = (): Buffer => settingKey('.plain-remnants');
+export const plainRemnantsKey = (): Buffer => settingRowKey('.plain-remnants');
 
 /** The key of a marker that exists while an export is being imported. A pool that has it is not served. */
-export const restoringKey = (): Buffer => settingKey('.restoring');
+export const restoringKey = (): Buffer => settingRowKey('.restoring');
 
 /**
  * The key of the marker that holds an epoch after a recovery. Records of unknown blobs from earlier epochs are kept
  * until the operator discards them.
  */
-export const keepUnknownKey = (): Buffer => settingKey('.keep-unknown');
+export const keepUnknownKey = (): Buffer => settingRowKey('.keep-unknown');
 
 /** The key of the marker that holds the epoch of the last recovery or import. */
-export const restoredKey = (): Buffer => settingKey('.restored');
+export const restoredKey = (): Buffer => settingRowKey('.restored');
 
 /** Returns that epoch, or 0 if the marker is absent or damaged. */
 export async function restoredEpoch(index: Pick<IndexStore, 'get'>): Promise<number> {
@@ -204,7 +204,7 @@ export async function restoredEpoch(index: Pick<IndexStore, 'get'>): Promise<num
  * The key of the marker that holds the epoch of a recovery until all other partitions have stated what they borrow. No
  * older blob is freed meanwhile.
  */
-export const unverifiedLoansKey = (): Buffer => settingKey('.unverified-loans');
+export const unverifiedLoansKey = (): Buffer => settingRowKey('.unverified-loans');
 
 /** Returns that epoch, or 0. A damaged marker protects all epochs. */
 export async function unverifiedLoansEpoch(index: Pick<IndexStore, 'get'>): Promise<number> {
@@ -218,7 +218,7 @@ export async function unverifiedLoansEpoch(index: Pick<IndexStore, 'get'>): Prom
  * The key of a marker that exists from a recovery until the operator has decided, and all lenders know what this
  * partition still borrows.
  */
-export const unstatedLoansKey = (): Buffer => settingKey('.unstated-loans');
+export const unstatedLoansKey = (): Buffer => settingRowKey('.unstated-loans');
 
 /** Whether the operator has yet to decide about a recovery. */
 export async function isUndecided(index: Pick<IndexStore, 'get'>): Promise<boolean> {
@@ -227,8 +227,8 @@ export async function isUndecided(index: Pick<IndexStore, 'get'>): Promise<boole
 }
 
 /** Returns the key that records a disk as offline. Blobs stored since then may lack a shard because of it (I2). */
-export const diskOutKey = (disk: DiskNumber): Buffer => keyOf(TABLES.diskOut).number(disk).end();
-export const diskOutRange = (limit: number): Range => tableRange(TABLES.diskOut, limit);
+export const diskOutKey = (disk: DiskNumber): Buffer => startKey(TABLES.diskOut).number(disk).end();
+export const diskOutRange = (limit: number): IndexRange => tableRange(TABLES.diskOut, limit);
 export const parseDiskOutKey = (key: Uint8Array): DiskNumber => parseNumberKey(key);
 
 export interface DiskOutRow {

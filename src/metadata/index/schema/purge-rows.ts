@@ -4,8 +4,8 @@ import * as v from 'valibot';
 import { ByteWriter, type ByteReader, DecodeError } from '../../../base/data/bytes.js';
 import { integer } from '../../../base/data/schemas.js';
 import type { IndexStore, Row } from '../api/index-store.js';
-import { keyOf } from '../kv/keys.js';
-import { jsonSetting, settingKey } from './pool-rows.js';
+import { startKey } from '../kv/keys.js';
+import { jsonSetting, settingRowKey } from './pool-rows.js';
 import { parseNumberKey, TABLES } from './tables.js';
 import { decodeRow } from './values.js';
 
@@ -26,7 +26,7 @@ export interface PurgeRow {
   readonly directories: readonly number[];
 }
 
-export const purgeKey = (id: number): Buffer => keyOf(TABLES.purge).number(id).end();
+export const purgeKey = (id: number): Buffer => startKey(TABLES.purge).number(id).end();
 
 export function putNumbers(to: ByteWriter, numbers: readonly number[]): void {
   to.varint(numbers.length);
@@ -63,7 +63,7 @@ export function decodePurge({ key, value }: Row): PurgeRow {
 }
 
 /** The key of the marker that lists, as JSON, the directories whose contents new snapshots leave out. */
-export const excludedDirectoriesKey = (): Buffer => settingKey('.excluded-directories');
+export const excludedDirectoriesKey = (): Buffer => settingRowKey('.excluded-directories');
 
 /** Returns their inode numbers. If the marker is damaged, snapshots keep everything. */
 export async function excludedDirectories(index: Pick<IndexStore, 'get'>): Promise<number[]> {

@@ -4,7 +4,7 @@
  * the same transaction as the files that it counts.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import { KeyReader, startKey } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES } from './tables.js';
 import { decodeRow } from './values.js';
@@ -82,7 +82,7 @@ export const isOwnerId = (text: string): text is OwnerId =>
   text.length <= OWNER_CHARACTERS_MAX &&
   /^(?:user:[\w+=,.@-]{1,64}|user:sso:[^:]+:[ -~]+|[ug]id:(?:0|[1-9]\d{0,9}))$/.test(text);
 
-export function parseOwnerId(owner: OwnerId): { readonly kind: OwnerKind; readonly name: string } {
+export function parseQuotaOwner(owner: OwnerId): { readonly kind: OwnerKind; readonly name: string } {
   const kind = OWNER_KINDS.find((each) => owner.startsWith(each)) ?? 'user';
   return { kind, name: owner.slice(kind.length + 1) };
 }
@@ -94,7 +94,7 @@ export interface OwnerQuotaRow extends Omit<QuotaRow, 'state' | 'parent'> {
   readonly countEnd: number;
 }
 
-export const ownerQuotaKey = (owner: OwnerId): Buffer => keyOf(TABLES.ownerQuota).restText(owner).end();
+export const ownerQuotaKey = (owner: OwnerId): Buffer => startKey(TABLES.ownerQuota).restText(owner).end();
 
 /** @throws DecodeError */
 export function parseOwnerQuotaKey(key: Uint8Array): OwnerId {

@@ -6,8 +6,8 @@
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
-import type { Range, Row } from '../api/index-store.js';
-import { keyOf, KeyReader } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { startKey, KeyReader } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 import { getNumbers, putNumbers } from './purge-rows.js';
 import { TABLES } from './tables.js';
@@ -62,7 +62,7 @@ export interface SnapshotRow {
   readonly excluded?: readonly number[];
 }
 
-export const snapshotKey = (id: number): Buffer => keyOf(TABLES.snapshot).number(id).end();
+export const snapshotKey = (id: number): Buffer => startKey(TABLES.snapshot).number(id).end();
 
 export function encodeSnapshot({
   slot,
@@ -135,7 +135,7 @@ export interface SnapshotTotals {
   readonly savedBytes: number;
 }
 
-export const snapshotTotalsKey = (): Buffer => keyOf(TABLES.snapshotTotals).end();
+export const snapshotTotalsKey = (): Buffer => startKey(TABLES.snapshotTotals).end();
 
 export function encodeSnapshotTotals({ lastSlot, savedBytes }: SnapshotTotals): Buffer {
   return writer.reset().u8(VERSION).varint(lastSlot).varint(savedBytes).copy();
@@ -147,11 +147,12 @@ export function decodeSnapshotTotals(value: Uint8Array): SnapshotTotals {
 }
 
 /** The row `key` as it was when the snapshot `id` was the newest. */
-export const savedRowKey = (key: Uint8Array, id: number): Buffer => keyOf(TABLES.savedRow).bytes(key).number(id).end();
+export const savedRowKey = (key: Uint8Array, id: number): Buffer =>
+  startKey(TABLES.savedRow).bytes(key).number(id).end();
 
 /** The saved rows of one key, from the snapshot `id` on. */
-export function savedRowRange(key: Uint8Array, id: number, limit: number): Range {
-  return { ...keyOf(TABLES.savedRow).bytes(key).range(limit), start: savedRowKey(key, id) };
+export function savedRowRange(key: Uint8Array, id: number, limit: number): IndexRange {
+  return { ...startKey(TABLES.savedRow).bytes(key).range(limit), start: savedRowKey(key, id) };
 }
 
 export interface SavedRow {
@@ -188,13 +189,13 @@ export function decodeSavedRow(row: Row): SavedRow {
  * Lists a saved row, or the saved ranges of a content (`savedRangesPrefix`), under its snapshot. Diffs and deletions
  * read this table.
  */
-export const changeKey = (id: number, key: Uint8Array): Buffer => keyOf(TABLES.change).number(id).rest(key).end();
+export const changeKey = (id: number, key: Uint8Array): Buffer => startKey(TABLES.change).number(id).rest(key).end();
 
 /** The changes that are listed under the snapshots from `from` (inclusive) to `to` (exclusive). */
-export function changeRange(from: number, to: number, limit: number): Range {
+export function changeRange(from: number, to: number, limit: number): IndexRange {
   return {
-    start: keyOf(TABLES.change).number(from).end(),
-    end: keyOf(TABLES.change).number(Math.min(to, Number.MAX_SAFE_INTEGER)).end(),
+    start: startKey(TABLES.change).number(from).end(),
+    end: startKey(TABLES.change).number(Math.min(to, Number.MAX_SAFE_INTEGER)).end(),
     limit,
   };
 }
@@ -229,7 +230,7 @@ export interface SavedRange {
 }
 
 export const savedRangesPrefix = (ino: number, generation: number): Buffer =>
-  keyOf(TABLES.savedRange).number(ino).number(generation).end();
+  startKey(TABLES.savedRange).number(ino).number(generation).end();
 
 /** Parses a prefix of saved ranges, or a key of the saved packable table. @throws DecodeError */
 export function parseContentKey(key: Uint8Array): { ino: number; generation: number } {
@@ -240,7 +241,7 @@ export function parseContentKey(key: Uint8Array): { ino: number; generation: num
 }
 
 export const savedRangeKey = ({ ino, generation, id, start }: Omit<SavedRange, 'end'>): Buffer =>
-  keyOf(TABLES.savedRange).number(ino).number(generation).number(id).number(start).end();
+  startKey(TABLES.savedRange).number(ino).number(generation).number(id).number(start).end();
 
 export const encodeSavedRange = (end: number): Buffer => writer.reset().u8(VERSION).varint(end).copy();
 
@@ -259,4 +260,4 @@ export function decodeSavedRange({ key, value }: Row): SavedRange {
 
 /** Marks saved extents, in this generation of the inode, that are inline and worth packing. */
 export const savedPackableKey = (ino: number, generation: number): Buffer =>
-  keyOf(TABLES.savedPackable).number(ino).number(generation).end();
+  startKey(TABLES.savedPackable).number(ino).number(generation).end();

@@ -3,10 +3,10 @@ import * as v from 'valibot';
 import { ByteWriter } from '../../../base/data/bytes.js';
 import { count, flag, text, texts, type Infer } from '../../../base/data/schemas.js';
 import type { Row } from '../api/index-store.js';
-import { keyOf } from '../kv/keys.js';
+import { startKey } from '../kv/keys.js';
 import { parseAccountKey } from './account-rows.js';
 import { TABLES } from './tables.js';
-import { decodeRow, readJson } from './values.js';
+import { decodeRow, readJsonField } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);
@@ -50,8 +50,8 @@ export interface TrustPolicyRow {
   readonly document: string;
 }
 
-export const providerKey = (name: string): Buffer => keyOf(TABLES.provider).restText(name).end();
-export const trustPolicyKey = (name: string): Buffer => keyOf(TABLES.trustPolicy).restText(name).end();
+export const providerKey = (name: string): Buffer => startKey(TABLES.provider).restText(name).end();
+export const trustPolicyKey = (name: string): Buffer => startKey(TABLES.trustPolicy).restText(name).end();
 
 export function encodeProvider({ settings, sealed }: ProviderRow): Buffer {
   return writer
@@ -66,7 +66,7 @@ export function encodeProvider({ settings, sealed }: ProviderRow): Buffer {
 /** @throws DecodeError */
 export function decodeProvider({ key, value }: Row): ProviderRow {
   return decodeRow(value, 'provider', (reader) => {
-    const settings = readJson(reader, 'provider', settingsSchema);
+    const settings = readJsonField(reader, 'provider', settingsSchema);
     return {
       name: parseAccountKey(key),
       settings,

@@ -1,10 +1,10 @@
 /** Reads all rows of a table with the decoder that its traits name. */
 import type { Clock } from '../../../base/async/clock.js';
-import { attempt, type DecodeError } from '../../../base/data/bytes.js';
+import { tryDecode, type DecodeError } from '../../../base/data/bytes.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { pages } from '../kv/pages.js';
 import { tableRange, TABLES } from './tables.js';
-import { type Decoded, decoderOf, type TableName } from './traits.js';
+import { type Decoded, tableDecoder, type TableName } from './traits.js';
 
 type Source = Parameters<typeof pages>[0];
 
@@ -15,7 +15,7 @@ export async function* tableRows<Name extends TableName>(
   clock?: Pick<Clock, 'yield'>,
 ): AsyncGenerator<Decoded<Name>> {
   for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock)) {
-    yield* rows.map(decoderOf(table));
+    yield* rows.map(tableDecoder(table));
   }
 }
 
@@ -34,7 +34,7 @@ export async function loadTable<Name extends TableName>(
     onDamage?.(error);
   };
   for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock)) {
-    for (const row of rows) await attempt(() => use(decoderOf(table)(row)), damaged);
+    for (const row of rows) await tryDecode(() => use(tableDecoder(table)(row)), damaged);
   }
   return last;
 }

@@ -3,8 +3,8 @@
  * that a dump is readable. A tag is never reused with another meaning.
  */
 import type { BlobId } from '../../../base/data/ids.js';
-import type { Range } from '../api/index-store.js';
-import { KeyReader, keyOf, parseKey } from '../kv/keys.js';
+import type { IndexRange } from '../api/index-store.js';
+import { KeyReader, startKey, parseKey } from '../kv/keys.js';
 import { XATTR_PAGE_ROWS } from '../limits.js';
 
 const tag = (letter: string): number => letter.charCodeAt(0);
@@ -86,19 +86,20 @@ export const TABLES = {
   orphan: tag('z'),
 } as const;
 
-export const countersKey = (): Buffer => keyOf(TABLES.counters).end();
+export const countersKey = (): Buffer => startKey(TABLES.counters).end();
 
-export const inodeKey = (ino: number): Buffer => keyOf(TABLES.inode).number(ino).end();
+export const inodeKey = (ino: number): Buffer => startKey(TABLES.inode).number(ino).end();
 
 export const direntKey = (parent: number, name: string): Buffer =>
-  keyOf(TABLES.dirent).number(parent).restText(name).end();
-export const direntRange = (parent: number, limit: number): Range => keyOf(TABLES.dirent).number(parent).range(limit);
+  startKey(TABLES.dirent).number(parent).restText(name).end();
+export const direntRange = (parent: number, limit: number): IndexRange =>
+  startKey(TABLES.dirent).number(parent).range(limit);
 
 export const orderKey = (parent: number, cookie: number): Buffer =>
-  keyOf(TABLES.order).number(parent).number(cookie).end();
+  startKey(TABLES.order).number(parent).number(cookie).end();
 /** Entries of a directory with cookies greater than `after`. */
-export function orderRange(parent: number, after: number, limit: number): Range {
-  const all = keyOf(TABLES.order).number(parent).range(limit);
+export function orderRange(parent: number, after: number, limit: number): IndexRange {
+  const all = startKey(TABLES.order).number(parent).range(limit);
   return { ...all, start: orderKey(parent, after + 1) };
 }
 export const parseOrderKey = (key: Uint8Array): { parent: number; cookie: number } => {
@@ -108,17 +109,18 @@ export const parseOrderKey = (key: Uint8Array): { parent: number; cookie: number
   return parsed;
 };
 
-export const symlinkKey = (ino: number): Buffer => keyOf(TABLES.symlink).number(ino).end();
+export const symlinkKey = (ino: number): Buffer => startKey(TABLES.symlink).number(ino).end();
 
-export const xattrKey = (ino: number, name: string): Buffer => keyOf(TABLES.xattr).number(ino).restText(name).end();
-export const xattrRange = (ino: number, limit = XATTR_PAGE_ROWS): Range => keyOf(TABLES.xattr).number(ino).range(limit);
+export const xattrKey = (ino: number, name: string): Buffer => startKey(TABLES.xattr).number(ino).restText(name).end();
+export const xattrRange = (ino: number, limit = XATTR_PAGE_ROWS): IndexRange =>
+  startKey(TABLES.xattr).number(ino).range(limit);
 export const parseXattrKey = (key: Uint8Array): { ino: number; name: string } => {
   const reader = new KeyReader(key);
   return { ino: reader.number(), name: reader.restText() };
 };
 
 export const extentKey = (ino: number, generation: number, offset: number): Buffer =>
-  keyOf(TABLES.extent).number(ino).number(generation).number(offset).end();
+  startKey(TABLES.extent).number(ino).number(generation).number(offset).end();
 /** Extents of one content whose offsets are `from` (inclusive) to `to` (exclusive, default: all). */
 export function extentRange(
   ino: number,
@@ -127,10 +129,10 @@ export function extentRange(
   to: number | undefined,
   limit: number,
   reverse = false,
-): Range {
+): IndexRange {
   const end =
     to === undefined
-      ? keyOf(TABLES.extent).number(ino).number(generation).range(limit).end
+      ? startKey(TABLES.extent).number(ino).number(generation).range(limit).end
       : extentKey(ino, generation, to);
   return { start: extentKey(ino, generation, from), end, limit, reverse };
 }
@@ -141,9 +143,9 @@ export const parseExtentKey = (key: Uint8Array): { ino: number; generation: numb
   return parsed;
 };
 
-export const blobKey = (blob: BlobId): Buffer => keyOf(TABLES.blob).number(blob).end();
-export const referencesKey = (blob: BlobId): Buffer => keyOf(TABLES.references).number(blob).end();
-export const endangeredKey = (blob: BlobId): Buffer => keyOf(TABLES.endangered).number(blob).end();
+export const blobKey = (blob: BlobId): Buffer => startKey(TABLES.blob).number(blob).end();
+export const referencesKey = (blob: BlobId): Buffer => startKey(TABLES.references).number(blob).end();
+export const endangeredKey = (blob: BlobId): Buffer => startKey(TABLES.endangered).number(blob).end();
 /** Returns the blob id in a key of the blob, references or endangered table. */
 export const parseBlobKey: (key: Uint8Array) => BlobId = parseNumberKey;
 
@@ -151,33 +153,34 @@ export const parseBlobKey: (key: Uint8Array) => BlobId = parseNumberKey;
  * `serial` distinguishes the dropped locations of one blob: 0 is the entire blob, and 1 and up are places that a
  * rebuild replaced.
  */
-export const freeKey = (blob: BlobId, serial: number): Buffer => keyOf(TABLES.free).number(blob).number(serial).end();
-export const freeRangeOfBlob = (blob: BlobId, limit: number, reverse = false): Range =>
-  keyOf(TABLES.free).number(blob).range(limit, reverse);
+export const freeKey = (blob: BlobId, serial: number): Buffer =>
+  startKey(TABLES.free).number(blob).number(serial).end();
+export const freeRangeOfBlob = (blob: BlobId, limit: number, reverse = false): IndexRange =>
+  startKey(TABLES.free).number(blob).range(limit, reverse);
 export const parseFreeKey = (key: Uint8Array): { blob: BlobId; serial: number } =>
   parseKey(key, (reader) => ({ blob: reader.number(), serial: reader.number() }));
 
-export const writeBackKey = (writeBackId: number): Buffer => keyOf(TABLES.writeBack).number(writeBackId).end();
+export const writeBackKey = (writeBackId: number): Buffer => startKey(TABLES.writeBack).number(writeBackId).end();
 export const stagedBlobKey = (writeBackId: number, blob: BlobId): Buffer =>
-  keyOf(TABLES.stagedBlob).number(writeBackId).number(blob).end();
-export const stagedBlobRange = (writeBackId: number, limit: number): Range =>
-  keyOf(TABLES.stagedBlob).number(writeBackId).range(limit);
+  startKey(TABLES.stagedBlob).number(writeBackId).number(blob).end();
+export const stagedBlobRange = (writeBackId: number, limit: number): IndexRange =>
+  startKey(TABLES.stagedBlob).number(writeBackId).range(limit);
 export const parseStagedBlobKey = (key: Uint8Array): { writeBackId: number; blob: BlobId } =>
   parseKey(key, (reader) => ({ writeBackId: reader.number(), blob: reader.number() }));
 
-export const orphanKey = (ino: number): Buffer => keyOf(TABLES.orphan).number(ino).end();
-export const packableKey = (ino: number): Buffer => keyOf(TABLES.packable).number(ino).end();
+export const orphanKey = (ino: number): Buffer => startKey(TABLES.orphan).number(ino).end();
+export const packableKey = (ino: number): Buffer => startKey(TABLES.packable).number(ino).end();
 export const garbageKey = (ino: number, generation: number): Buffer =>
-  keyOf(TABLES.garbage).number(ino).number(generation).end();
+  startKey(TABLES.garbage).number(ino).number(generation).end();
 export const parseGarbageKey = (key: Uint8Array): { ino: number; generation: number } =>
   parseKey(key, (reader) => ({ ino: reader.number(), generation: reader.number() }));
 
-export const quotaKey = (quota: number): Buffer => keyOf(TABLES.quota).number(quota).end();
+export const quotaKey = (quota: number): Buffer => startKey(TABLES.quota).number(quota).end();
 /** A directory whose entries are still to be counted in a quota. */
 export const quotaWalkKey = (quota: number, ino: number): Buffer =>
-  keyOf(TABLES.quotaWalk).number(quota).number(ino).end();
-export const quotaWalkRange = (quota: number, limit: number): Range =>
-  keyOf(TABLES.quotaWalk).number(quota).range(limit);
+  startKey(TABLES.quotaWalk).number(quota).number(ino).end();
+export const quotaWalkRange = (quota: number, limit: number): IndexRange =>
+  startKey(TABLES.quotaWalk).number(quota).range(limit);
 export const parseQuotaWalkKey = (key: Uint8Array): { quota: number; ino: number } =>
   parseKey(key, (reader) => ({ quota: reader.number(), ino: reader.number() }));
 
@@ -190,5 +193,5 @@ export function parseNumberKey(key: Uint8Array): number {
 }
 
 /** All rows of a table, `limit` at a time. */
-export const tableRange = (table: (typeof TABLES)[keyof typeof TABLES], limit: number): Range =>
-  keyOf(table).range(limit);
+export const tableRange = (table: (typeof TABLES)[keyof typeof TABLES], limit: number): IndexRange =>
+  startKey(table).range(limit);

@@ -267,7 +267,7 @@ export type Carrying<
 /** The type of a table's decoded rows. */
 export type Decoded<Name extends TableName> = ReturnType<(typeof TRAITS)[Name]['decode']>;
 
-export const decoderOf = <Name extends TableName>(name: Name): ((row: Row) => Decoded<Name>) =>
+export const tableDecoder = <Name extends TableName>(name: Name): ((row: Row) => Decoded<Name>) =>
   TRAITS[name].decode as (row: Row) => Decoded<Name>;
 
 type Table = Traits & { readonly name: TableName; readonly title: string };
@@ -282,11 +282,11 @@ const BY_TAG = new Map<number | undefined, Table>(
 );
 
 /** Returns the traits of a key's table, or undefined if that belongs to a later version. */
-export const traitsOf = (key: Uint8Array): Table | undefined => BY_TAG.get(key[0]);
+export const findTableTraits = (key: Uint8Array): Table | undefined => BY_TAG.get(key[0]);
 
 /** Returns true if a snapshot holds the row with this key, or its absence. */
 export function holdsRow({ id, full }: Pick<SnapshotRow, 'id' | 'full'>, key: Uint8Array): boolean {
-  const table = traitsOf(key);
+  const table = findTableTraits(key);
   if (table === undefined || table.saved === 'never' || (table.saved === 'full' && !full)) return false;
   try {
     return !table.byInode || new KeyReader(key).number() < id;

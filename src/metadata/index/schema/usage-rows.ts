@@ -7,10 +7,10 @@ import * as v from 'valibot';
 import { ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { integer, type Infer } from '../../../base/data/schemas.js';
-import type { Range, Row } from '../api/index-store.js';
-import { keyOf, parseKey } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { startKey, parseKey } from '../kv/keys.js';
 import type { BlobExtent } from './extent-row.js';
-import { settingKey } from './pool-rows.js';
+import { settingRowKey } from './pool-rows.js';
 import { parseNumberKey, TABLES } from './tables.js';
 import { decodeRow } from './values.js';
 
@@ -25,11 +25,11 @@ export interface BackReference {
 }
 
 export function backReferenceKey(ino: number, generation: number, { blob, offset }: BlobExtent): Buffer {
-  return keyOf(TABLES.backReference).number(blob).number(ino).number(generation).number(offset).end();
+  return startKey(TABLES.backReference).number(blob).number(ino).number(generation).number(offset).end();
 }
 
-export const backReferenceRange = (blob: BlobId, limit: number): Range =>
-  keyOf(TABLES.backReference).number(blob).range(limit);
+export const backReferenceRange = (blob: BlobId, limit: number): IndexRange =>
+  startKey(TABLES.backReference).number(blob).range(limit);
 
 export function encodeBackReference({ bytes, blobOffset }: BlobExtent): Buffer {
   return writer.reset().u8(VERSION).varint(bytes).varint(blobOffset).copy();
@@ -102,7 +102,7 @@ const USAGE_FIELDS = [
   ...TOTALS_FIELDS,
 ] as const;
 
-export const usageKey = (blob: BlobId): Buffer => keyOf(TABLES.blobUsage).number(blob).end();
+export const usageKey = (blob: BlobId): Buffer => startKey(TABLES.blobUsage).number(blob).end();
 
 export function encodeUsage(usage: BlobUsage): Buffer {
   writer.reset().u8(VERSION).u8(USAGE_STATES.indexOf(usage.state));
@@ -151,7 +151,7 @@ export function addTotals(sum: SpaceTotals, more: SpaceTotals, sign: 1 | -1 = 1)
 export const sameTotals = (a: SpaceTotals, b: SpaceTotals): boolean =>
   TOTALS_FIELDS.every((field) => a[field] === b[field]);
 
-export const spaceTotalsKey = (storageClass: number): Buffer => keyOf(TABLES.spaceTotals).number(storageClass).end();
+export const spaceTotalsKey = (storageClass: number): Buffer => startKey(TABLES.spaceTotals).number(storageClass).end();
 
 /** A negative total is written as 0. It is for `check` to repair. */
 export function encodeSpaceTotals(totals: SpaceTotals): Buffer {
@@ -184,7 +184,7 @@ export interface SparseBlob {
 }
 
 export function sparseBlobKey({ storageClass, rank, blob }: SparseBlob): Buffer {
-  return keyOf(TABLES.sparseBlob).number(storageClass).number(rank).number(blob).end();
+  return startKey(TABLES.sparseBlob).number(storageClass).number(rank).number(blob).end();
 }
 
 /** @throws DecodeError */
@@ -192,8 +192,8 @@ export function parseSparseBlobKey(key: Uint8Array): SparseBlob {
   return parseKey(key, (reader) => ({ storageClass: reader.number(), rank: reader.number(), blob: reader.number() }));
 }
 
-export const unmeasuredBlobKey = (blob: BlobId): Buffer => keyOf(TABLES.unmeasuredBlob).number(blob).end();
-export const unmeasuredInodeKey = (ino: number): Buffer => keyOf(TABLES.unmeasuredInode).number(ino).end();
+export const unmeasuredBlobKey = (blob: BlobId): Buffer => startKey(TABLES.unmeasuredBlob).number(blob).end();
+export const unmeasuredInodeKey = (ino: number): Buffer => startKey(TABLES.unmeasuredInode).number(ino).end();
 
 /** An aligned range of one blob's size in a file, in which a small extent was written. */
 export interface FragmentedWindow {
@@ -203,11 +203,11 @@ export interface FragmentedWindow {
 }
 
 export function fragmentedWindowKey({ ino, generation, offset }: FragmentedWindow): Buffer {
-  return keyOf(TABLES.fragmentedWindow).number(ino).number(generation).number(offset).end();
+  return startKey(TABLES.fragmentedWindow).number(ino).number(generation).number(offset).end();
 }
 
 /** The key of the marker that holds a `UsageSurvey` as JSON. */
-export const usageSurveyKey = (): Buffer => settingKey('.usage-survey');
+export const usageSurveyKey = (): Buffer => settingRowKey('.usage-survey');
 
 export const usageSurveySchema = v.object({
   /** The last epoch whose daemon has kept these rows. */

@@ -18,7 +18,7 @@ export function decodeRow<T>(value: Uint8Array, what: string, read: (reader: Byt
 export const encodeJson = (value: object): Buffer => writer.reset().u8(VERSION).text(JSON.stringify(value)).copy();
 
 /** Reads a text field that holds JSON. @throws DecodeError */
-export function readJson<T>(reader: ByteReader, what: string, schema: v.GenericSchema<unknown, T>): T {
+export function readJsonField<T>(reader: ByteReader, what: string, schema: v.GenericSchema<unknown, T>): T {
   const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), reader.text());
   if (!parsed.success) throw new DecodeError(`the ${what} row is not valid`);
   return parsed.output;
@@ -26,5 +26,5 @@ export function readJson<T>(reader: ByteReader, what: string, schema: v.GenericS
 
 /** @throws DecodeError */
 export function decodeJson<T>(value: Uint8Array, what: string, schema: v.GenericSchema<unknown, T>): T {
-  return decodeRow(value, what, (reader) => readJson(reader, what, schema));
+  return decodeRow(value, what, (reader) => readJsonField(reader, what, schema));
 }

@@ -2,8 +2,8 @@
 import type { Time } from '../../../base/async/clock.js';
 import { ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import { KEY_BYTES_MAX } from '../../../base/limits.js';
-import type { Range, Row } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import type { IndexRange, Row } from '../api/index-store.js';
+import { KeyReader, startKey } from '../kv/keys.js';
 import { parseNumberKey, TABLES } from './tables.js';
 import { decodeRow } from './values.js';
 
@@ -31,13 +31,13 @@ export interface VersionRow {
 const flipped = (number: number): number => (number === 0 ? 0 : Number.MAX_SAFE_INTEGER - number);
 
 export const versionKey = (bucket: number, key: string, version: number): Buffer =>
-  keyOf(TABLES.version).number(bucket).text(key).number(flipped(version)).end();
-export const bucketVersionRange = (bucket: number, limit: number): Range =>
-  keyOf(TABLES.version).number(bucket).range(limit);
-export const versionRange = (bucket: number, key: string, limit: number): Range =>
-  keyOf(TABLES.version).number(bucket).text(key).range(limit);
+  startKey(TABLES.version).number(bucket).text(key).number(flipped(version)).end();
+export const bucketVersionRange = (bucket: number, limit: number): IndexRange =>
+  startKey(TABLES.version).number(bucket).range(limit);
+export const versionRange = (bucket: number, key: string, limit: number): IndexRange =>
+  startKey(TABLES.version).number(bucket).text(key).range(limit);
 /** The row that leads from the inode of an older version back to its key. */
-export const versionLinkKey = (ino: number): Buffer => keyOf(TABLES.versionLink).number(ino).end();
+export const versionLinkKey = (ino: number): Buffer => startKey(TABLES.versionLink).number(ino).end();
 
 export function encodeVersion({ version, order, ino, deleted }: VersionRow): Buffer {
   writer.reset().u8(VERSION).varint(ino);

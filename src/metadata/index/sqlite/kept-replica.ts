@@ -9,7 +9,7 @@ import type { Cancel } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { ignoreFailure, refuse } from '../../../base/errors.js';
-import type { Pause } from '../../quorum/api/state-machine.js';
+import type { VerificationPause } from '../../quorum/api/state-machine.js';
 import { SqliteWorkingReplica, type WorkingReplicaOptions } from './sqlite-working.js';
 
 /** A follower verifies its replica once a week, and has another week to finish before a leader would begin again. */
@@ -51,7 +51,7 @@ export class KeptReplica extends SqliteWorkingReplica {
     return bootId === this.#options.bootId && Math.abs(this.#options.clock.now().seconds - Number(at)) < seconds;
   }
 
-  override async verify(pause: Pause): Promise<string | undefined> {
+  override async verify(pause: VerificationPause): Promise<string | undefined> {
     const { bootId, clock } = this.#options;
     const damage = await super.verify(pause);
     const recording =

@@ -14,12 +14,12 @@ const INSTALLED = join(packageRoot, 'native/sqlite/build/better_sqlite3.node');
 const KEY = 'ostraka-sqlite';
 
 /** Returns the path at which an npm package builds its SQLite. In a bundle, the package's code cannot find it. */
-export const moduleOf = (name: string): string =>
+export const sqliteModulePath = (name: string): string =>
   join(packageRoot, 'node_modules', name, 'build/Release/better_sqlite3.node');
 
 // Two copies of SQLite in one process do not see each other's locks, so the main thread chooses for all threads.
 if (isMainThread) {
-  setEnvironmentData(KEY, { nativeBinding: existsSync(INSTALLED) ? INSTALLED : moduleOf('better-sqlite3') });
+  setEnvironmentData(KEY, { nativeBinding: existsSync(INSTALLED) ? INSTALLED : sqliteModulePath('better-sqlite3') });
 }
 
 /**

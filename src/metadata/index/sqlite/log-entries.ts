@@ -8,7 +8,7 @@ import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { LOG_ENTRY_BYTES_MAX, MiB } from '../../../base/limits.js';
 import { OperatingError } from '../../../base/errors.js';
 import { RunReader } from '../../quorum/files/log-run.js';
-import { errnoOf } from './sqlite-error.js';
+import { sqliteErrno } from './sqlite-error.js';
 import { putEntry, type FilePiece, type RunFiles } from './worker-jobs.js';
 
 /** Read at one time: longer than every record. */
@@ -53,7 +53,10 @@ export class LogEntries {
     } catch (error) {
       // What is neither damage nor a failed call is a bug.
       if (!(error instanceof OperatingError) && (error as { syscall?: unknown }).syscall === undefined) throw error;
-      throw new DamagedLogError(errnoOf(error), `${path}: ${error instanceof Error ? error.message : String(error)}`);
+      throw new DamagedLogError(
+        sqliteErrno(error),
+        `${path}: ${error instanceof Error ? error.message : String(error)}`,
+      );
     }
     return this.#packed.subarray(0, this.#used);
   }

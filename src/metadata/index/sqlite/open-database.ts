@@ -4,7 +4,7 @@ import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../../base/errors.js';
 import { loadFailure } from '../../../base/native/load-native.js';
 import { nativeRows } from '../../../base/native/native-rows.js';
-import { binding, hasCipher, moduleOf, verifyLibrary } from './library.js';
+import { binding, hasCipher, sqliteModulePath, verifyLibrary } from './library.js';
 
 /**
  * Returns the statements that make a new connection encrypt its pages. AEGIS-256 is authenticated, and uses the
@@ -32,14 +32,14 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
 }
 
 const open = (path: string, options?: Database.Options): Database.Database =>
-  new Database(path, { nativeBinding: moduleOf('better-sqlite3'), ...options, ...binding });
+  new Database(path, { nativeBinding: sqliteModulePath('better-sqlite3'), ...options, ...binding });
 let verified = false;
 
 function openVerified(path: string, options: Database.Options, encrypted: boolean): Database.Database {
   // Until its restart, the daemon of an earlier release keeps the library that it has loaded.
   if (binding === undefined) {
     const name = encrypted && !hasCipher(open) ? 'better-sqlite3-multiple-ciphers' : 'better-sqlite3';
-    return open(path, { ...options, nativeBinding: moduleOf(name) });
+    return open(path, { ...options, nativeBinding: sqliteModulePath(name) });
   }
   if (!verified) verifyLibrary(open);
   verified = true;

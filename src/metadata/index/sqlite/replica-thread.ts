@@ -10,7 +10,14 @@ import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { entryPath, LOADER_OPTIONS } from '../../../base/entry-points.js';
 import { OperatingError, type ErrorDetail } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import type { Job, JobAnswers, JobFailure, Reply, Request, ThreadData } from './worker-jobs.js';
+import type {
+  ReplicaJob,
+  JobAnswers,
+  JobFailure,
+  ReplicaJobReply,
+  ReplicaJobRequest,
+  ThreadData,
+} from './worker-jobs.js';
 // The library must be chosen before a thread starts.
 import './library.js';
 
@@ -58,7 +65,7 @@ export class ReplicaThread {
       execArgv: [...LOADER_OPTIONS],
     });
     this.#worker.unref();
-    this.#worker.on('message', (reply: Reply) => {
+    this.#worker.on('message', (reply: ReplicaJobReply) => {
       this.#take(reply);
     });
     this.#worker.on('error', (error) => {
@@ -79,8 +86,8 @@ export class ReplicaThread {
    * Runs a job. `alive` is called whenever the job signals progress, and `detail` is attached to errors.
    * @throws JobError; OperatingError EIO if the thread has ended
    */
-  run<K extends Job['kind']>(
-    job: Extract<Job, { kind: K }>,
+  run<K extends ReplicaJob['kind']>(
+    job: Extract<ReplicaJob, { kind: K }>,
     detail: ErrorDetail,
     alive: () => void,
   ): Promise<JobAnswers[K]> {
@@ -91,14 +98,14 @@ export class ReplicaThread {
     return new Promise<JobAnswers[K]>((resolve, reject) => {
       this.#running = { id, detail, alive, resolve: resolve as (answer: unknown) => void, reject };
       this.#worker.ref();
-      const request: Request = { id, job };
+      const request: ReplicaJobRequest = { id, job };
       this.#worker.postMessage(request);
     });
   }
 
   /** Tells the idle thread to release its memory. */
   rest(): void {
-    const request: Request = { id: 0, job: { kind: 'rest' } };
+    const request: ReplicaJobRequest = { id: 0, job: { kind: 'rest' } };
     this.#worker.postMessage(request);
   }
 
@@ -123,7 +130,7 @@ export class ReplicaThread {
     await this.#worker.terminate();
   }
 
-  #take(reply: Reply): void {
+  #take(reply: ReplicaJobReply): void {
     const running = this.#running;
     if (running?.id !== reply.id) return;
     if (reply.type === 'alive') {

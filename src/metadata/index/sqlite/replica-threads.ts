@@ -21,7 +21,7 @@ import { allSettled, ignoreFailure, OperatingError, type ErrorDetail } from '../
 import { REPLICA_STALL_MS } from '../../../base/limits.js';
 import { REPLICA_STOP_STALL_MS, REPLICA_CALLS_MAX, REPLICA_SLOW_CALL_MS, REPLICA_REST_MS } from '../limits.js';
 import { ReplicaThread } from './replica-thread.js';
-import type { Job, JobAnswers } from './worker-jobs.js';
+import type { ReplicaJob, JobAnswers } from './worker-jobs.js';
 
 /** Notifies a client's owner about a hung job. */
 export interface HangListener {
@@ -33,7 +33,7 @@ export interface HangListener {
 
 interface Task {
   readonly client: ReplicaClient;
-  readonly job: Job;
+  readonly job: ReplicaJob;
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: unknown) => void;
   /** The job has run for REPLICA_SLOW_CALL_MS. */
@@ -79,11 +79,11 @@ export class ReplicaThreads {
   }
 
   /** For `ReplicaClient`. A job that finds no free descriptor is queued again. */
-  submit(client: ReplicaClient, job: Job): Promise<unknown> {
+  submit(client: ReplicaClient, job: ReplicaJob): Promise<unknown> {
     return retryOnShortage(this.#clock, () => this.#enqueue(client, job));
   }
 
-  #enqueue(client: ReplicaClient, job: Job): Promise<unknown> {
+  #enqueue(client: ReplicaClient, job: ReplicaJob): Promise<unknown> {
     return new Promise((resolve, reject) => {
       this.#queue.push({ client, job, resolve, reject, slow: false, hung: false });
       this.#next();
@@ -211,7 +211,7 @@ export class ReplicaClient {
    * Runs a job and resolves to its answer.
    * @throws JobError; OperatingError ETIMEDOUT if this or an earlier job hung, or EIO if the thread has ended
    */
-  async request<K extends Job['kind']>(job: Extract<Job, { kind: K }>): Promise<JobAnswers[K]> {
+  async request<K extends ReplicaJob['kind']>(job: Extract<ReplicaJob, { kind: K }>): Promise<JobAnswers[K]> {
     assert(!this.#ended, 'the replica is closed');
     assert(this.#pending.size < REPLICA_CALLS_MAX, 'too many calls wait for a replica');
     if (this.dead !== undefined) throw this.dead;

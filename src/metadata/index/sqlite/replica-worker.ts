@@ -17,7 +17,7 @@ import { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import { checkRoom } from '../../../base/free-space.js';
+import { checkFreeSpace } from '../../../base/free-space.js';
 import { samePoint } from '../../quorum/api/point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import {
@@ -31,10 +31,19 @@ import {
   WORKING_SHRINK_BYTES,
 } from '../limits.js';
 import { DamagedLogError, LogEntries } from './log-entries.js';
-import { DamagedFileError, DamagedSourceError, errnoOf, isDamage, isRefusal } from './sqlite-error.js';
+import { DamagedFileError, DamagedSourceError, sqliteErrno, isDamage, isRefusal } from './sqlite-error.js';
 import { namingShortage } from './sqlite-shortage.js';
 import { SqliteFile, stageRows } from './sqlite-file.js';
-import type { Job, JobAnswers, ReplicaUse, Reply, Request, RunFiles, ThreadData, VerifyStep } from './worker-jobs.js';
+import type {
+  ReplicaJob,
+  JobAnswers,
+  ReplicaUse,
+  ReplicaJobReply,
+  ReplicaJobRequest,
+  RunFiles,
+  ThreadData,
+  VerifyStep,
+} from './worker-jobs.js';
 
 // Batches are background work: no request waits for them directly.
 nativeIo().restorePriority();
@@ -93,7 +102,7 @@ function openVerified(
 }
 
 function openDurable(
-  { path, create, suspect }: Extract<Job, { kind: 'open' }>,
+  { path, create, suspect }: Extract<ReplicaJob, { kind: 'open' }>,
   alive: () => void,
 ): LogPoint | undefined {
   close();
@@ -140,7 +149,7 @@ function stageRun(run: RunFiles, alive: () => void): number {
   return staged.rows;
 }
 
-function apply({ path, run, tallies }: Extract<Job, { kind: 'apply' }>, alive: () => void): JobAnswers['apply'] {
+function apply({ path, run, tallies }: Extract<ReplicaJob, { kind: 'apply' }>, alive: () => void): JobAnswers['apply'] {
   const file = opened(path, 'durable');
   try {
     file.begin();
@@ -164,7 +173,10 @@ function apply({ path, run, tallies }: Extract<Job, { kind: 'apply' }>, alive: (
 }
 
 /** One step of a verification (verifications.ts). */
-function verify({ path, use, tally: before, at }: Extract<Job, { kind: 'verify' }>, alive: () => void): VerifyStep {
+function verify(
+  { path, use, tally: before, at }: Extract<ReplicaJob, { kind: 'verify' }>,
+  alive: () => void,
+): VerifyStep {
   try {
     const first = before.through.length === 0;
     // The header and the schema are read when the file is opened. The working replica stays open, because it serves on
@@ -192,7 +204,7 @@ function verify({ path, use, tally: before, at }: Extract<Job, { kind: 'verify' 
 }
 
 /** Returns whether another call would free more. */
-function shrink({ path, use, rewrites }: Extract<Job, { kind: 'shrink' }>): boolean {
+function shrink({ path, use, rewrites }: Extract<ReplicaJob, { kind: 'shrink' }>): boolean {
   const file = opened(path, use);
   const spoils = use === 'working' ? spoilsWorking : isDamage;
   try {
@@ -216,7 +228,7 @@ function shrink({ path, use, rewrites }: Extract<Job, { kind: 'shrink' }>): bool
   }
 }
 
-async function copy({ from, to, pages }: Extract<Job, { kind: 'copy' }>, alive: () => void): Promise<LogPoint> {
+async function copy({ from, to, pages }: Extract<ReplicaJob, { kind: 'copy' }>, alive: () => void): Promise<LogPoint> {
   try {
     return await copyVerified(from, to, pages, alive);
   } catch (error) {
@@ -286,7 +298,7 @@ async function copyVerified(from: string, to: string, pages: boolean, alive: () 
       throw new DamagedSourceError(`${from} has no row count or checksum total`);
     }
     // A damaged or crafted file may claim to be larger than any disk.
-    checkRoom(dirname(to), source.bytes());
+    checkFreeSpace(dirname(to), source.bytes());
     await source.copyTo(to, alive);
   } finally {
     source.close();
@@ -302,7 +314,7 @@ async function copyVerified(from: string, to: string, pages: boolean, alive: () 
   }
 }
 
-function check({ path, verifyAll }: Extract<Job, { kind: 'check' }>, alive: () => void): LogPoint | undefined {
+function check({ path, verifyAll }: Extract<ReplicaJob, { kind: 'check' }>, alive: () => void): LogPoint | undefined {
   const file = openVerified(path, 'working', { create: false, verifyAll }, alive);
   const point = file?.meta().point;
   file?.close();
@@ -326,7 +338,7 @@ const spoilsWorking = (error: unknown): boolean => isDamage(error) && !isRefusal
 let commits = 0;
 
 function write(
-  { path, entries: { memory, bytes }, point, tallies: before }: Extract<Job, { kind: 'write' }>,
+  { path, entries: { memory, bytes }, point, tallies: before }: Extract<ReplicaJob, { kind: 'write' }>,
   alive: () => void,
 ): JobAnswers['write'] {
   const file = opened(path, 'working');
@@ -369,7 +381,7 @@ function release(): void {
   collect({ type: 'major' });
 }
 
-function run(job: Job, alive: () => void): unknown {
+function run(job: ReplicaJob, alive: () => void): unknown {
   switch (job.kind) {
     case 'open':
       return openDurable(job, alive);
@@ -403,8 +415,8 @@ const port = must(parentPort, 'replica-worker.ts runs as a thread');
 /** Each message takes the daemon's main thread from what it does. */
 const ALIVE_INTERVAL_MS = 1000;
 
-async function serve({ id, job }: Request): Promise<void> {
-  const reply = (message: Reply): void => {
+async function serve({ id, job }: ReplicaJobRequest): Promise<void> {
+  const reply = (message: ReplicaJobReply): void => {
     port.postMessage(message);
   };
   let saidMs = systemClock.monotonicMs();
@@ -427,10 +439,10 @@ async function serve({ id, job }: Request): Promise<void> {
     else if (isDamage(error)) damaged = 'own';
     // A native module that cannot be loaded has a remedy of its own.
     const hint = error instanceof OperatingError && error.code === 'ENOENT' ? error.hint : undefined;
-    reply({ id, type: 'failed', failure: { code: bug ? 'EIO' : errnoOf(error), message, hint, damaged, bug } });
+    reply({ id, type: 'failed', failure: { code: bug ? 'EIO' : sqliteErrno(error), message, hint, damaged, bug } });
   }
 }
 
-port.on('message', (request: Request) => {
+port.on('message', (request: ReplicaJobRequest) => {
   void serve(request);
 });

@@ -23,7 +23,7 @@ export class SqliteCopy implements WorkingCopy {
  * being reset.
  * @param worker is ended by this call
  */
-export async function withCopy<T>(
+export async function withReplicaCopy<T>(
   from: string,
   worker: ReplicaClient,
   use: (copy: SqliteCopy) => Promise<T>,

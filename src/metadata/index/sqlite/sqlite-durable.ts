@@ -20,12 +20,12 @@ import { reportIfBug } from '../../../base/bugs.js';
 import { crashOnBug, isErrno, OperatingError, type ErrorDetail } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
-import { damageOf, dropCache, withFile } from '../../../data/disk/device/media.js';
+import { describeDamage, dropCache, withFile } from '../../../data/disk/device/media.js';
 import type {
   DurableReplica,
   LogPoint,
   LogRun,
-  Pause,
+  VerificationPause,
   PreparedCopy,
   ReplicaSource,
   ReplicaStore,
@@ -152,7 +152,7 @@ export class SqliteDurableReplica implements DurableReplica {
     });
   }
 
-  async verify(pause: Pause): Promise<string | undefined> {
+  async verify(pause: VerificationPause): Promise<string | undefined> {
     const damage =
       (await this.#readMedia(pause)) ??
       (await this.#verifications.run(
@@ -179,14 +179,14 @@ export class SqliteDurableReplica implements DurableReplica {
    * walk in key order. Each read takes the lock, because closing a descriptor drops the locks that SQLite holds on the
    * file.
    */
-  async #readMedia(pause: Pause): Promise<string | undefined> {
+  async #readMedia(pause: VerificationPause): Promise<string | undefined> {
     const path = posix.join(this.#directory, FILE);
     const read = async (offset: number): Promise<number> => {
       if (offset === 0) await dropCache(this.#voter, path);
       return (await withFile(this.#voter, path, (file) => file.read(offset, VERIFY_READ_BYTES))).length;
     };
     for (let offset = 0; ; offset += VERIFY_READ_BYTES) {
-      const found = await this.#whileOpen(() => read(offset).catch(damageOf));
+      const found = await this.#whileOpen(() => read(offset).catch(describeDamage));
       if (typeof found === 'string') return found;
       await pause(found);
       if (found < VERIFY_READ_BYTES) return undefined;

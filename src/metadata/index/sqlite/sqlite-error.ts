@@ -48,7 +48,7 @@ export function isRefusal(thrown: unknown): boolean {
 }
 
 /** Returns the errno for an error of SQLite or of a file call. */
-export function errnoOf(thrown: unknown): ErrnoName {
+export function sqliteErrno(thrown: unknown): ErrnoName {
   if (thrown instanceof OperatingError) return thrown.code;
   crashOnBug(thrown);
   const code = codeOf(thrown);
@@ -63,7 +63,7 @@ export function errnoOf(thrown: unknown): ErrnoName {
 /** Wraps an error of SQLite or of a file call. A programmer error ends the process. */
 export function asIndexError(thrown: unknown, detail: ErrorDetail): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
-  return new OperatingError(errnoOf(thrown), thrown instanceof Error ? thrown.message : String(thrown), {
+  return new OperatingError(sqliteErrno(thrown), thrown instanceof Error ? thrown.message : String(thrown), {
     ...detail,
     cause: thrown,
   });

@@ -31,7 +31,7 @@ import {
 import { keyStatements, openDatabase } from './open-database.js';
 import { DamagedFileError } from './sqlite-error.js';
 import { emptyTally } from './verifications.js';
-import type { Tally } from './worker-jobs.js';
+import type { VerificationTally } from './worker-jobs.js';
 import { isSynced } from './working-files.js';
 
 /** "OSTI": an index of Ostraka. */
@@ -45,7 +45,7 @@ const BUSY_TIMEOUT_MS = 10_000;
 export type FileUse = 'working' | 'durable' | 'reading';
 
 /** The number of rows and the sum of their checksums. A full scan must find the same totals. */
-export interface Contents {
+export interface ReplicaChecksum {
   rows: number;
   sum: number;
 }
@@ -200,7 +200,7 @@ export class SqliteFile {
   /**
    * The point and contents in the meta row. `contents` is undefined in a working replica that format version 1 left.
    */
-  meta(): { point: LogPoint; contents: Contents | undefined } {
+  meta(): { point: LogPoint; contents: ReplicaChecksum | undefined } {
     const row = this.#db.prepare<[], MetaRow>('SELECT position, epoch, chain, rows, sum FROM meta WHERE id = 1').get();
     if (
       row === undefined ||
@@ -218,7 +218,7 @@ export class SqliteFile {
     };
   }
 
-  setMeta({ position, epoch, chain }: LogPoint, contents: Contents): void {
+  setMeta({ position, epoch, chain }: LogPoint, contents: ReplicaChecksum): void {
     this.#setMeta.run(position, epoch, chain, contents.rows, contents.sum);
   }
 
@@ -260,7 +260,12 @@ export class SqliteFile {
    * @param progress called every few hundred rows
    * @returns the tallies, corrected by what was written up to their keys
    */
-  writeStaged(rows: number, contents: Contents, progress: () => void, tallies: readonly Tally[] = []): Tally[] {
+  writeStaged(
+    rows: number,
+    contents: ReplicaChecksum,
+    progress: () => void,
+    tallies: readonly VerificationTally[] = [],
+  ): VerificationTally[] {
     const write = this.#db.prepare<[number, number], string>('SELECT write_rows(?, ?)').pluck();
     const corrected = tallies.map((tally) => ({ tally: { ...tally }, end: this.#stagedThrough(tally.through) }));
     for (let from = 0; from < rows;) {
@@ -307,7 +312,7 @@ export class SqliteFile {
    * @param progress called every few dozen rows
    * @throws DamagedFileError, SQLite's errors.
    */
-  verify(progress: () => void): Contents {
+  verify(progress: () => void): ReplicaChecksum {
     let tally = emptyTally();
     for (let next = this.verifyNext(tally, progress); next !== undefined; next = this.verifyNext(tally, progress)) {
       ({ tally } = next);
@@ -320,7 +325,7 @@ export class SqliteFile {
    * the meta row and returns undefined.
    * @throws DamagedFileError; SQLite's errors
    */
-  verifyNext(before: Tally, progress: () => void): { tally: Tally; bytes: number } | undefined {
+  verifyNext(before: VerificationTally, progress: () => void): { tally: VerificationTally; bytes: number } | undefined {
     this.#reportTo(progress);
     this.#verify ??= this.#db.prepare(VERIFY);
     const { found, first, last, bytes } = must(this.#verify.get(before.through), 'an aggregate answers');
@@ -473,7 +478,7 @@ function isCount(value: unknown): value is number {
 }
 
 /** Counts rows in, or (negative) out. @param answer "ROWS SUM", of one of our functions */
-function count(contents: Contents, answer: string | undefined): void {
+function count(contents: ReplicaChecksum, answer: string | undefined): void {
   const [rows, sum] = must(answer, 'it answers').split(' ');
   contents.rows += Number(rows);
   contents.sum = (contents.sum + Number(sum) + SUM_MODULUS) % SUM_MODULUS;

@@ -7,7 +7,7 @@ import { rm } from 'node:fs/promises';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
-import type { Range, Row } from '../api/index-store.js';
+import type { IndexRange, Row } from '../api/index-store.js';
 import { checkRange, type ReplicaView } from '../kv/readable-replica.js';
 import type { ReplicaClient } from './replica-threads.js';
 import { asIndexError, isDamage } from './sqlite-error.js';
@@ -71,13 +71,14 @@ export class SqliteView implements ReplicaView {
     });
   }
 
-  scan(range: Range): Row[] {
+  scan(range: IndexRange): Row[] {
     checkRange(range);
     return this.#read((file) => {
-      const inFile = ({ start, end, limit, reverse }: Range): Row[] => file.scan(start, end, limit, reverse === true);
+      const inFile = ({ start, end, limit, reverse }: IndexRange): Row[] =>
+        file.scan(start, end, limit, reverse === true);
       const all = this.#layers.reduce(
         (below, layer) =>
-          (asked: Range): Row[] =>
+          (asked: IndexRange): Row[] =>
             layer.scan(asked, below),
         inFile,
       );

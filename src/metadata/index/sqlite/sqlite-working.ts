@@ -27,8 +27,14 @@ import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { crashOnBug, ignoreFailure, OperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { makePrivateDirectory, prepareFile } from '../../../base/owned-files.js';
-import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../../quorum/api/state-machine.js';
-import type { Range, Row } from '../api/index-store.js';
+import type {
+  DurableReplica,
+  LogEntry,
+  LogPoint,
+  VerificationPause,
+  WorkingCopy,
+} from '../../quorum/api/state-machine.js';
+import type { IndexRange, Row } from '../api/index-store.js';
 import {
   WORKING_IDLE_MS,
   WORKING_VIEW_WAL_BYTES_MAX,
@@ -38,7 +44,7 @@ import {
 } from '../limits.js';
 import { follows } from '../kv/point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from '../kv/readable-replica.js';
-import { withCopy } from './sqlite-copy.js';
+import { withReplicaCopy } from './sqlite-copy.js';
 import { SqliteView } from './sqlite-view.js';
 import { SqliteDurableReplica } from './sqlite-durable.js';
 import { asIndexError, DamagedFileError, isDamage } from './sqlite-error.js';
@@ -274,15 +280,15 @@ export class SqliteWorkingReplica implements ReadableReplica {
     this.#reading = true;
   }
 
-  scan(range: Range): Row[] {
+  scan(range: IndexRange): Row[] {
     checkRange(range);
     const file = this.#following();
-    const inFile = ({ start, end, limit, reverse }: Range): Row[] => {
+    const inFile = ({ start, end, limit, reverse }: IndexRange): Row[] => {
       this.#read(file);
       return file.scan(start, end, limit, reverse === true);
     };
     const writing = this.#writing;
-    const below = writing === undefined ? inFile : (asked: Range): Row[] => writing.scan(asked, inFile);
+    const below = writing === undefined ? inFile : (asked: IndexRange): Row[] => writing.scan(asked, inFile);
     try {
       return this.#active.scan(range, below);
     } catch (error) {
@@ -335,7 +341,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     return this.flush();
   }
 
-  verify(pause: Pause): Promise<string | undefined> {
+  verify(pause: VerificationPause): Promise<string | undefined> {
     return this.#verifications.run(async (tally) => {
       this.#following();
       return this.#worker.request<'verify'>({ kind: 'verify', path: this.#path, use: 'working', tally });
@@ -354,7 +360,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
       await this.#written;
       this.#following();
       // The copy has a thread of its own, because commits wait for the one that writes.
-      await withCopy(this.#path, this.#newThread(), use);
+      await withReplicaCopy(this.#path, this.#newThread(), use);
     });
   }
 

@@ -7,9 +7,9 @@
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
-import { viewOf } from '../../../base/data/bytes.js';
+import { viewBytes } from '../../../base/data/bytes.js';
 import { valueBehind, visitKeys } from '../kv/entry.js';
-import type { Range, Row } from '../api/index-store.js';
+import type { IndexRange, Row } from '../api/index-store.js';
 import { LatestWrites } from './latest-writes.js';
 import { Overlay } from '../kv/overlay.js';
 import { SortedRows } from '../kv/sorted-rows.js';
@@ -51,7 +51,7 @@ export class UnwrittenRows {
    * Returns the rows of `range`, merged over those that `below` returns. Between calls, `below` may change only in rows
    * that these hide.
    */
-  scan(range: Range, below: (range: Range) => Row[]): Row[] {
+  scan(range: IndexRange, below: (range: IndexRange) => Row[]): Row[] {
     const { start, end } = range;
     // A range mostly ends where its table does: at the next tag.
     this.#sort(start[0] ?? 0, (end[0] ?? 0) - (end.length === 1 ? 1 : 0));
@@ -69,7 +69,7 @@ export class UnwrittenRows {
     if (from === payloads.length) return;
     const add = (payload: Uint8Array, start: number, end: number): void => {
       const tag = payload[start] as number;
-      if (tag >= first && tag <= last) this.#sorted.set(viewOf(payload, start, end), valueBehind(payload, end));
+      if (tag >= first && tag <= last) this.#sorted.set(viewBytes(payload, start, end), valueBehind(payload, end));
     };
     // In their order up to the last one: a row that was sorted before ends as it was, or later.
     for (let at = from; at < payloads.length; at++) visitKeys(must(payloads[at], 'in range'), { add });

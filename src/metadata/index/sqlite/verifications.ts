@@ -7,17 +7,17 @@
  * The replica runs steps and batches one at a time.
  */
 import { must } from '../../../base/assert.js';
-import type { Pause } from '../../quorum/api/state-machine.js';
-import type { Tally, VerifyStep } from './worker-jobs.js';
+import type { VerificationPause } from '../../quorum/api/state-machine.js';
+import type { VerificationTally, VerifyStep } from './worker-jobs.js';
 
 /** Runs a call when no other call on the file is running. */
 type Exclusive = <T>(call: () => Promise<T>) => Promise<T>;
 
-export const emptyTally = (): Tally => ({ through: new Uint8Array(), rows: 0, sum: 0 });
+export const emptyTally = (): VerificationTally => ({ through: new Uint8Array(), rows: 0, sum: 0 });
 
 export class Verifications {
   /** There is at most one for each of scrub, check and the verification after the start. */
-  readonly #running = new Set<{ tally: Tally }>();
+  readonly #running = new Set<{ tally: VerificationTally }>();
   readonly #exclusive: Exclusive;
 
   constructor(exclusive: Exclusive) {
@@ -28,7 +28,10 @@ export class Verifications {
    * Resolves with a description of the damage, or undefined if the file is intact.
    * @throws what `step` or `pause` throws
    */
-  async run(step: (tally: Tally) => Promise<VerifyStep>, pause: Pause): Promise<string | undefined> {
+  async run(
+    step: (tally: VerificationTally) => Promise<VerifyStep>,
+    pause: VerificationPause,
+  ): Promise<string | undefined> {
     const state = { tally: emptyTally() };
     this.#running.add(state);
     try {
@@ -48,8 +51,8 @@ export class Verifications {
   }
 
   /** Runs a write of the file, which answers with the corrected tallies. The caller has exclusive use of the file. */
-  async write<T extends { readonly tallies: readonly Tally[] }>(
-    write: (tallies: readonly Tally[]) => Promise<T>,
+  async write<T extends { readonly tallies: readonly VerificationTally[] }>(
+    write: (tallies: readonly VerificationTally[]) => Promise<T>,
   ): Promise<T> {
     const running = [...this.#running];
     const answer = await write(running.map(({ tally }) => tally));

@@ -34,7 +34,7 @@ export interface PackedEntries {
  * How far a verification has come: the number of rows up to and including a key, and the sum of their checksums
  * (verifications.ts).
  */
-export interface Tally {
+export interface VerificationTally {
   readonly through: Uint8Array;
   readonly rows: number;
   readonly sum: number;
@@ -42,27 +42,32 @@ export interface Tally {
 
 /** The outcome of one step of a verification. */
 export type VerifyStep =
-  | { readonly state: 'more'; readonly tally: Tally; readonly bytes: number }
+  | { readonly state: 'more'; readonly tally: VerificationTally; readonly bytes: number }
   | { readonly state: 'intact' }
   | { readonly state: 'damaged'; readonly damage: string };
 
 export type ReplicaUse = 'working' | 'durable';
 
 /** One request. A thread serves all replicas, one request at a time, and keeps the last file open. */
-export type Job =
+export type ReplicaJob =
   /**
    * Opens a durable replica, or creates one. Verifies it if it is small or `suspect`. Answers with its point, or
    * undefined if damaged.
    */
   | { readonly kind: 'open'; readonly path: string; readonly create: boolean; readonly suspect: boolean }
   /** Applies entries to a durable replica in one transaction. */
-  | { readonly kind: 'apply'; readonly path: string; readonly run: RunFiles; readonly tallies: readonly Tally[] }
+  | {
+      readonly kind: 'apply';
+      readonly path: string;
+      readonly run: RunFiles;
+      readonly tallies: readonly VerificationTally[];
+    }
   /** Verifies the next rows. A durable replica must be at the point `at`. */
   | {
       readonly kind: 'verify';
       readonly path: string;
       readonly use: ReplicaUse;
-      readonly tally: Tally;
+      readonly tally: VerificationTally;
       readonly at?: LogPoint;
     }
   /** Returns unused pages to the file system. Answers whether another call would return more. */
@@ -94,12 +99,12 @@ export type Job =
       readonly path: string;
       readonly entries: PackedEntries;
       readonly point: LogPoint;
-      readonly tallies: readonly Tally[];
+      readonly tallies: readonly VerificationTally[];
     };
 
 export interface JobAnswers {
   open: LogPoint | undefined;
-  apply: { readonly tallies: readonly Tally[] };
+  apply: { readonly tallies: readonly VerificationTally[] };
   verify: VerifyStep;
   shrink: boolean;
   close: undefined;
@@ -108,13 +113,13 @@ export interface JobAnswers {
   copy: LogPoint;
   check: LogPoint | undefined;
   stand: LogPoint;
-  write: { readonly walBytes: number; readonly tallies: readonly Tally[] };
+  write: { readonly walBytes: number; readonly tallies: readonly VerificationTally[] };
 }
 
 /** A job as it is posted to the thread. */
-export interface Request {
+export interface ReplicaJobRequest {
   readonly id: number;
-  readonly job: Job;
+  readonly job: ReplicaJob;
 }
 
 /**
@@ -131,7 +136,7 @@ export interface JobFailure {
 }
 
 /** The thread's reply. `alive` signals that the job is still making progress. */
-export type Reply =
+export type ReplicaJobReply =
   | { readonly id: number; readonly type: 'alive' }
   | { readonly id: number; readonly type: 'done'; readonly answer: unknown }
   | { readonly id: number; readonly type: 'failed'; readonly failure: JobFailure };

@@ -1,6 +1,6 @@
 /** The options and results of `QuorumLog.audit`, and helpers that build the results. */
 import { OperatingError } from '../../../base/errors.js';
-import type { Pause } from './state-machine.js';
+import type { VerificationPause } from './state-machine.js';
 
 export interface AuditOptions {
   readonly repair: boolean;
@@ -9,7 +9,7 @@ export interface AuditOptions {
    * reads them.
    */
   readonly logs: boolean;
-  readonly pause: Pause;
+  readonly pause: VerificationPause;
 }
 
 /**
@@ -30,10 +30,10 @@ export interface AuditedPart {
   readonly message: string | null;
 }
 
-export type Outcome = Pick<AuditedPart, 'state' | 'message'>;
+export type AuditOutcome = Pick<AuditedPart, 'state' | 'message'>;
 
 /** Runs a verification that resolves with a description of the damage, or undefined. */
-export async function outcomeOf(verify: () => Promise<string | undefined>): Promise<Outcome> {
+export async function runVerification(verify: () => Promise<string | undefined>): Promise<AuditOutcome> {
   try {
     const damage = await verify();
     return damage === undefined ? { state: 'verified', message: null } : { state: 'damaged', message: damage };
@@ -44,7 +44,7 @@ export async function outcomeOf(verify: () => Promise<string | undefined>): Prom
 }
 
 /** Runs a repair. Resolves with the reason if it fails. */
-export async function failureOf(action: () => Promise<unknown>): Promise<string | undefined> {
+export async function attemptRepair(action: () => Promise<unknown>): Promise<string | undefined> {
   try {
     await action();
     return undefined;
@@ -55,7 +55,7 @@ export async function failureOf(action: () => Promise<unknown>): Promise<string 
 }
 
 /** Combines the original finding with the result of the verification that followed the repair. */
-export function afterRepair(found: Outcome, again: Outcome, failure: string | undefined): Outcome {
+export function afterRepair(found: AuditOutcome, again: AuditOutcome, failure: string | undefined): AuditOutcome {
   if (again.state === 'verified') return { ...found, state: 'repaired' };
   return { ...found, message: `${found.message ?? ''}; the repair failed: ${failure ?? again.message ?? ''}` };
 }

@@ -27,6 +27,6 @@ export function compareAdvance(a: LogPoint, b: LogPoint): number {
 }
 
 /** Formats a point for a message. */
-export function pointText(point: LogPoint): string {
+export function formatLogPoint(point: LogPoint): string {
   return `${point.position} (epoch ${point.epoch})`;
 }

@@ -1,7 +1,7 @@
 /** The public interface of the replicated log. ../README.md describes its rules and file formats. */
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
-import type { Member } from '../../../data/disk/identity/membership.js';
+import type { PoolMember } from '../../../data/disk/identity/membership.js';
 import type { Clock } from '../../../base/async/clock.js';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../../base/errors.js';
@@ -72,7 +72,7 @@ export interface QuorumOptions {
   readonly others?: readonly Disk[];
   /** All disks of the pool. Only an external log uses them, for its checkpoints. */
   readonly disks?: Pick<DiskSet, 'membership' | 'disk'>;
-  /** The number of voters that must sync an entry before it is durable. See `acknowledgementsFor`. */
+  /** The number of voters that must sync an entry before it is durable. See `acknowledgementsNeeded`. */
   readonly acknowledgements: number;
   readonly working: WorkingReplica;
   readonly replicas: ReplicaStore;
@@ -152,9 +152,9 @@ export interface ExternalLog {
   /** Why the last checkpoint failed or is incomplete. */
   readonly trouble: OperatingError | undefined;
   /** The stores that are online and hold a copy, for each part of the checkpoint that the index needs. */
-  readonly checkpointHolders: readonly (readonly Member[])[];
+  readonly checkpointHolders: readonly (readonly PoolMember[])[];
   /** Called before the membership changes. @throws OperatingError if the log cannot work with these members */
-  prepareMembers(members: readonly Member[]): Promise<void>;
+  prepareMembers(members: readonly PoolMember[]): Promise<void>;
   /** Rejects if another process has become the leader. */
   confirm(): Promise<void>;
   /** Writes the index to the disks now, and trims the whole log. */

@@ -59,7 +59,7 @@ export interface LogRun {
  * Called between two steps of a verification with the bytes that the step read. It may wait, or throw to end the
  * verification.
  */
-export type Pause = (bytes: number) => Promise<void>;
+export type VerificationPause = (bytes: number) => Promise<void>;
 
 /** A verified copy of the working replica as it was at one point. */
 export interface WorkingCopy {
@@ -103,7 +103,7 @@ export interface WorkingReplica {
    * Verifies all rows, concurrently with `apply`. Resolves with a description of any damage. A damaged replica keeps
    * serving.
    */
-  verify(pause: Pause): Promise<string | undefined>;
+  verify(pause: VerificationPause): Promise<string | undefined>;
   /**
    * Calls `use` with a temporary copy that holds at least the entries applied before this call. `apply` may be called
    * concurrently.
@@ -138,7 +138,7 @@ export interface DurableReplica {
    * Verifies the replica on the media, in short steps between which entries can be applied. Sets `damage` and resolves
    * with it.
    */
-  verify(pause: Pause): Promise<string | undefined>;
+  verify(pause: VerificationPause): Promise<string | undefined>;
   /**
    * Returns some unused space to the file system. Resolves true if another call would return more.
    * @param rewrites first rewrites a small replica, so that its unused space holds no old rows

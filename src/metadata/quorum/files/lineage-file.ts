@@ -3,7 +3,7 @@
  * previous record, and an update needs no free space. Reading needs no lock. The caller of `writeLineage` holds the
  * disk's lock.
  */
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import { isErrno } from '../../../base/errors.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import {
@@ -29,7 +29,7 @@ export interface StoredLineage {
 
 async function readSlot(file: DiskFile, index: number, identity: VoterIdentity): Promise<LineageSlot | undefined> {
   const bytes = await file.read(index * LINEAGE_SLOT_BYTES, LINEAGE_SLOT_BYTES);
-  const slot = attempt(() => decodeLineage(bytes, identity));
+  const slot = tryDecode(() => decodeLineage(bytes, identity));
   return slot !== undefined && slot.sequence % 2 === index ? slot : undefined;
 }
 

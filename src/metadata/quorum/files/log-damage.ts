@@ -3,9 +3,9 @@
  * nothing.
  */
 import type { Buffer } from 'node:buffer';
-import { attempt } from '../../../base/data/bytes.js';
+import { tryDecode } from '../../../base/data/bytes.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
-import { damageOf, dropCache, readWhole } from '../../../data/disk/device/media.js';
+import { describeDamage, dropCache, readWhole } from '../../../data/disk/device/media.js';
 import {
   BLOCK_BYTES,
   decodeMark,
@@ -40,7 +40,7 @@ export async function findLogDamage(files: VoterFiles): Promise<string | undefin
   let last: string | undefined;
   for (let reads = 0; reads < READS_MAX; reads++) {
     const { base } = files.writer.table;
-    const damage = await readOnce(files).catch(damageOf);
+    const damage = await readOnce(files).catch(describeDamage);
     if (damage === undefined || damage === last) return damage;
     if (files.writer.table.base === base) last = damage;
   }
@@ -70,5 +70,5 @@ async function readOnce({ disk, identity, epoch, writer }: VoterFiles): Promise<
 }
 
 function decodes(bytes: Buffer, decode: (bytes: Buffer) => unknown): boolean {
-  return attempt(() => [decode(bytes)]) !== undefined;
+  return tryDecode(() => [decode(bytes)]) !== undefined;
 }

@@ -10,7 +10,7 @@ import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { EntryTable } from '../format/entry-table.js';
 import { ownPoint, samePoint } from '../api/point.js';
-import { decodeRecord, followsPoint, recordLength, RECORD_HEADER_BYTES } from '../format/record.js';
+import { decodeLogRecord, followsPoint, recordLength, RECORD_HEADER_BYTES } from '../format/record.js';
 import type { DurableReplica, LogEntry, LogPiece, LogPoint, LogRun } from '../api/state-machine.js';
 import { BLOCK_BYTES, compareFiles, logName, voterPath } from '../format/voter-format.js';
 import { closeQuietly } from './voter-reader.js';
@@ -18,7 +18,7 @@ import { closeQuietly } from './voter-reader.js';
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
 /** Locates the entries after `from`, up to position `to`, in the log that `table` describes. */
-export function runOf(disk: Disk, table: EntryTable, from: LogPoint, to: number): LogRun {
+export function locateLogRun(disk: Disk, table: EntryTable, from: LogPoint, to: number): LogRun {
   assert(table.has(from.position + 1) && table.has(to), () => `the log has no entries ${from.position + 1} … ${to}`);
   const pieces: LogPiece[] = [];
   for (let first = from.position + 1; first <= to;) {
@@ -50,7 +50,7 @@ export async function applySome(
 ): Promise<void> {
   for (let entries = to - from.position; ; entries = Math.ceil(entries / 4)) {
     try {
-      await replica.apply(runOf(disk, table, from, from.position + entries));
+      await replica.apply(locateLogRun(disk, table, from, from.position + entries));
       return;
     } catch (error) {
       if (!isErrno(error, 'ENOSPC') || entries === 1 || replica.point === undefined) throw error;
@@ -104,7 +104,7 @@ export class RunReader {
       if (length === undefined) {
         if (needed === BLOCK_BYTES || ZEROS.compare(rest, 0, needed, 0, needed) !== 0) throw this.#damaged();
       } else {
-        const record = decodeRecord(rest, this.#cipher);
+        const record = decodeLogRecord(rest, this.#cipher);
         if (record === undefined || !followsPoint(record, this.#at)) throw this.#damaged();
         this.#at = record.point;
         visit(record);
@@ -127,7 +127,7 @@ export class RunReader {
 }
 
 /** Reads a whole run, for in-memory replicas. @throws OperatingError EBADMSG if the log does not hold these entries. */
-export async function readRun(run: LogRun): Promise<LogEntry[]> {
+export async function readLogRun(run: LogRun): Promise<LogEntry[]> {
   const reader = new RunReader(run.from, run.to, run.cipher);
   const entries: LogEntry[] = [];
   for (const { path, offset, bytes } of run.pieces) {

@@ -16,7 +16,7 @@ import { MiB } from '../../../base/limits.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import { EntryTable } from '../format/entry-table.js';
 import { originPoint } from '../api/point.js';
-import { decodeRecord, followsPoint, recordLength, type LogRecord } from '../format/record.js';
+import { decodeLogRecord, followsPoint, recordLength, type LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import {
   BLOCK_BYTES,
@@ -24,16 +24,16 @@ import {
   decodeLogHeader,
   decodeMark,
   decodePromise,
-  highestEpoch,
+  highestNamedEpoch,
   logName,
   markName,
   parseNames,
   promiseName,
   QUORUM_DIRECTORY,
   voterPath,
-  type FileId,
+  type VoterFileId,
   type LogFileHeader,
-  type Mark,
+  type SyncMark,
   type VoterIdentity,
   type VoterNames,
 } from '../format/voter-format.js';
@@ -55,7 +55,7 @@ export interface VoterImage {
    * Why the voter does not count toward a majority: its log is damaged below the mark, or required files are missing.
    */
   readonly broken: string | undefined;
-  readonly mark: Mark | undefined;
+  readonly mark: SyncMark | undefined;
   /** The readable part of the log. For a broken voter it ends at the damage. */
   readonly table: EntryTable;
 }
@@ -80,21 +80,21 @@ export async function surveyVoter(disk: VoterDirectory): Promise<VoterNames | un
  */
 export async function readVoter(disk: VoterDirectory, identity: VoterIdentity): Promise<VoterImage> {
   const names = (await surveyVoter(disk)) ?? { promises: [], marks: [], logs: [] };
-  const promised = highestEpoch({ promises: names.promises, marks: [], logs: [] });
+  const promised = highestNamedEpoch({ promises: names.promises, marks: [], logs: [] });
   const reader = new ImageReader(disk, identity, names);
   await reader.read();
   return { voter: identity.voter, names, promised, broken: reader.broken, mark: reader.mark, table: reader.table };
 }
 
 /** Reads only a voter's mark. @throws OperatingError when the disk has gone. */
-export async function readMark(disk: VoterDirectory, identity: VoterIdentity): Promise<Mark | undefined> {
+export async function readMark(disk: VoterDirectory, identity: VoterIdentity): Promise<SyncMark | undefined> {
   const names = await surveyVoter(disk);
   return names === undefined ? undefined : new ImageReader(disk, identity, names).readMark();
 }
 
 class ImageReader {
   table: EntryTable;
-  mark: Mark | undefined;
+  mark: SyncMark | undefined;
   /** Set if the promise or the mark is missing or unreadable. */
   missing: string | undefined;
   #damage: string | undefined;
@@ -137,7 +137,7 @@ class ImageReader {
     if (!isMarkChecked && this.mark !== undefined) this.#checkMark(this.mark);
   }
 
-  #checkMark(mark: Mark): void {
+  #checkMark(mark: SyncMark): void {
     if (!this.table.holds(mark.point)) {
       this.#damage ??= `its log is damaged: synced up to ${mark.point.position}, readable up to ${this.table.lastPosition}`;
     }
@@ -152,10 +152,10 @@ class ImageReader {
   }
 
   /** The newest intact mark. A mark file that was being created during a crash has no intact slot. */
-  async readMark(): Promise<Mark | undefined> {
+  async readMark(): Promise<SyncMark | undefined> {
     for (const id of [...this.names.marks].reverse()) {
       const bytes = (await this.#readAll(markName(id), 2 * BLOCK_BYTES)) ?? Buffer.alloc(0);
-      let best: Mark | undefined;
+      let best: SyncMark | undefined;
       for (const at of [0, BLOCK_BYTES]) {
         const mark = this.#decode(() => decodeMark(bytes.subarray(at, at + BLOCK_BYTES), this.identity));
         if (mark !== undefined && compareFiles(mark.id, id) === 0 && mark.version > (best?.version ?? 0)) best = mark;
@@ -166,7 +166,7 @@ class ImageReader {
   }
 
   /** Adds a file's entries to the table. Resolves with false if the file does not continue the log read so far. */
-  async #readFile(id: FileId, started: boolean): Promise<boolean> {
+  async #readFile(id: VoterFileId, started: boolean): Promise<boolean> {
     const file = await this.#open(logName(id));
     if (file === undefined) return false;
     try {
@@ -275,7 +275,7 @@ class LogFileScan {
 
   async #recordAt(offset: number): Promise<LogRecord | undefined> {
     const length = recordLength(await this.#view(offset, BLOCK_BYTES));
-    return length === undefined ? undefined : decodeRecord(await this.#view(offset, length), this.#cipher);
+    return length === undefined ? undefined : decodeLogRecord(await this.#view(offset, length), this.#cipher);
   }
 
   /** The file's bytes from `offset`. There are at least `bytes` of them unless the file ends first. */
@@ -299,7 +299,7 @@ const READ_RECORDS_MAX = 1024;
  * reads at least one.
  * @throws OperatingError EIO if a record no longer matches the table.
  */
-export async function readRecords(
+export async function readLogRecords(
   disk: Disk,
   table: EntryTable,
   from: number,
@@ -329,7 +329,7 @@ export async function readRecords(
       const bytes = await file.read(start, readEnd - start);
       for (const place of some) {
         const position = from + records.length;
-        const record = decodeRecord(
+        const record = decodeLogRecord(
           bytes.subarray(place.offset - start, place.offset - start + place.bytes),
           table.cipher,
         );

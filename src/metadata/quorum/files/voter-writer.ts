@@ -17,7 +17,7 @@ import { joined } from '../../../base/data/arena.js';
 import { must } from '../../../base/assert.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
-import { rowsOf, type EntryTable } from '../format/entry-table.js';
+import { buildEntryRows, type EntryTable } from '../format/entry-table.js';
 import { ownPoint } from '../api/point.js';
 import type { LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
@@ -33,7 +33,7 @@ import {
   promiseName,
   QUORUM_DIRECTORY,
   voterPath,
-  type FileId,
+  type VoterFileId,
   type LogFileHeader,
   type VoterIdentity,
 } from '../format/voter-format.js';
@@ -78,7 +78,7 @@ export interface WriterOptions {
   /** The point after which entries are written or rewritten. It is at or before the table's last entry. */
   readonly base: LogPoint;
   /** The first file of the log. If undefined, the log begins with this writer's first file. */
-  readonly first: FileId | undefined;
+  readonly first: VoterFileId | undefined;
   /** The number of this writer's mark file and first log file. It must exceed all existing numbers of this epoch. */
   readonly sequence: number;
 }
@@ -133,7 +133,7 @@ function packRecords(records: readonly LogRecord[]): PackedRecords {
     bytes += record.bytes.length;
   }
   flush();
-  const packed = { writes, places, rows: rowsOf(records, places) };
+  const packed = { writes, places, rows: buildEntryRows(records, places) };
   packs.set(records, packed);
   return packed;
 }
@@ -148,9 +148,9 @@ async function fileBytesMaxOn(disk: WriterOptions['disk']): Promise<number> {
 
 export class VoterWriter {
   readonly #options: WriterOptions;
-  #first: FileId | undefined;
+  #first: VoterFileId | undefined;
   /** The first file of this writer. */
-  #ownFirst: FileId | undefined;
+  #ownFirst: VoterFileId | undefined;
   #sequence: number;
   #file: DiskFile | undefined;
   #header: LogFileHeader | undefined;
@@ -167,7 +167,7 @@ export class VoterWriter {
    * A trimmed file that is kept for reuse. Its blocks were written before, so it needs no allocation, zero-filling or
    * metadata sync.
    */
-  #spare: FileId | undefined;
+  #spare: VoterFileId | undefined;
   #mark: DiskFile | undefined;
   #markVersion = 0;
   #marked = 0;
@@ -192,7 +192,7 @@ export class VoterWriter {
     return this.#written;
   }
 
-  get markId(): FileId {
+  get markId(): VoterFileId {
     return { epoch: this.#options.epoch, sequence: this.#options.sequence };
   }
 

@@ -9,7 +9,7 @@ import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { CHECKSUM_BYTES, sameBytes } from '../../../base/native/checksums.js';
 import { CHAIN_AT, type LogRecord } from './record.js';
 import type { EntryKind, LogPoint } from '../api/state-machine.js';
-import { compareFiles, type FileId, type LogFileHeader } from './voter-format.js';
+import { compareFiles, type VoterFileId, type LogFileHeader } from './voter-format.js';
 
 /** Row: chain 16, epoch 4, kind 1 (+3), file 4, record bytes 4, offset 8, covers 8. */
 const ROW_BYTES = 48;
@@ -35,7 +35,7 @@ function putRow(rows: Buffer, at: number, record: LogRecord, file: number, offse
  * Builds the rows for consecutive records, to be shared by the tables of all voters.
  * @param places the offset of each record, relative to the first one
  */
-export function rowsOf(records: readonly LogRecord[], places: readonly number[]): Buffer {
+export function buildEntryRows(records: readonly LogRecord[], places: readonly number[]): Buffer {
   const rows = Buffer.alloc(records.length * ROW_BYTES);
   let at = 0;
   for (const record of records) {
@@ -47,7 +47,7 @@ export function rowsOf(records: readonly LogRecord[], places: readonly number[])
 
 /** The location of one record. */
 export interface EntryPlace {
-  readonly file: FileId;
+  readonly file: VoterFileId;
   readonly offset: number;
   readonly bytes: number;
 }
@@ -155,7 +155,7 @@ export class EntryTable {
 
   /**
    * Appends entries that are stored in the last file.
-   * @param rows the result of `rowsOf`
+   * @param rows the result of `buildEntryRows`
    * @param start the file offset of the first entry
    */
   append(rows: Buffer, start: number): void {
@@ -189,7 +189,7 @@ export class EntryTable {
    * log then begins with `from` or a later file. `from` is the current writer's first file, from which on nothing is
    * torn or written twice.
    */
-  dropFiles(position: number, from: FileId): FileId[] {
+  dropFiles(position: number, from: VoterFileId): VoterFileId[] {
     let drop = 0;
     for (const [index, file] of this.#files.entries()) {
       if (compareFiles(file.id, from) >= 0 && file.base.position <= position) drop = index;

@@ -17,7 +17,7 @@ export const KNOWN_LEADERSHIPS_MAX = 1024;
 const REJECTED_MAX = 64;
 
 /** One opening of a pool for writing. A copy of the pool repeats the epoch, but not the random id. */
-export interface Leadership {
+export interface LineageLeadership {
   readonly epoch: number;
   /** Hexadecimal. */
   readonly id: string;
@@ -25,15 +25,15 @@ export interface Leadership {
 
 export interface LineageRecord {
   /** The leaderships that were recorded on this disk, ordered by epoch. */
-  readonly known: readonly Leadership[];
+  readonly known: readonly LineageLeadership[];
   /** The last leadership that could write to this disk. A majority of the voters knew of it before it was set here. */
-  readonly followed: Leadership | undefined;
+  readonly followed: LineageLeadership | undefined;
   /** `known` may lack leaderships up to this epoch. */
   readonly forgottenEpoch: number;
   /** `ostraka recover` replaced whatever happened up to this epoch. */
   readonly recoveryEpoch: number;
   /** The histories of disks that were found to be foreign. They stay foreign when the two epochs above pass them. */
-  readonly rejected: readonly Leadership[];
+  readonly rejected: readonly LineageLeadership[];
 }
 
 /** The record of a disk that no leadership with an id has used. */
@@ -45,17 +45,20 @@ export const emptyLineage: LineageRecord = {
   rejected: [],
 };
 
-export function includesLeadership(list: readonly Leadership[], { epoch, id }: Leadership): boolean {
+export function includesLeadership(list: readonly LineageLeadership[], { epoch, id }: LineageLeadership): boolean {
   return list.some((each) => each.epoch === epoch && each.id === id);
 }
 
-function union(lists: readonly (readonly Leadership[])[]): Leadership[] {
+function union(lists: readonly (readonly LineageLeadership[])[]): LineageLeadership[] {
   const byKey = new Map(lists.flat().map((each) => [`${each.epoch} ${each.id}`, each]));
   return [...byKey.values()].sort((a, b) => a.epoch - b.epoch);
 }
 
 /** Combines what all records know. The oldest leaderships are dropped when there are too many. */
-export function mergeLineages(records: readonly LineageRecord[], followed: Leadership | undefined): LineageRecord {
+export function mergeLineages(
+  records: readonly LineageRecord[],
+  followed: LineageLeadership | undefined,
+): LineageRecord {
   const known = union(records.map((record) => record.known));
   const dropped = known.splice(0, Math.max(0, known.length - KNOWN_LEADERSHIPS_MAX));
   return {
@@ -96,12 +99,12 @@ export function decodeLineage(bytes: Buffer, identity: VoterIdentity): LineageSl
   };
 }
 
-function putList(writer: ByteWriter, list: readonly Leadership[]): void {
+function putList(writer: ByteWriter, list: readonly LineageLeadership[]): void {
   writer.u32(list.length);
   for (const { epoch, id } of list) writer.u32(epoch).bytes(Buffer.from(id, 'hex'));
 }
 
-function takeList(reader: ByteReader, lengthMax: number): Leadership[] {
+function takeList(reader: ByteReader, lengthMax: number): LineageLeadership[] {
   const length = reader.u32();
   if (length > lengthMax) {
     throw new DecodeError(`a list has ${length} leaderships, and at most ${lengthMax} are allowed`);

@@ -51,7 +51,7 @@ export class LogRecord implements LogEntry {
   readonly kind: EntryKind;
   readonly #plaintext: Buffer | undefined;
 
-  /** Use `encodeRecord` or `decodeRecord`. */
+  /** Use `encodeLogRecord` or `decodeLogRecord`. */
   constructor(bytes: Buffer, position: number, kind: EntryKind, plaintext?: Buffer) {
     this.bytes = bytes;
     this.position = position;
@@ -95,7 +95,7 @@ export class LogRecord implements LogEntry {
 }
 
 /** Encodes the record that follows `before`. It copies the payload. */
-export function encodeRecord(
+export function encodeLogRecord(
   before: LogPoint,
   epoch: number,
   kind: EntryKind,
@@ -142,7 +142,7 @@ export function recordBytes(payloadBytes: number, cipher: MessageCipher | undefi
  * @param cipher makes it accept only authentic, sealed records. Without it, only the header of a sealed record is
  * available.
  */
-export function decodeRecord(bytes: Buffer, cipher?: MessageCipher): LogRecord | undefined {
+export function decodeLogRecord(bytes: Buffer, cipher?: MessageCipher): LogRecord | undefined {
   const length = recordLength(bytes);
   if (length === undefined || bytes.length < length) return undefined;
   const kind = kindNames[bytes.readUInt8(4)];
@@ -174,7 +174,7 @@ export function recordLength(bytes: Buffer): number | undefined {
   return payloadBytes > LOG_ENTRY_BYTES_MAX ? undefined : RECORD_HEADER_BYTES + payloadBytes;
 }
 
-/** The position of a record that `encodeRecord` made. */
+/** The position of a record that `encodeLogRecord` made. */
 export function recordPosition(bytes: Buffer): number | undefined {
   return bytes.length < RECORD_HEADER_BYTES ? undefined : readNumber(bytes, 16);
 }

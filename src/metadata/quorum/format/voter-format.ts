@@ -31,35 +31,35 @@ export interface VoterIdentity {
  * Identifies a log or mark file. Each writer of each epoch creates its own files. Files are ordered by epoch, then
  * sequence.
  */
-export interface FileId {
+export interface VoterFileId {
   readonly epoch: number;
   readonly sequence: number;
 }
 
 export interface LogFileHeader {
-  readonly id: FileId;
+  readonly id: VoterFileId;
   /** The entry before the file's first one. */
   readonly base: LogPoint;
 }
 
 /** Records a position up to which a voter's log is synced. The log may be synced further, but never less far. */
-export interface Mark {
+export interface SyncMark {
   /** The id of the mark file, which identifies the writer. */
-  readonly id: FileId;
+  readonly id: VoterFileId;
   /** Increases with each write. The slot with the higher version is current. */
   readonly version: number;
   /** The first file of the log. Earlier files are obsolete. It is {0, 0} until the first file exists. */
-  readonly first: FileId;
+  readonly first: VoterFileId;
   readonly point: LogPoint;
 }
 
-export function compareFiles(a: FileId, b: FileId): number {
+export function compareFiles(a: VoterFileId, b: VoterFileId): number {
   return a.epoch - b.epoch || a.sequence - b.sequence;
 }
 
 export const promiseName = (epoch: number): string => `promise-${pad(epoch, 7)}`;
-export const markName = (id: FileId): string => `mark-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
-export const logName = (id: FileId): string => `log-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
+export const markName = (id: VoterFileId): string => `mark-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
+export const logName = (id: VoterFileId): string => `log-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
 /** The path of a voter's file, relative to its disk. */
 export const voterPath = (name: string): string => `${QUORUM_DIRECTORY}/${name}`;
 
@@ -72,15 +72,15 @@ export interface VoterNames {
   /** In ascending order. */
   readonly promises: readonly number[];
   /** In ascending order. */
-  readonly marks: readonly FileId[];
+  readonly marks: readonly VoterFileId[];
   /** In ascending order. */
-  readonly logs: readonly FileId[];
+  readonly logs: readonly VoterFileId[];
 }
 
 export function parseNames(names: readonly string[]): VoterNames {
   const promises: number[] = [];
-  const marks: FileId[] = [];
-  const logs: FileId[] = [];
+  const marks: VoterFileId[] = [];
+  const logs: VoterFileId[] = [];
   for (const name of names) {
     const match = /^(?:promise-(\d{7})|(mark|log)-(\d{7})-(\d{5,}))$/.exec(name);
     if (match === null) continue;
@@ -91,7 +91,7 @@ export function parseNames(names: readonly string[]): VoterNames {
 }
 
 /** The highest epoch in any of the names. */
-export function highestEpoch(names: VoterNames): number {
+export function highestNamedEpoch(names: VoterNames): number {
   return Math.max(0, ...names.promises, ...names.marks.map((id) => id.epoch), ...names.logs.map((id) => id.epoch));
 }
 
@@ -109,14 +109,14 @@ export function decodePromise(bytes: Buffer, identity: VoterIdentity): number {
 }
 
 /** Encodes one slot of a mark file. It fills one block. */
-export function encodeMark(identity: VoterIdentity, mark: Mark): Buffer {
+export function encodeMark(identity: VoterIdentity, mark: SyncMark): Buffer {
   const writer = startStructure('OSTRAMRK', identity).u32(mark.id.epoch).u32(mark.id.sequence).u64(mark.version);
   writer.u32(mark.first.epoch).u32(mark.first.sequence);
   return sealStructure(putPoint(writer, mark.point), BLOCK_BYTES);
 }
 
 /** @throws DecodeError */
-export function decodeMark(bytes: Buffer, identity: VoterIdentity): Mark {
+export function decodeMark(bytes: Buffer, identity: VoterIdentity): SyncMark {
   const reader = openStructure(bytes, 'OSTRAMRK', identity, BLOCK_BYTES);
   const id = { epoch: reader.u32(), sequence: reader.u32() };
   const version = reader.u64();

@@ -16,11 +16,11 @@ import { originPoint, ownPoint, samePoint } from '../api/point.js';
 import type { LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import { BLOCK_BYTES } from '../format/voter-format.js';
-import { readRecords } from '../files/voter-reader.js';
+import { readLogRecords } from '../files/voter-reader.js';
 import { LOG_ENTRY_MEMORY_BYTES, REPLICA_BATCH_BYTES, REPLICA_BATCH_ENTRY_BYTES } from '../limits.js';
 
 /** A voter's log from which entries can be read. Its table holds only entries that agree with the history. */
-export interface LogSource {
+export interface VoterLogSource {
   readonly disk: Disk;
   readonly table: EntryTable;
 }
@@ -37,8 +37,8 @@ interface LastRead {
 /** The number of batch boundaries that are remembered. A replica that lags further advances one log file at a time. */
 const BATCHES_MAX = 64;
 
-export class History {
-  readonly #sources = new Map<number, LogSource>();
+export class LogHistory {
+  readonly #sources = new Map<number, VoterLogSource>();
   readonly #records: LogRecord[] = [];
   /** Index of the window's first record in `#records`; the front is dropped in larger steps. */
   #start = 0;
@@ -142,7 +142,7 @@ export class History {
     }
   }
 
-  setSource(voter: number, source: LogSource): void {
+  setSource(voter: number, source: VoterLogSource): void {
     this.#sources.set(voter, source);
   }
 
@@ -210,7 +210,7 @@ export class History {
     for (const [voter, { disk, table }] of [...this.#sources]) {
       if (table.has(from)) {
         try {
-          return await readRecords(disk, table, from, Math.min(to, this.#before.position), bytesMax);
+          return await readLogRecords(disk, table, from, Math.min(to, this.#before.position), bytesMax);
         } catch (thrown) {
           // The entry was trimmed during the read, so this log is not damaged.
           if (!table.has(from)) continue;

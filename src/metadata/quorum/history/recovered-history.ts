@@ -8,10 +8,10 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { EntryTable } from '../format/entry-table.js';
-import { History } from './history.js';
+import { LogHistory } from './history.js';
 import { compareAdvance } from '../api/point.js';
 import type { QuorumOptions } from '../api/quorum-log.js';
-import { decodeRecord, followsPoint, type LogRecord } from '../format/record.js';
+import { decodeLogRecord, followsPoint, type LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import type { VoterImage } from '../files/voter-reader.js';
 import { LOG_BATCH_BYTES_MAX } from '../limits.js';
@@ -27,7 +27,7 @@ export interface RecoveredHistory {
    * The recovered history of the log. Its sources are the voters' logs, as far as they agree with it. Its window holds
    * the entries from the journal.
    */
-  readonly history: History;
+  readonly history: LogHistory;
   /** The file data of all entries up to this position is known to be synced. */
   readonly covered: number;
   readonly cutEntries: number;
@@ -81,8 +81,8 @@ function mostAdvanced(tables: readonly EntryTable[]): EntryTable {
 }
 
 /** Builds the history up to `end` from all logs that overlap it, directly or through another log. */
-function connect(end: LogPoint, voters: readonly ReadVoter[]): History {
-  const history = new History(end);
+function connect(end: LogPoint, voters: readonly ReadVoter[]): LogHistory {
+  const history = new LogHistory(end);
   let left = [...voters];
   let found = true;
   while (found) {
@@ -105,7 +105,7 @@ function fromJournal(options: QuorumOptions, end: LogPoint): LogRecord[] {
   const carried: LogRecord[] = [];
   let before = end;
   for (const bytes of options.journal.recover()) {
-    const record = decodeRecord(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength), options.cipher);
+    const record = decodeLogRecord(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength), options.cipher);
     if (record === undefined) break;
     if (record.position <= end.position) continue;
     if (!followsPoint(record, before)) break;
@@ -121,7 +121,7 @@ function fromJournal(options: QuorumOptions, end: LogPoint): LogRecord[] {
  */
 async function verifiedEnd(
   options: QuorumOptions,
-  history: History,
+  history: LogHistory,
   surveyed: number,
   covered: number,
 ): Promise<number> {
@@ -140,7 +140,7 @@ async function verifiedEnd(
 }
 
 /** Reports each data entry after `end` to `onCut`, and returns their number. */
-async function cutBehind({ onCut }: QuorumOptions, history: History, end: number): Promise<number> {
+async function cutBehind({ onCut }: QuorumOptions, history: LogHistory, end: number): Promise<number> {
   let count = 0;
   for (let position = end; position < history.head.position;) {
     const records = await history.read(position + 1, history.head.position, LOG_BATCH_BYTES_MAX);

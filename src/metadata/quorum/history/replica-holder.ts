@@ -4,7 +4,7 @@
 import { Mutex } from '../../../base/async/mutex.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
-import type { History } from './history.js';
+import type { LogHistory } from './history.js';
 import type { DurableReplica, LogPoint, ReplicaStore } from '../api/state-machine.js';
 import { closeQuietly } from '../files/voter-reader.js';
 import { REPLICA_DIRECTORY } from '../../../data/disk/identity/voters.js';
@@ -49,7 +49,7 @@ export class ReplicaHolder {
 }
 
 /** The replicas that have no known damage and can be continued from the history, most advanced first. */
-export function replicasOn(history: History, holders: readonly ReplicaHolder[]): ReplicaHolder[] {
+export function listContinuableReplicas(history: LogHistory, holders: readonly ReplicaHolder[]): ReplicaHolder[] {
   const positionOf = ({ point, replica }: ReplicaHolder): number =>
     replica.damage === undefined && point !== undefined && history.holds(point) && history.reaches(point.position)
       ? point.position

@@ -3,12 +3,12 @@
  * voter damaged. Every copy is verified before it takes a replica's place, so damage is never spread (I6).
  */
 import { OperatingError } from '../../../base/errors.js';
-import type { History } from './history.js';
+import type { LogHistory } from './history.js';
 import type { ReplicaHolder } from './replica-holder.js';
 import type { LogPoint, ReplicaSource, WorkingReplica } from '../api/state-machine.js';
 
 export interface RepairSources {
-  readonly history: History;
+  readonly history: LogHistory;
   readonly working: WorkingReplica;
   /** The most advanced replica of another voter. */
   readonly best: () => ReplicaHolder | undefined;

@@ -20,14 +20,14 @@ import type { Disk } from '../../../data/disk/device/disk.js';
 import type { AuditedPart, AuditOptions } from '../api/audit.js';
 import { bringUpAll } from '../voters/bring-up.js';
 import { CommitDelay } from './commit-delay.js';
-import type { History } from '../history/history.js';
+import type { LogHistory } from '../history/history.js';
 import type { LinkContext } from '../voters/link-context.js';
 import { LogUpkeep } from '../voters/log-upkeep.js';
 import type { Journal, QuorumLog, QuorumOptions, VoterChange, VoterStatus } from '../api/quorum-log.js';
 import { PromptVoters } from '../voters/prompt-voters.js';
-import { encodeRecord, recordBytes } from '../format/record.js';
+import { encodeLogRecord, recordBytes } from '../format/record.js';
 import { ReplicaFeeder } from '../voters/replica-feeder.js';
-import { replicasOn, type ReplicaHolder } from '../history/replica-holder.js';
+import { listContinuableReplicas, type ReplicaHolder } from '../history/replica-holder.js';
 import type { EntryKind, LogPoint, WorkingReplica } from '../api/state-machine.js';
 import {
   COMMIT_DELAY_MS,
@@ -38,7 +38,7 @@ import {
 } from '../limits.js';
 import { VoterLink, type PreparedVoter } from '../voters/voter-link.js';
 import { VoterSet } from '../voters/voter-set.js';
-import { Gate, Waiters } from './waiters.js';
+import { WaiterGate, Waiters } from './waiters.js';
 
 const nothing = new Uint8Array(0);
 
@@ -50,7 +50,7 @@ export class LeadingLog implements QuorumLog {
   readonly #working: WorkingReplica;
   /** Journal bytes that only flushes may take. */
   readonly #headroom: number;
-  readonly #history: History;
+  readonly #history: LogHistory;
   readonly #voters: VoterSet;
   readonly #prompt: PromptVoters;
   readonly #newLink: (number: number, learner: boolean) => VoterLink;
@@ -64,9 +64,9 @@ export class LeadingLog implements QuorumLog {
   #lastData = 0;
   readonly #waiters = new Waiters();
   readonly #delay: CommitDelay;
-  readonly #room = new Gate();
+  readonly #room = new WaiterGate();
   /** Resolved when replication moved, or the majority was lost. */
-  readonly #moved = new Gate();
+  readonly #moved = new WaiterGate();
   #flush: Promise<void> | undefined;
   #syncing = false;
   #serving = false;
@@ -78,7 +78,7 @@ export class LeadingLog implements QuorumLog {
   readonly #upkeep: LogUpkeep;
 
   /** @param history the recovered history, whose window holds the entries from the journal */
-  constructor(options: QuorumOptions, epoch: number, history: History, absent: ReadonlyMap<number, string>) {
+  constructor(options: QuorumOptions, epoch: number, history: LogHistory, absent: ReadonlyMap<number, string>) {
     this.#options = options;
     this.#journal = options.journal;
     this.#working = options.working;
@@ -107,7 +107,7 @@ export class LeadingLog implements QuorumLog {
   replicas(except?: VoterLink): ReplicaHolder[] {
     // An offline voter has no holder, because its replica is closed or closing.
     const holders = this.#voters.all.flatMap((link) => (link === except ? [] : (link.holder ?? [])));
-    return replicasOn(this.#history, holders);
+    return listContinuableReplicas(this.#history, holders);
   }
 
   /** Brings the voters up to date, as `bringUpAll` describes. Resolves with whether a majority is online. */
@@ -126,7 +126,7 @@ export class LeadingLog implements QuorumLog {
    */
   async lead(): Promise<boolean> {
     const covers = this.#history.head.position;
-    const record = encodeRecord(this.#history.head, this.epoch, 'lead', covers, nothing, this.#options.cipher);
+    const record = encodeLogRecord(this.#history.head, this.epoch, 'lead', covers, nothing, this.#options.cipher);
     this.#history.push(record);
     const { position } = record;
     this.#covered = covers;
@@ -303,7 +303,7 @@ export class LeadingLog implements QuorumLog {
   // ── Appending and flushing
 
   #put(kind: EntryKind, covers: number, payload: Uint8Array): number {
-    const record = encodeRecord(this.#history.head, this.epoch, kind, covers, payload, this.#options.cipher);
+    const record = encodeLogRecord(this.#history.head, this.epoch, kind, covers, payload, this.#options.cipher);
     this.#journal.append(record.bytes);
     this.#history.push(record);
     this.#working.apply({ kind, point: this.#history.head, payload: record.payload });

@@ -34,7 +34,7 @@ export class Waiters {
 }
 
 /** A condition variable. `open` wakes all waiters, and each must check its own condition again. */
-export class Gate {
+export class WaiterGate {
   #waiting: (() => void)[] = [];
 
   /** Whether any caller is waiting. */

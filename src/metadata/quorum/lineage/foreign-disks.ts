@@ -16,12 +16,12 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import type { Uuid } from '../../../base/data/ids.js';
 import { compareMemberships, type Membership } from '../../../data/disk/identity/membership.js';
-import { majorityOf } from '../../../data/disk/identity/voters.js';
+import { majorityCount } from '../../../data/disk/identity/voters.js';
 import type { EntryTable } from '../format/entry-table.js';
 import {
   includesLeadership,
   LEADERSHIP_ID_BYTES,
-  type Leadership,
+  type LineageLeadership,
   type LineageRecord,
 } from '../format/lineage-record.js';
 import type { LogPoint } from '../api/state-machine.js';
@@ -41,7 +41,7 @@ export interface DiskHistory {
 }
 
 /** The disks that belong, or may belong, to another history of the pool. */
-export interface Verdict {
+export interface LineageVerdict {
   /** A majority of the voters does not share the history of these disks. */
   readonly foreign: readonly DiskHistory[];
   /** The disks that conflict with the rest, where no majority decides between the two. */
@@ -49,12 +49,12 @@ export interface Verdict {
 }
 
 /** Names a log by the point of its mark, which stays the same while nothing writes to the disk. */
-export function markIdentity({ epoch, chain }: LogPoint): Leadership {
+export function markIdentity({ epoch, chain }: LogPoint): LineageLeadership {
   return { epoch, id: Buffer.from(chain.subarray(0, LEADERSHIP_ID_BYTES)).toString('hex') };
 }
 
 /** The end of the disk's history, or undefined if it is unknown. */
-export function historyEnd({ record, log }: DiskHistory): Leadership | undefined {
+export function historyEnd({ record, log }: DiskHistory): LineageLeadership | undefined {
   return record?.followed ?? (log?.mark === undefined ? undefined : markIdentity(log.mark.point));
 }
 
@@ -130,14 +130,14 @@ function supersedes(record: LineageRecord | undefined, disk: DiskHistory): boole
  * Whether the disk is foreign to an established leadership, whose `record` holds every earlier leadership of its
  * history.
  */
-export function isForeignTo(record: LineageRecord, disk: DiskHistory): boolean {
+export function isForeignDisk(record: LineageRecord, disk: DiskHistory): boolean {
   return neverShared({ record, log: undefined }, disk) && !supersedes(record, disk);
 }
 
 /** Whether these disks include a majority of the membership's voters. */
 export function formMajority(disks: readonly DiskHistory[], { members }: Membership): boolean {
   const voters = members.filter(({ voter }) => voter);
-  return voters.filter(({ id }) => disks.some(({ diskId }) => diskId === id)).length >= majorityOf(voters.length);
+  return voters.filter(({ id }) => disks.some(({ diskId }) => diskId === id)).length >= majorityCount(voters.length);
 }
 
 function isOutvoted(disk: DiskHistory, all: readonly DiskHistory[]): boolean {
@@ -169,7 +169,7 @@ function conflict(a: DiskHistory, b: DiskHistory, all: readonly DiskHistory[]): 
  * Judges the disks of a pool that has no leader yet.
  * @param inUse where histories conflict, the side with these disks is kept; otherwise the larger side
  */
-export function judgeDisks(all: readonly DiskHistory[], inUse: readonly DiskHistory[] = []): Verdict {
+export function judgeDisks(all: readonly DiskHistory[], inUse: readonly DiskHistory[] = []): LineageVerdict {
   const outvoted = all.filter((disk) => isOutvoted(disk, all));
   // Two histories that each have a majority of their own voters outvote each other.
   const foreign = outvoted.length === all.length ? [] : outvoted;

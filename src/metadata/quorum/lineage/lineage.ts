@@ -19,16 +19,23 @@ import type { DiskGate } from '../../../data/disk/identity/disk-gate.js';
 import { forEachBounded, withDirectory, type DiskOpener } from '../../../data/disk/identity/disk-opener.js';
 import { takesWrites, type DiskSet } from '../../../data/disk/disk-set.js';
 import { BASE_FEATURES } from '../../../data/disk/identity/features.js';
-import { damageOf, dropCache, type Inspection } from '../../../data/disk/device/media.js';
+import { describeDamage, dropCache, type FileInspection } from '../../../data/disk/device/media.js';
 import { addFeatures, readSuperblock, type SuperblockDirectory } from '../../../data/disk/identity/superblock-file.js';
 import type { Superblock } from '../../../data/disk/identity/superblock.js';
-import { formMajority, historyEnd, isForeignTo, judgeDisks, type DiskHistory, type Verdict } from './foreign-disks.js';
+import {
+  formMajority,
+  historyEnd,
+  isForeignDisk,
+  judgeDisks,
+  type DiskHistory,
+  type LineageVerdict,
+} from './foreign-disks.js';
 import { LINEAGE_FILE, readLineage, writeLineage, type StoredLineage } from '../files/lineage-file.js';
 import {
   emptyLineage,
   LEADERSHIP_ID_BYTES,
   mergeLineages,
-  type Leadership,
+  type LineageLeadership,
   type LineageRecord,
 } from '../format/lineage-record.js';
 import { samePoint } from '../api/point.js';
@@ -38,7 +45,7 @@ import { readMark, readVoter, type VoterImage } from '../files/voter-reader.js';
 
 /** A leadership of this process, and the record that is written to the disks. */
 interface Term {
-  readonly leadership: Leadership;
+  readonly leadership: LineageLeadership;
   readonly record: LineageRecord;
   /** The disks on which it is recorded as followed, or is being recorded. */
   readonly followers: WeakSet<Disk>;
@@ -56,7 +63,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   readonly #seen = new Map<string, DiskHistory>();
   /** The directories of the disks that were locked. */
   readonly #entered = new Set<string>();
-  #verdict: Verdict | undefined;
+  #verdict: LineageVerdict | undefined;
   #pool: { readonly disks: DiskSet; readonly random: Random } | undefined;
   #proposed: Term | undefined;
   #established: Term | undefined;
@@ -88,7 +95,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     const disk = this.#seen.get(directory);
     if (disk === undefined) return undefined;
     if (this.#established !== undefined) {
-      return isForeignTo(this.#established.record, disk) ? foreignError(directory) : undefined;
+      return isForeignDisk(this.#established.record, disk) ? foreignError(directory) : undefined;
     }
     const { foreign, conflicting } = this.#judge();
     if (foreign.includes(disk)) return foreignError(directory);
@@ -181,12 +188,12 @@ export class Lineage implements DiskGate, LeadershipRecorder {
    * Verifies both slots of the record of a disk that is in use, on the media.
    * @throws OperatingError when the disk cannot be reached
    */
-  async inspect(disk: Disk): Promise<Inspection> {
+  async inspect(disk: Disk): Promise<FileInspection> {
     const identity = identityOf(await readSuperblock(disk));
     const stored = await dropCache(disk, LINEAGE_FILE)
       .then(() => readLineage(disk, identity))
       .catch((error: unknown): StoredLineage => {
-        damageOf(error);
+        describeDamage(error);
         return { exists: !isErrno(error, 'ENOENT'), current: undefined, intactSlots: 0 };
       });
     const term = this.#established;
@@ -211,7 +218,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     return [...this.#entered].flatMap((directory) => this.#seen.get(directory) ?? []);
   }
 
-  #judge(): Verdict {
+  #judge(): LineageVerdict {
     const byDirectory = [...this.#seen].sort(([a], [b]) => (a < b ? -1 : 1));
     const all = byDirectory.map(([, disk]) => disk);
     this.#verdict ??= judgeDisks(all, this.#inUse());
@@ -247,7 +254,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   }
 
   /** @param followed undefined keeps the one that the disk has */
-  async #write(disk: Disk, record: LineageRecord, followed: Leadership | undefined): Promise<void> {
+  async #write(disk: Disk, record: LineageRecord, followed: LineageLeadership | undefined): Promise<void> {
     const superblock = await readSuperblock(disk);
     const stored = await this.#read(disk, superblock);
     // A disk that was too full for its first record may have entries of this leadership by now. They do not make it

@@ -3,7 +3,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
-import type { History } from '../history/history.js';
+import type { LogHistory } from '../history/history.js';
 import type { ReplicaHolder } from '../history/replica-holder.js';
 import type { ReplicaStore, WorkingReplica } from '../api/state-machine.js';
 
@@ -19,7 +19,7 @@ export interface LinkContext<Link> {
   readonly working: WorkingReplica;
   /** Resolves when the file data of all entries up to this position is synced. */
   readonly dataSynced: (position: number) => Promise<void>;
-  readonly history: History;
+  readonly history: LogHistory;
   /** The position up to which voters should write entries. */
   target(): number;
   durablePosition(): number;

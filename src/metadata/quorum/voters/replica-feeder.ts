@@ -7,7 +7,7 @@
  *     └───the log pauses or grows fast, or much time passes──▶ each replica is fed as far as possible
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
-import type { History } from '../history/history.js';
+import type { LogHistory } from '../history/history.js';
 import {
   REPLICA_BATCHES_BEHIND_MAX,
   REPLICA_DELAY_BYTES_MAX,
@@ -21,7 +21,7 @@ export type FedVoter = Pick<VoterLink, 'online' | 'applicable' | 'replicaBehind'
 
 export interface ReplicaFeederOptions {
   readonly clock: Clock;
-  readonly history: Pick<History, 'lastBatchEnd' | 'batchesBehind' | 'pushedBytes'>;
+  readonly history: Pick<LogHistory, 'lastBatchEnd' | 'batchesBehind' | 'pushedBytes'>;
   readonly voters: {
     readonly all: readonly FedVoter[];
     /** The position that the replicas of a majority have reached. */

@@ -11,7 +11,14 @@
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
-import { afterRepair, failureOf, outcomeOf, type AuditedPart, type AuditOptions, type Outcome } from '../api/audit.js';
+import {
+  afterRepair,
+  attemptRepair,
+  runVerification,
+  type AuditedPart,
+  type AuditOptions,
+  type AuditOutcome,
+} from '../api/audit.js';
 import { findLogDamage } from '../files/log-damage.js';
 import type { QuorumOptions } from '../api/quorum-log.js';
 import type { ReplicaSource, WorkingReplica } from '../api/state-machine.js';
@@ -50,10 +57,11 @@ export class VoterAudit {
   async run({ repair, logs, pause }: AuditOptions): Promise<AuditedPart[]> {
     const links = this.#log.voters.all.filter((link) => this.#log.voters.votes(link.number));
     const verifyReplica: Verify = ({ holder }) => holder.replica.verify(pause);
-    const replicas = new Map<VoterLink, Outcome>();
+    const replicas = new Map<VoterLink, AuditOutcome>();
     for (const link of links) replicas.set(link, await this.#verify(link, verifyReplica, pause));
-    const working = await outcomeOf(() => this.#log.working.verify(pause));
-    const those = (state: Outcome['state']): VoterLink[] => links.filter((link) => replicas.get(link)?.state === state);
+    const working = await runVerification(() => this.#log.working.verify(pause));
+    const those = (state: AuditOutcome['state']): VoterLink[] =>
+      links.filter((link) => replicas.get(link)?.state === state);
     const damaged = those('damaged');
     if (repair && damaged.length > 0) {
       const failures = await this.#repairing.enqueue(() =>
@@ -94,13 +102,13 @@ export class VoterAudit {
   }
 
   /** Verifies a part of a voter. A voter that goes offline in the meantime gets a second chance. */
-  async #verify(link: VoterLink, verify: Verify, pause: AuditOptions['pause']): Promise<Outcome> {
+  async #verify(link: VoterLink, verify: Verify, pause: AuditOptions['pause']): Promise<AuditOutcome> {
     for (let tries = 1; ; tries++) {
       const voter = await this.#online(link, pause);
       if (voter === undefined) {
         return { state: 'unverified', message: `its voter is offline: ${link.status().reason ?? 'unknown'}` };
       }
-      const outcome = await outcomeOf(() => verify(voter));
+      const outcome = await runVerification(() => verify(voter));
       if (link.current?.holder === voter.holder) return outcome;
       if (tries === 2) return { state: 'unverified', message: 'its voter went offline while it was read' };
     }
@@ -130,12 +138,12 @@ export class VoterAudit {
     const copyFrom = async (source: ReplicaSource): Promise<void> => {
       for (const link of left()) {
         log('info', `replacing the damaged replica of voter ${link.number}`);
-        const failure = await failureOf(() => link.replaceReplica(source));
+        const failure = await attemptRepair(() => link.replaceReplica(source));
         if (failure !== undefined) failures.set(link, failure);
       }
     };
     const attempt = async (copy: () => Promise<void>): Promise<void> => {
-      const failure = left().length > 0 ? await failureOf(copy) : undefined;
+      const failure = left().length > 0 ? await attemptRepair(copy) : undefined;
       if (failure !== undefined) {
         for (const link of left()) failures.set(link, failure);
       }
@@ -170,7 +178,7 @@ export class VoterAudit {
     return failures;
   }
 
-  async #auditLog(link: VoterLink, repair: boolean, pause: AuditOptions['pause']): Promise<Outcome> {
+  async #auditLog(link: VoterLink, repair: boolean, pause: AuditOptions['pause']): Promise<AuditOutcome> {
     const verify: Verify = async (voter) => {
       const damage = await findLogDamage(voter);
       voter.writer.damage = damage;
@@ -179,7 +187,7 @@ export class VoterAudit {
     };
     const found = await this.#verify(link, verify, pause);
     if (found.state !== 'damaged' || !repair) return found;
-    const failure = await this.#repairing.enqueue(() => failureOf(() => this.#renewLog(link)));
+    const failure = await this.#repairing.enqueue(() => attemptRepair(() => this.#renewLog(link)));
     return afterRepair(found, await this.#verify(link, verify, pause), failure);
   }
 

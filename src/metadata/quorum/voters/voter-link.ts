@@ -24,7 +24,7 @@ import { ReplicaHolder } from '../history/replica-holder.js';
 import { replaceReplica } from '../history/replica-repair.js';
 import type { ReplicaSource } from '../api/state-machine.js';
 import {
-  highestEpoch,
+  highestNamedEpoch,
   parseNames,
   QUORUM_DIRECTORY,
   type VoterIdentity,
@@ -477,7 +477,7 @@ export class VoterLink {
 
   #checkPromises(names: VoterNames): void {
     const { epoch } = this.#context;
-    const promised = highestEpoch({ ...names, marks: [], logs: [] });
+    const promised = highestNamedEpoch({ ...names, marks: [], logs: [] });
     if (promised > epoch) this.#fenced(promised);
   }
 

@@ -2,7 +2,7 @@
 import { must } from '../../../base/assert.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import { EntryTable } from '../format/entry-table.js';
-import { pointText } from '../api/point.js';
+import { formatLogPoint } from '../api/point.js';
 import type { ReplicaHolder } from '../history/replica-holder.js';
 import { makeUsable } from '../history/replica-repair.js';
 import type { LinkContext } from './link-context.js';
@@ -58,7 +58,7 @@ export async function planVoter<Link extends { readonly number: number; readonly
     }
     return new VoterWriter({ ...start, table, base, first });
   }
-  context.log('info', `voter ${link.number} gets a new log that starts at entry ${pointText(replica)}`, {
+  context.log('info', `voter ${link.number} gets a new log that starts at entry ${formatLogPoint(replica)}`, {
     disk: disk.directory,
   });
   return new VoterWriter({ ...start, table: new EntryTable(replica, context.cipher), base: replica, first: undefined });

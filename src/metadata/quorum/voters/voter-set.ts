@@ -5,7 +5,7 @@
  */
 import { assert, must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
-import { majorityOf } from '../../../data/disk/identity/voters.js';
+import { majorityCount } from '../../../data/disk/identity/voters.js';
 import type { VoterStatus } from '../api/quorum-log.js';
 import type { VoterLink } from './voter-link.js';
 
@@ -71,12 +71,12 @@ export class VoterSet {
   }
 
   get hasMajority(): boolean {
-    return this.#onlineCount >= majorityOf(this.size);
+    return this.#onlineCount >= majorityCount(this.size);
   }
 
   /** Whether the online voters and those with full disks together form a majority. */
   get lacksOnlySpace(): boolean {
-    return this.#voters.filter((link) => link.online || link.full).length >= majorityOf(this.size);
+    return this.#voters.filter((link) => link.online || link.full).length >= majorityCount(this.size);
   }
 
   /** Tells the operator which voters are missing for a majority. */
@@ -86,7 +86,7 @@ export class VoterSet {
       .map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? 'unknown'}`)
       .join('; ');
     const online = this.size - offline.length;
-    return `${online} of ${plural(this.size, 'voter')} ${online === 1 ? 'is' : 'are'} online, but ${plural(majorityOf(this.size), 'is', 'are')} needed. Bring back their disks (${why})`;
+    return `${online} of ${plural(this.size, 'voter')} ${online === 1 ? 'is' : 'are'} online, but ${plural(majorityCount(this.size), 'is', 'are')} needed. Bring back their disks (${why})`;
   }
 
   get #onlineCount(): number {
@@ -101,7 +101,7 @@ export class VoterSet {
    * How many voters must sync an entry when `online` are available. Offline voters count among the m that may be lost.
    */
   #needed(online: number): number {
-    return Math.min(this.#acknowledgements, Math.max(majorityOf(this.size), online));
+    return Math.min(this.#acknowledgements, Math.max(majorityCount(this.size), online));
   }
 
   /** As many online voters as a flush needs. Idle voters come first, then those with the shortest write times. */
@@ -131,7 +131,7 @@ export class VoterSet {
 
   /** The position that the replicas of a majority have reached. */
   replicasAt(): number {
-    return reachedBy(this.#voters, majorityOf(this.size), replicaPosition);
+    return reachedBy(this.#voters, majorityCount(this.size), replicaPosition);
   }
 
   /**

@@ -5,8 +5,8 @@
 import t from 'tap';
 import { readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { checkTarget, formatFor } from '../../../../src/admin/monitoring/alerts/receivers.js';
-import { send } from '../../../../src/admin/monitoring/alerts/send.js';
+import { checkTarget, guessWebhookFormat } from '../../../../src/admin/monitoring/alerts/receivers.js';
+import { sendAlert } from '../../../../src/admin/monitoring/alerts/send.js';
 import { TestPool, until } from '../../../support/pool.js';
 import type { RunResult } from '../../../support/run.js';
 import { historyOf, kindsOf, receiversOf, SECRET, startWebhook, writeScript } from './rig.js';
@@ -39,7 +39,7 @@ t.test('bad receivers are refused', async (t) => {
   }
   t.match(await alert('add', '--command', '/no/such program'), { stderr: /the command does not exist/ });
   t.match(await alert('add', '--mail', 'root', '--command', '/bin'), { stderr: /not an executable/ });
-  t.same(['https://hooks.slack.com/services/x', 'https://ntfy.sh/x', 'https://example.org/'].map(formatFor), [
+  t.same(['https://hooks.slack.com/services/x', 'https://ntfy.sh/x', 'https://example.org/'].map(guessWebhookFormat), [
     'slack',
     'ntfy',
     'json',
@@ -60,7 +60,7 @@ t.test('each format keeps text as text', async (t) => {
     resolves: null,
   } as const;
   const post = (format: 'ntfy' | 'slack', target = hook.url): Promise<string | null> =>
-    send(
+    sendAlert(
       { id: 1, type: 'webhook', target, format, level: 'info', addedAt: 0 },
       { name: 'photos', poolId: 'ab' },
       event,

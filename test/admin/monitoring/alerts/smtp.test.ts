@@ -10,7 +10,7 @@ import os from 'node:os';
 import t, { type Test } from 'tap';
 import { parseSmtpServer } from '../../../../src/cli/commands/monitoring/mail-options.js';
 import { checkTarget, type SmtpServer } from '../../../../src/admin/monitoring/alerts/receivers.js';
-import { send } from '../../../../src/admin/monitoring/alerts/send.js';
+import { sendAlert } from '../../../../src/admin/monitoring/alerts/send.js';
 import { greetingName } from '../../../../src/admin/monitoring/alerts/smtp.js';
 import { breakIPv6Check, certificate, HOST, lacksIPv6 } from '../../../base/net/rig.js';
 import { until } from '../../../support/pool.js';
@@ -53,7 +53,7 @@ function sendTo(
     disk: 2,
     resolves: null,
   } as const;
-  return send(receiver, { name: 'photos', poolId: '0'.repeat(32) }, event, signal);
+  return sendAlert(receiver, { name: 'photos', poolId: '0'.repeat(32) }, event, signal);
 }
 
 /** Lets the system's resolver give these addresses for every name, and fails the test if a name server is asked. */

@@ -5,7 +5,7 @@ import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
 import type { Appended } from '../../../../src/admin/monitoring/audit/file-writer.js';
-import { deletionsOf } from '../../../../src/admin/monitoring/audit/filter.js';
+import { listDeletions } from '../../../../src/admin/monitoring/audit/filter.js';
 import {
   BATCH_WAIT_MS,
   LINE_BYTES_MAX,
@@ -92,7 +92,7 @@ t.test('lines are bounded and printable, and no deleted key is left out', async 
   t.notMatch(text, /[\x9b\u202e]|\\ud83d/);
   const found = await rig.find({ user: 'alice' });
   t.same(
-    found.flatMap(deletionsOf).map(({ key }) => key),
+    found.flatMap(listDeletions).map(({ key }) => key),
     keys,
   );
   t.match(found, [

@@ -8,11 +8,11 @@ import type { FoundLine } from '../../../../src/admin/monitoring/audit/filter.js
 import { AuditSearch, type SearchOptions } from '../../../../src/admin/monitoring/audit/search.js';
 import { AUDIT_BYTES_MIN } from '../../../../src/pool/config/limits.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
-import type { Identity } from '../../../../src/frontend/s3/api/caller.js';
+import type { SignerIdentity } from '../../../../src/frontend/s3/api/caller.js';
 import type { Teardown } from '../../../support/pool.js';
 import { ControlAudit } from '../../../../src/admin/api/control-audit.js';
 
-export const ALICE = { user: { name: 'alice' }, keyId: 'ALICEKEY' } as Identity;
+export const ALICE = { user: { name: 'alice' }, keyId: 'ALICEKEY' } as SignerIdentity;
 
 /** Returns a successful GetObject of alice, with these changes. */
 export function ended(changes: Partial<EndedRequest> = {}): EndedRequest {

@@ -7,7 +7,7 @@ import { systemClock } from '../../../../src/base/async/clock.js';
 import { placeKey, type ClusterAudit } from '../../../../src/admin/monitoring/api/whole-cluster.js';
 import type { AuditFilter } from '../../../../src/admin/monitoring/audit/filter.js';
 import { PAGE_LINES_MAX, PAGE_READS_MAX, READ_BYTES } from '../../../../src/admin/monitoring/audit/limits.js';
-import { filePath, KINDS, lineText, type Kind } from '../../../../src/admin/monitoring/audit/line.js';
+import { filePath, KINDS, lineText, type AuditLineKind } from '../../../../src/admin/monitoring/audit/line.js';
 import { mergePages } from '../../../../src/admin/monitoring/audit/merge-pages.js';
 import { AuditSearch } from '../../../../src/admin/monitoring/audit/search.js';
 import type { AuditPage } from '../../../../src/admin/monitoring/api/audit-page.js';
@@ -17,7 +17,7 @@ const folder = await mkdtemp(join(tmpdir(), 'ostraka-audit-pages-'));
 t.teardown(() => rm(folder, { recursive: true }));
 
 /** Seven lines in a row have the same time. */
-const line = (kind: Kind, n: number, user = 'ann', reason = ''): string =>
+const line = (kind: AuditLineKind, n: number, user = 'ann', reason = ''): string =>
   lineText({ time: new Date(Math.floor(n / 7)).toISOString(), kind, result: 'ok', pid: n, user, reason });
 
 async function pages(filter: AuditFilter): Promise<AuditPage[]> {

@@ -8,13 +8,13 @@ import { smartState } from '../../../../src/admin/monitoring/api/smart-text.js';
 import { emptyState } from '../../../../src/admin/monitoring/events/event-store.js';
 import { HardwareWatch } from '../../../../src/admin/monitoring/events/hardware-watch.js';
 import {
-  hardwareOf,
+  describeHardware,
   identifyDevice,
   remembering,
   withSmart,
 } from '../../../../src/admin/monitoring/events/hardware.js';
 import { parseSmartType, readSmartTypes, storeSmartType } from '../../../../src/admin/monitoring/events/smart-types.js';
-import { parseSmartctl, readingsOf } from '../../../../src/admin/monitoring/events/smartctl.js';
+import { parseSmartctl, parseSmartReadings } from '../../../../src/admin/monitoring/events/smartctl.js';
 import { presentDevices } from '../../../../src/admin/monitoring/events/vanished-devices.js';
 import type { DiskSet } from '../../../../src/data/disk/disk-set.js';
 import { runHelper } from '../../../../src/pool/process/helper-program.js';
@@ -86,7 +86,7 @@ const ata = (...rows: (readonly [number, string, string])[]): object => ({
 t.test('the readings of ATA, SCSI and NVMe devices', async (t) => {
   const known = (told: object): object =>
     Object.fromEntries(
-      Object.entries(readingsOf(parseSmartctl(JSON.stringify(told)))).filter(([, value]) => value !== null),
+      Object.entries(parseSmartReadings(parseSmartctl(JSON.stringify(told)))).filter(([, value]) => value !== null),
     );
   const packed = ata(
     [5, 'Reallocated_Sector_Ct', '8 (0 3)'],
@@ -177,8 +177,8 @@ t.test('every failure makes a good state unknown, and says why', async (t) => {
   for (const mode of ['STANDBY_Y', 'STANDBY BY TIMER', 'LOW POWER']) {
     t.strictSame(await read(passed, saying(`Device is in ${mode} mode, exit(2)`)), passed, mode);
   }
-  t.hasStrict(hardwareOf(passed, false), { ...UNKNOWN, serial: 'WD-123' }, 'an offline disk');
-  t.equal(hardwareOf({ ...passed, smart: 'failing' }, false)?.smart, 'failing');
+  t.hasStrict(describeHardware(passed, false), { ...UNKNOWN, serial: 'WD-123' }, 'an offline disk');
+  t.equal(describeHardware({ ...passed, smart: 'failing' }, false)?.smart, 'failing');
 });
 
 t.test('a device type follows its disk through a restart and to another device name', async (t) => {

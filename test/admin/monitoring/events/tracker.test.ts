@@ -1,6 +1,6 @@
 /** Feeds the tracker with status reports on a clock of its own, and checks which events it records. */
 import t from 'tap';
-import { pendingFor } from '../../../../src/admin/monitoring/alerts/dispatcher.js';
+import { listPendingEvents } from '../../../../src/admin/monitoring/alerts/dispatcher.js';
 import type {
   DiskReport,
   HealthProblem,
@@ -10,7 +10,7 @@ import type {
 } from '../../../../src/admin/monitoring/api/status-report.js';
 import { addEvent, emptyState } from '../../../../src/admin/monitoring/events/event-store.js';
 import { EVENTS_MAX } from '../../../../src/admin/monitoring/events/limits.js';
-import { readingsOf } from '../../../../src/admin/monitoring/events/smartctl.js';
+import { parseSmartReadings } from '../../../../src/admin/monitoring/events/smartctl.js';
 import { EventTracker } from '../../../../src/admin/monitoring/events/tracker.js';
 import { sampleCopies } from '../copies.js';
 
@@ -62,7 +62,7 @@ class Watched {
     };
     const status = { ...good, usable_bytes: 1000, free_bytes: 500, ...changes } as StatusReport;
     for (let i = 0; i < seconds; i++, this.seconds++) this.#tracker.observe(status, this.damage);
-    const alerts = pendingFor(this.state, { id: 1, type: 'mail', target: 'root', level: 'warning', addedAt: 0 });
+    const alerts = listPendingEvents(this.state, { id: 1, type: 'mail', target: 'root', level: 'warning', addedAt: 0 });
     const fresh = alerts.filter(({ id }) => id > this.#after);
     this.#after = alerts.at(-1)?.id ?? 0;
     return fresh.map(({ kind }) => kind);
@@ -247,7 +247,7 @@ t.test('history near its budget raises an alert, and so does a budget that canno
 t.test('a SMART reading is reported when it turns bad, when it doubles, and when it is known to be good', async (t) => {
   const alerts = (field: keyof SmartReadings, values: (number | null)[]): string[] => {
     const pool = new Watched();
-    const readings = { ...readingsOf({}), temperature_limit_celsius: 55 };
+    const readings = { ...parseSmartReadings({}), temperature_limit_celsius: 55 };
     return values.map((value) =>
       pool.show({ disks: [{ ...disk, hardware: { ...hardware, readings: { ...readings, [field]: value } } }] }).join(),
     );

@@ -17,7 +17,7 @@ import type { Pool } from '../../../../src/pool/pool.js';
 import { reportPool } from '../../../../src/admin/monitoring/status/pool-report.js';
 import type { StatusReport } from '../../../../src/admin/monitoring/api/status-report.js';
 import type { JobRun } from '../../../../src/engine/durability/jobs/progress.js';
-import { locationIn } from '../../../../src/engine/durability/survey/rows.js';
+import { tryDecodeLocation } from '../../../../src/engine/durability/survey/rows.js';
 import { recordEndangered, surveyBlobs } from '../../../../src/engine/durability/survey/survey.js';
 import { decodeInode, encodeInode } from '../../../../src/metadata/index/schema/inode-row.js';
 import { blobKey, inodeKey } from '../../../../src/metadata/index/schema/tables.js';
@@ -225,7 +225,7 @@ t.test('a damaged shard and an offline disk add up in the number of disks that m
   for await (const { last } of surveyBlobs(pool.index, systemClock)) blob = last ?? blob;
   await recordEndangered(pool.index, new Map([[blob, [0]]]));
   t.equal((await report(pool)).disks_may_fail, 1);
-  const { shards } = must(locationIn(must(await pool.index.get(blobKey(blob)), 'a row')), 'a location');
+  const { shards } = must(tryDecodeLocation(must(await pool.index.get(blobKey(blob)), 'a row')), 'a location');
   const { directory } = must(pool.diskSet.disk(must(shards[1], 'a shard').disk), 'its disk');
   await rename(directory, `${directory}.pulled`);
   await until('the disk is offline', async () => (await report(pool)).disks.some(({ present }) => !present));

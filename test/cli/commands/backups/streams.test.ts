@@ -5,7 +5,7 @@ import t from 'tap';
 import { ControlClient } from '../../../../src/admin/socket/control-client.js';
 import { must } from '../../../../src/base/assert.js';
 import { MiB } from '../../../../src/base/limits.js';
-import { foldersOf, ownUid, poolPaths } from '../../../../src/pool/config/folders.js';
+import { resolveUserFolders, ownUid, poolPaths } from '../../../../src/pool/config/folders.js';
 import { lacking, shell } from '../../../support/place.js';
 import { mainProgram, TestPool } from '../../../support/pool.js';
 import type { RunResult } from '../../../support/run.js';
@@ -15,7 +15,7 @@ t.test('send and receive', { skip: await lacking() }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
   await pool.mount();
   const socket = must(
-    await ControlClient.connect(poolPaths(foldersOf(pool.env, ownUid()), pool.name).socket),
+    await ControlClient.connect(poolPaths(resolveUserFolders(pool.env, ownUid()), pool.name).socket),
     'the daemon listens',
   );
   t.teardown(() => socket.close());

@@ -6,7 +6,7 @@ import t from 'tap';
 import { mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../../../src/base/assert.js';
-import { foldersOf } from '../../../../src/pool/config/folders.js';
+import { resolveUserFolders } from '../../../../src/pool/config/folders.js';
 import { nativeEnvironment } from '../../../../src/pool/environment.js';
 import { readDefinition } from '../../../../src/pool/config/pool-definition.js';
 import { openPool } from '../../../../src/pool/open-pool.js';
@@ -19,7 +19,7 @@ import { pattern } from '../../../engine/namespace/fixture.js';
 
 /** Changes rows of an unmounted pool directly in its index. */
 async function tamper(pool: TestPool, change: (tx: Transaction) => Promise<void>): Promise<void> {
-  const folders = foldersOf(pool.env, 0);
+  const folders = resolveUserFolders(pool.env, 0);
   const definition = await readDefinition(folders, pool.name);
   const quiet = (): void => undefined;
   const opened = await openPool({

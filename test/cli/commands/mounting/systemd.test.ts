@@ -7,12 +7,12 @@ import { keptMountOptions } from '../../../../src/cli/commands/mounting/installe
 import { mkdir, readFile, readdir, rename, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes } from '../../../../src/cli/shared/exit-codes.js';
-import { fstabEntries, mountsToWaitFor } from '../../../../src/cli/commands/mounting/system.js';
+import { fstabEntries, listRequiredMounts } from '../../../../src/cli/commands/mounting/system.js';
 import { checkScrubCalendar } from '../../../../src/cli/commands/mounting/systemd.js';
 import {
   fstabLine,
   mountUnitName,
-  unitsOf,
+  buildUnits,
   type UnitOptions,
 } from '../../../../src/cli/commands/mounting/service-units.js';
 import { parseMountOptions } from '../../../../src/pool/config/mount-options.js';
@@ -42,17 +42,17 @@ function values(text: string, key: string): string[] {
 }
 
 t.test('the units and the fstab line of an encrypted pool', async (t) => {
-  const [plain = ''] = unitsOf(options).map(({ text }) => text);
+  const [plain = ''] = buildUnits(options).map(({ text }) => text);
   t.notMatch(plain, /Credential|RestartPreventExitStatus|key-file/);
   t.same(values(plain, 'OOMPolicy'), ['continue'], 'the death of an S3 worker does not stop the service');
   const withFile = { ...options, key: { file: '/root/a,b key' } };
-  const [service = '', scrub = ''] = unitsOf(withFile).map(({ text }) => text);
+  const [service = '', scrub = ''] = buildUnits(withFile).map(({ text }) => text);
   for (const text of [service, scrub]) t.match(values(text, 'ExecStart')[0], / --key-file "\/root\/a,b key"$/);
   t.same(values(service, 'FileDescriptorStoreMax'), ['2']);
   t.same(values(service, 'RestartPreventExitStatus'), [String(exitCodes.permission.code)]);
   const listed = fstabLine(withFile).split(' ')[3] ?? '';
   t.equal(parseMountOptions([listed.replaceAll('\\040', ' ')]).keyFile, '/root/a,b key');
-  const units = unitsOf({ ...options, key: { credential: '/etc/100%.cred' } });
+  const units = buildUnits({ ...options, key: { credential: '/etc/100%.cred' } });
   for (const { text } of units.slice(0, 2)) {
     t.same(values(text, 'LoadCredentialEncrypted'), ['ostraka-photos:/etc/100%%.cred']);
     t.same(values(text, 'SetCredential'), ['ostraka-photos:\\n']);
@@ -60,7 +60,7 @@ t.test('the units and the fstab line of an encrypted pool', async (t) => {
 });
 
 t.test('units', async (t) => {
-  const units = unitsOf(options);
+  const units = buildUnits(options);
   t.same(
     units.map(({ name }) => name),
     ['ostraka@photos.service', 'ostraka-scrub@photos.service', 'ostraka-scrub@photos.timer'],
@@ -91,14 +91,14 @@ t.test('units', async (t) => {
       t.same(values(text, key), [], `${name}: ${key} would hide the mount`);
     }
   }
-  const [user = ''] = unitsOf({ ...options, user: true }).map(({ text }) => text);
+  const [user = ''] = buildUnits({ ...options, user: true }).map(({ text }) => text);
   t.same(values(user, 'NoNewPrivileges'), [], 'fusermount3 is set-user-id');
   t.same(values(user, 'WantedBy'), ['default.target']);
 });
 
 t.test('the pool starts before its users, unless it may need them', async (t) => {
   const textOf = (more: Partial<UnitOptions>): string =>
-    unitsOf({ ...options, command: ['/bin/true'], ...more })[0]?.text ?? '';
+    buildUnits({ ...options, command: ['/bin/true'], ...more })[0]?.text ?? '';
   t.same(values(textOf({}), 'Before'), [LATER.join(' ')]);
   t.notMatch(textOf({ stores: true }), /docker/);
   t.notMatch(textOf({ onNfs: true }), /nfs-server/);
@@ -143,13 +143,13 @@ t.test('names and lines', async (t) => {
     ],
   );
   const disks = ['/mnt/my disk/pool', '/srv/a', '/data/b'].map((path) => ({ path, links: [] }));
-  t.same(mountsToWaitFor(disks, new Set(['/', '/data', '/data/b']), fstab), [
+  t.same(listRequiredMounts(disks, new Set(['/', '/data', '/data/b']), fstab), [
     '/mnt/my disk',
     '/srv/a',
     '/data',
     '/data/b',
   ]);
-  t.same(mountsToWaitFor([{ path: '/mnt/my disk', links: ['/data/link'] }], new Set(['/data']), fstab), [
+  t.same(listRequiredMounts([{ path: '/mnt/my disk', links: ['/data/link'] }], new Set(['/data']), fstab), [
     '/data',
     '/mnt/my disk',
   ]);
@@ -166,7 +166,7 @@ t.test('the scrub calendar', async (t) => {
     annually: 365,
   };
   for (const [event, days] of Object.entries(gaps)) t.equal(await checkScrubCalendar(event), days, event);
-  const [, scrub = ''] = unitsOf({ ...options, scrubDays: 7 }).map(({ text }) => text);
+  const [, scrub = ''] = buildUnits({ ...options, scrubDays: 7 }).map(({ text }) => text);
   t.match(values(scrub, 'ExecStart')[0], / scrub photos --watch --within 7d$/, 'the scrub must end before the next');
   if (await exists('/usr/share/zoneinfo/Europe/Berlin')) await t.resolves(checkScrubCalendar('weekly Europe/Berlin'));
   await t.rejects(checkScrubCalendar('weekly Europe/Berlim'), { code: 'EINVAL' });

@@ -9,7 +9,7 @@ import { OperatingError } from '../../../../src/base/errors.js';
 import { ALIVE_PREFIX, leaderKey } from '../../../../src/cluster/api/keys.js';
 import { guarded } from '../../../../src/cluster/log/guarded-stores.js';
 import { changeConfig, createConfig, registerNode, removeNode } from '../../../../src/cluster/registry/changes.js';
-import { encodeRecord } from '../../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../../src/cluster/registry/records.js';
 import { readRegistry } from '../../../../src/cluster/registry/registry.js';
 import { OPTIONAL_FEATURES } from '../../../../src/data/disk/identity/features.js';
 import { addPartition, type AddedPartition } from '../../../../src/cluster/node/growth/add-partition.js';
@@ -52,7 +52,7 @@ t.test(
         [
           {
             put: `${ALIVE_PREFIX}h1`,
-            value: encodeRecord({ pid: 1, version: '', endpoint: null, upToDate: [], ...more }),
+            value: encodeRegistryRecord({ pid: 1, version: '', endpoint: null, upToDate: [], ...more }),
           },
         ],
       );

@@ -13,7 +13,7 @@ import { readCheckedLog } from '../../../../src/cluster/log/rollback-check.js';
 import { AccountNotices } from '../../../../src/cluster/registry/account-notices.js';
 import { createConfig } from '../../../../src/cluster/registry/changes.js';
 import { partitionsSharing } from '../../../../src/cluster/registry/log-etcds.js';
-import { encodeRecord } from '../../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../../src/cluster/registry/records.js';
 import { readRegistry } from '../../../../src/cluster/registry/registry.js';
 import { readClusterReport } from '../../../../src/cluster/registry/report.js';
 import { openLeadership, takeFence } from '../../../../src/cluster/registry/split-leadership.js';
@@ -52,7 +52,7 @@ async function clusterOfTwo(t: Teardown) {
   const lead = async (through = kv) => {
     await kv.transact([], [{ delete: leaderKey(1) }]);
     return open(
-      (await kv.transact([], [{ put: leaderKey(1), value: encodeRecord({ node: 'a', pid: null }) }])).revision,
+      (await kv.transact([], [{ put: leaderKey(1), value: encodeRegistryRecord({ node: 'a', pid: null }) }])).revision,
       through,
     );
   };

@@ -5,10 +5,10 @@ import { must } from '../../../../src/base/assert.js';
 import { systemRandom } from '../../../../src/base/async/clock.js';
 import { newUuid } from '../../../../src/base/data/ids.js';
 import { ALIVE_PREFIX, NODES_PREFIX } from '../../../../src/cluster/api/keys.js';
-import { positionOf } from '../../../../src/cluster/log/checkpoint-record.js';
+import { checkpointPosition } from '../../../../src/cluster/log/checkpoint-record.js';
 import { checkpointsKey, runKey } from '../../../../src/cluster/log/layout.js';
 import { createConfig } from '../../../../src/cluster/registry/changes.js';
-import { encodeRecord } from '../../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../../src/cluster/registry/records.js';
 import { OPTIONAL_FEATURES } from '../../../../src/data/disk/identity/features.js';
 import {
   planClusterRecovery,
@@ -68,7 +68,10 @@ t.test('changes reach the stores by themselves, and serve a returning follower a
   await putEach(pool, 'secret', 40);
   await putObject(pool, 'last', Buffer.from('last'));
   const { position } = pool.log.head;
-  await until('the stores have the last change', async () => positionOf(await partition.checkpoint()) >= position);
+  await until(
+    'the stores have the last change',
+    async () => checkpointPosition(await partition.checkpoint()) >= position,
+  );
   await until('the merged runs are deleted', () => partition.store(1).keys('checkpoints/').length < 40);
   t.match((await partition.checkpoint()).runs, [{ name: full?.name }, { level: 1 }], 'the index was not written again');
   t.notOk([...partition.store(1).objects.values()].some((value) => value.includes('secret-')));
@@ -94,7 +97,7 @@ t.test('increments begin only when every node runs a release that reads them', l
   const { kv, name, stores } = partition;
   await createConfig(kv, { name, partitions: 1, leaseSeconds: 6, encrypted: false }, systemRandom);
   const put = (key: string, record: object): Promise<unknown> =>
-    kv.transact([], [{ put: key, value: encodeRecord(record) }]);
+    kv.transact([], [{ put: key, value: encodeRegistryRecord(record) }]);
   await put(`${NODES_PREFIX}other`, { id: newUuid(systemRandom), host: '127.0.0.1', port: 1 });
   const pool = await partition.lead('a');
   const form = async (): Promise<string> => {

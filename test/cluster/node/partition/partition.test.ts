@@ -5,11 +5,11 @@ import { must } from '../../../../src/base/assert.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { ALIVE_PREFIX, CONFIG_KEY } from '../../../../src/cluster/api/keys.js';
 import { batchKey } from '../../../../src/cluster/log/layout.js';
-import { encodeRecord } from '../../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../../src/cluster/registry/records.js';
 import { OPTIONAL_FEATURES } from '../../../../src/data/disk/identity/features.js';
 import { accessKeyKey } from '../../../../src/metadata/index/schema/account-rows.js';
-import { featuresOf } from '../../../../src/metadata/index/schema/pool-rows.js';
-import type { CheckResult } from '../../../../src/pool/jobs/check-job.js';
+import { readIndexFeatures } from '../../../../src/metadata/index/schema/pool-rows.js';
+import type { PoolCheckResult } from '../../../../src/pool/jobs/check-job.js';
 import { abandonPartition, createPartition } from '../../../../src/cluster/node/partition/create-partition.js';
 import { readPartition } from '../../../../src/cluster/node/partition/read-partition.js';
 import type { Pool } from '../../../../src/pool/pool.js';
@@ -75,7 +75,7 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
     problems: { length: 0 },
     voters: [{ state: 'online' }],
   });
-  t.match(await runJob<CheckResult>(next, 'check', { depth: 'frames' }), {
+  t.match(await runJob<PoolCheckResult>(next, 'check', { depth: 'frames' }), {
     total: 0,
     metadata: { damaged: 0, unverified: 0 },
   });
@@ -246,7 +246,7 @@ t.test('a creation can be repeated, and never takes the stores of a cluster', { 
 t.test('secrets are sealed once no node runs an earlier release, and any leader opens them', long, async (t) => {
   const partition = await TestPartition.create(t, etcd);
   const put = (key: string, record: object): Promise<unknown> =>
-    partition.kv.transact([], [{ put: key, value: encodeRecord(record) }]);
+    partition.kv.transact([], [{ put: key, value: encodeRegistryRecord(record) }]);
   const node = { pid: 1, version: '0.2.0', endpoint: null, upToDate: [] };
   await put(CONFIG_KEY, {
     version: 1,
@@ -270,13 +270,13 @@ t.test('secrets are sealed once no node runs an earlier release, and any leader 
     accounts.edit((edit) => edit.addKey({ id: 'NARROW', secret, user: 'ann', policy: '{}' })),
     { code: 'EBUSY' },
   );
-  t.same([await featuresOf(first.index), await isPlain(first)], [['s3'], true]);
+  t.same([await readIndexFeatures(first.index), await isPlain(first)], [['s3'], true]);
   await first.close();
 
   await put(`${ALIVE_PREFIX}other`, { ...node, features: OPTIONAL_FEATURES });
   const second = await partition.lead('b');
   await second.sealing?.close();
-  t.same([await featuresOf(second.index), await isPlain(second)], [['s3', 'sealed-secrets'], false]);
+  t.same([await readIndexFeatures(second.index), await isPlain(second)], [['s3', 'sealed-secrets'], false]);
   const inEtcd = (await partition.kv.transact([], [{ get: 'a', end: 'z' }])).values.flat();
   t.notOk(
     inEtcd.some(({ value }) => value.includes(secret)),

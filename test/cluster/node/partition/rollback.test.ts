@@ -8,7 +8,7 @@ import { withSharedSettings } from '../../../../src/cluster/node/partition/share
 import { createConfig } from '../../../../src/cluster/registry/changes.js';
 import { NodeSession } from '../../../../src/cluster/registry/node-session.js';
 import { readRegistry } from '../../../../src/cluster/registry/registry.js';
-import type { CheckResult } from '../../../../src/pool/jobs/check-job.js';
+import type { PoolCheckResult } from '../../../../src/pool/jobs/check-job.js';
 import {
   planClusterRecovery,
   recoverCluster,
@@ -105,7 +105,7 @@ t.test('a new node finds the rollback in the stores, and recovers what another n
   t.ok(pool.log.epoch > 4096);
   t.match(withSharedSettings({ host: '', port: 0 }, await readRegistry(partition.kv)), { blockPublicAccess: true });
   for (const key of ['old', 'new']) t.ok((await getObject(pool, key))?.equals(large), key);
-  t.match(await runJob<CheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
+  t.match(await runJob<PoolCheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
   await t.rejects(plan(partition, 'c'), { code: 'EALREADY' });
 });
 

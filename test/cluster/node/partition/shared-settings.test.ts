@@ -1,13 +1,16 @@
 /** Tests how many S3 workers a partition gets. */
 import t from 'tap';
-import { encodeRecord } from '../../../../src/cluster/registry/records.js';
+import { encodeRegistryRecord } from '../../../../src/cluster/registry/records.js';
 import type { StoredValue } from '../../../../src/cluster/api/key-value.js';
 import { GiB } from '../../../../src/base/limits.js';
 import { defaultWorkers } from '../../../../src/daemon/s3-service.js';
 import { withSharedSettings } from '../../../../src/cluster/node/partition/shared-settings.js';
 
 t.test('the number of workers is a setting of the cluster', async (t) => {
-  const stored = { key: 's3', value: encodeRecord({ region: 'here', signatureV2: false, workers: 3 }) } as StoredValue;
+  const stored = {
+    key: 's3',
+    value: encodeRegistryRecord({ region: 'here', signatureV2: false, workers: 3 }),
+  } as StoredValue;
   t.equal(withSharedSettings({ host: '127.0.0.1', port: 0 }, { settings: new Map([['s3', stored]]) }).workers, 3);
 });
 

@@ -9,7 +9,7 @@ import type { StatusReport } from '../../../../src/admin/monitoring/api/status-r
 import { clusterConditions } from '../../../../src/admin/monitoring/events/conditions.js';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { newUuid } from '../../../../src/base/data/ids.js';
-import { spaceOf } from '../../../../src/cluster/node/whole/cluster-status.js';
+import { sumClusterSpace } from '../../../../src/cluster/node/whole/cluster-status.js';
 import { createConfig, registerNode } from '../../../../src/cluster/registry/changes.js';
 import { NodeSession } from '../../../../src/cluster/registry/node-session.js';
 import { problemsOfCluster, zonesOfServices } from '../../../../src/cluster/registry/problems.js';
@@ -71,9 +71,9 @@ t.test('space is counted once, and is unknown with a store of unknown size', asy
     free_bytes: 55,
     space: { free_bytes: 50, reclaimable_bytes: 5 },
   } as StatusReport;
-  t.same(spaceOf([partition, partition], true), { used_bytes: 20, usable_bytes: 100, free_bytes: 60 });
-  t.same(spaceOf([partition, partition], false), { used_bytes: 20, usable_bytes: 200, free_bytes: 110 });
-  t.same(spaceOf([{ ...partition, space_unknown: true }], false), {
+  t.same(sumClusterSpace([partition, partition], true), { used_bytes: 20, usable_bytes: 100, free_bytes: 60 });
+  t.same(sumClusterSpace([partition, partition], false), { used_bytes: 20, usable_bytes: 200, free_bytes: 110 });
+  t.same(sumClusterSpace([{ ...partition, space_unknown: true }], false), {
     used_bytes: 10,
     usable_bytes: null,
     free_bytes: null,

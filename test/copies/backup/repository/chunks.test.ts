@@ -8,7 +8,7 @@ import { CHUNK_BYTES_MAX, Cutter } from '../../../../src/copies/backup/repositor
 import { RepositoryDependencies } from '../../../../src/copies/backup/repository/dependencies.js';
 import { Objects } from '../../../../src/copies/backup/repository/packs/objects.js';
 import { packPrefix } from '../../../../src/copies/backup/repository/packs/pack-format.js';
-import { Sealer } from '../../../../src/copies/backup/repository/packs/sealer.js';
+import { PackSealer } from '../../../../src/copies/backup/repository/packs/sealer.js';
 import { systemRandom } from '../../../../src/base/async/clock.js';
 import type { MemoryBucket } from './memory-bucket.js';
 import {
@@ -56,7 +56,12 @@ async function holding(content: Buffer, bucket?: MemoryBucket) {
 
 async function logOf({ bucket, options, key }: TestBackup) {
   const objects = await Objects.open(bucket.client(), options);
-  const { log } = new RepositoryDependencies(objects, new Sealer(key, options.random), options.clock, options.random);
+  const { log } = new RepositoryDependencies(
+    objects,
+    new PackSealer(key, options.random),
+    options.clock,
+    options.random,
+  );
   const { head, last } = await log.load();
   return { log, last, head: must(head, 'a record'), tables: head?.chunks?.tables ?? [] };
 }
@@ -68,7 +73,7 @@ async function dropIndex(backup: TestBackup): Promise<void> {
 }
 
 async function chunksOf(content: Buffer, master: string, step = MiB): Promise<string[]> {
-  const cutter = new Cutter(new Sealer({ store: 'any', master: master.repeat(64) }, systemRandom));
+  const cutter = new Cutter(new PackSealer({ store: 'any', master: master.repeat(64) }, systemRandom));
   for (let at = 0; at < content.length; at += step) cutter.push(content.subarray(at, at + step));
   cutter.end();
   const chunks = await cutter.take();

@@ -5,7 +5,7 @@ import type { Change } from '../../../../src/engine/namespace/api/tree-changes.j
 import { PACK_BYTES } from '../../../../src/copies/backup/limits.js';
 import { Expiry } from '../../../../src/copies/backup/repository/expiry.js';
 import { Objects } from '../../../../src/copies/backup/repository/packs/objects.js';
-import { Sealer } from '../../../../src/copies/backup/repository/packs/sealer.js';
+import { PackSealer } from '../../../../src/copies/backup/repository/packs/sealer.js';
 import { RepositoryDependencies } from '../../../../src/copies/backup/repository/dependencies.js';
 import {
   data,
@@ -108,7 +108,7 @@ t.test('a sweep in several passes keeps the same', async (t) => {
   await (await other.open()).expire([one], { isThorough: true });
   const parts = new RepositoryDependencies(
     await Objects.open(bucket.client(), options),
-    new Sealer(key, options.random),
+    new PackSealer(key, options.random),
     options.clock,
     options.random,
   );

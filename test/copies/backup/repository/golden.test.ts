@@ -5,7 +5,7 @@ import t from 'tap';
 import * as v from 'valibot';
 import { must } from '../../../../src/base/assert.js';
 import { packageRoot } from '../../../../src/base/package-root.js';
-import type { Transfer } from '../../../../src/metadata/index/schema/mirror-rows.js';
+import type { TreeTransfer } from '../../../../src/metadata/index/schema/mirror-rows.js';
 import type { Change } from '../../../../src/engine/namespace/api/tree-changes.js';
 import { unlockRepository } from '../../../../src/copies/backup/repository/keys.js';
 import { openRepository, readRepositoryHeader } from '../../../../src/copies/backup/repository/open-repository.js';
@@ -32,7 +32,7 @@ const points = await store.points();
 /** Sets the lost ranges aside, because a tree that has them cannot be read. */
 async function receive(
   pool: Pool,
-  transfer: Transfer,
+  transfer: TreeTransfer,
   batches: AsyncIterable<readonly Change[]>,
   lost: Change[],
 ): Promise<void> {

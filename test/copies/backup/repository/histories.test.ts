@@ -7,8 +7,8 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { type Random, seededRandom } from '../../../../src/base/async/clock.js';
 import { isErrno } from '../../../../src/base/errors.js';
-import type { Outgoing } from '../../../../src/engine/namespace/api/mirrors.js';
-import type { Repository, Point } from '../../../../src/copies/backup/repository/api.js';
+import type { OutgoingTransfer } from '../../../../src/engine/namespace/api/mirrors.js';
+import type { Repository, RestorePoint } from '../../../../src/copies/backup/repository/api.js';
 import { openPool, type Test } from '../../../engine/namespace/fixture.js';
 import { RandomHistory, TOP } from '../../../engine/history/mirrors/random-history.js';
 import {
@@ -40,7 +40,7 @@ async function persist(
   }
 }
 
-async function backUp(backup: TestBackup, random: Random, sender: Outgoing): Promise<void> {
+async function backUp(backup: TestBackup, random: Random, sender: OutgoingTransfer): Promise<void> {
   await persist(backup, random, async (store) => {
     if ((await store.points()).some(({ state }) => state.id === sender.transfer.target.id)) return true;
     if (random.below(4) === 0) await store.expire([], { isThorough: true });
@@ -58,7 +58,13 @@ async function backUp(backup: TestBackup, random: Random, sender: Outgoing): Pro
 }
 
 /** Restores into a new pool, with an interruption. */
-async function restore(test: Test, store: Repository, random: Random, point: Point, path: readonly string[] = []) {
+async function restore(
+  test: Test,
+  store: Repository,
+  random: Random,
+  point: RestorePoint,
+  path: readonly string[] = [],
+) {
   const pool = await openPool(test);
   const sender = await store.outgoing(point, path);
   const all = await changesOf(sender);

@@ -4,7 +4,7 @@
  */
 import { must } from '../../../../src/base/assert.js';
 import { OperatingError } from '../../../../src/base/errors.js';
-import type { Protection, VersionedClient } from '../../../../src/data/disk/s3/versioned-client.js';
+import type { BucketProtection, VersionedClient } from '../../../../src/data/disk/s3/versioned-client.js';
 
 interface Version {
   readonly id: string;
@@ -29,7 +29,7 @@ export class MemoryBucket {
   readonly hidden = new Set<string>();
   #versions = 0;
 
-  constructor(readonly protection: Protection = { isVersioned: false, hasLock: false }) {}
+  constructor(readonly protection: BucketProtection = { isVersioned: false, hasLock: false }) {}
 
   copy(): MemoryBucket {
     const copy = new MemoryBucket(this.protection);

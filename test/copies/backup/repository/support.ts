@@ -6,19 +6,19 @@ import { type Clock, systemClock, systemRandom } from '../../../../src/base/asyn
 import { Secret } from '../../../../src/base/crypto/secret.js';
 import { uuid } from '../../../../src/base/data/schemas.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
-import type { Transfer, TreeState } from '../../../../src/metadata/index/schema/mirror-rows.js';
-import type { Outgoing } from '../../../../src/engine/namespace/api/mirrors.js';
+import type { TreeTransfer, TreeState } from '../../../../src/metadata/index/schema/mirror-rows.js';
+import type { OutgoingTransfer } from '../../../../src/engine/namespace/api/mirrors.js';
 import {
   type Change,
   isContent,
   type NodeAttributes,
-  type Position,
+  type ChangePosition,
   Resumption,
 } from '../../../../src/engine/namespace/api/tree-changes.js';
 import type {
   Repository,
   IncomingOptions,
-  Point,
+  RestorePoint,
   RepositoryKey,
   RepositoryOptions,
 } from '../../../../src/copies/backup/repository/api.js';
@@ -73,7 +73,7 @@ export class TestBackup {
 const idOf = (text: string): TreeState['id'] => parse(uuid, createHash('md5').update(text).digest('hex'));
 const stateOf = (name: string): TreeState => ({ id: idOf(name), name, createdSeconds: TIME.seconds });
 
-export function transferOf(target: string, base?: string, pool = 'pool'): Transfer {
+export function transferOf(target: string, base?: string, pool = 'pool'): TreeTransfer {
   return {
     source: idOf(pool),
     path: '/top',
@@ -122,8 +122,11 @@ export const file = (id: number, name: string, content: Buffer, parent = TOP): C
 ];
 
 /** A sender whose content changes are never divided in another way. */
-export function senderOf(transfer: Transfer, all: Iterable<Change>): Pick<Outgoing, 'transfer' | 'changes'> {
-  async function* changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
+export function senderOf(
+  transfer: TreeTransfer,
+  all: Iterable<Change>,
+): Pick<OutgoingTransfer, 'transfer' | 'changes'> {
+  async function* changes(from?: ChangePosition): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
     let batch: Change[] = [];
     let bytes = 0;
@@ -143,9 +146,9 @@ export function senderOf(transfer: Transfer, all: Iterable<Change>): Pick<Outgoi
 
 export async function pump(
   store: Repository,
-  sender: Pick<Outgoing, 'transfer' | 'changes'>,
+  sender: Pick<OutgoingTransfer, 'transfer' | 'changes'>,
   options?: IncomingOptions,
-): Promise<Point> {
+): Promise<RestorePoint> {
   const incoming = await store.incoming(sender.transfer, options);
   try {
     for await (const changes of sender.changes(incoming.position)) await incoming.add(changes);
@@ -160,7 +163,7 @@ export function save(
   target: string,
   base: string | undefined,
   changes: Iterable<Change>,
-): Promise<Point> {
+): Promise<RestorePoint> {
   return pump(store, senderOf(transferOf(target, base), changes));
 }
 
@@ -169,7 +172,7 @@ export const digestOf = (content: Buffer): string => createHash('md5').update(co
 /** Returns the digest of each file of a point by its path. */
 export async function restored(
   store: Repository,
-  point: Point,
+  point: RestorePoint,
   path?: readonly string[],
 ): Promise<Record<string, string>> {
   const paths = new Map<number, string>();
@@ -225,7 +228,7 @@ export const SENDERS = {
 /** Returns a store with the points "one" and "two", and the key of the pack that holds "a" and "b". */
 export async function twoPoints(
   bucket = new MemoryBucket(),
-): Promise<{ backup: TestBackup; one: Point; two: Point; shared: string }> {
+): Promise<{ backup: TestBackup; one: RestorePoint; two: RestorePoint; shared: string }> {
   const backup = await TestBackup.create(bucket);
   const store = await backup.open();
   const one = await pump(store, SENDERS.one);

@@ -4,7 +4,7 @@ import {
   normaliseDestination,
   destinationsOverlap,
 } from '../../../../src/copies/backup/destinations/open-destination.js';
-import { failureOf, sshArguments } from '../../../../src/copies/backup/ssh/ssh-program.js';
+import { classifySshFailure, sshArguments } from '../../../../src/copies/backup/ssh/ssh-program.js';
 import { parseSshAddress } from '../../../../src/copies/backup/ssh/address.js';
 
 t.test(
@@ -98,7 +98,7 @@ t.test('two addresses overlap if one lies inside the other', async (t) => {
 
 t.test('a failure of ssh names the machine that is at fault', async (t) => {
   const failure = (status: number, errors: string, hasAnswered = false): unknown =>
-    failureOf(parseSshAddress('ssh://me@vault:2222/tank'), status, errors, hasAnswered);
+    classifySshFailure(parseSshAddress('ssh://me@vault:2222/tank'), status, errors, hasAnswered);
   t.match(failure(255, '', true), { code: 'ECONNRESET', message: /the connection was lost$/ });
   t.match(failure(255, 'Host key verification failed.\r\n'), { code: 'EACCES', hint: '"ssh -p 2222 me@vault"' });
   t.match(failure(255, 'ssh: connect to host vault port 2222: Connection refused\n'), {

@@ -8,7 +8,7 @@ import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { shellWord } from '../../../../src/base/printable.js';
+import { shellWordForMessage } from '../../../../src/base/printable.js';
 import { leaveNothing, pidsOf } from '../../../support/janitor.js';
 import { detachOtherMounts } from '../../../support/mount-namespace.js';
 import { mainProgram, until, type Teardown } from '../../../support/pool.js';
@@ -85,12 +85,12 @@ export class TestSshd {
       'GlobalKnownHostsFile /dev/null',
       'UpdateHostKeys no',
     );
-    await write(at('client', 'ssh'), '#!/bin/sh', `exec /usr/bin/ssh -F ${shellWord(at('ssh_config'))} "$@"`);
+    await write(at('client', 'ssh'), '#!/bin/sh', `exec /usr/bin/ssh -F ${shellWordForMessage(at('ssh_config'))} "$@"`);
     // A session must see the disks as the test has mounted them.
     await write(
       at('server', 'ostraka'),
       '#!/bin/sh',
-      `exec nsenter --mount --target ${process.pid} ${ostraka.map(shellWord).join(' ')} "$@"`,
+      `exec nsenter --mount --target ${process.pid} ${ostraka.map(shellWordForMessage).join(' ')} "$@"`,
     );
     const variables = Object.entries(receiver).flatMap(([name, value]) =>
       /^OSTRAKA_\w+_DIR$/.test(name) ? [`${name}=${value}`] : [],

@@ -4,7 +4,7 @@ import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import type { Location } from '../../../../src/base/data/location.js';
-import { pieceKey } from '../../../../src/data/disk/object/segment-objects.js';
+import { segmentPieceKey } from '../../../../src/data/disk/object/segment-objects.js';
 import { Drain } from '../../../../src/engine/durability/repair/drain.js';
 import { Scrub } from '../../../../src/engine/durability/scrub/scrub.js';
 import { freeStranded } from '../../../../src/engine/durability/space/orphans.js';
@@ -35,7 +35,7 @@ function keyOn(disk: number, { shards }: Location): string {
     shards.find((place) => place.disk === disk),
     'a shard on this disk',
   );
-  return pieceKey(segmentPath(segment), offset);
+  return segmentPieceKey(segmentPath(segment), offset);
 }
 
 /** The objects of a store that are records. */

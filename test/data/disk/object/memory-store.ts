@@ -6,7 +6,7 @@ import { OperatingError, type ErrnoName } from '../../../../src/base/errors.js';
 import type {
   ListedObject,
   ListedPage,
-  ListOptions,
+  StoreListOptions,
   ObjectClient,
 } from '../../../../src/data/disk/object/object-client.js';
 import type { StoreSpace } from '../../../../src/base/data/store-space.js';
@@ -111,7 +111,7 @@ export class MemoryStore {
     return new OperatingError(code, `the store ${this.address} answered ${code}`, { disk: this.address });
   }
 
-  #list({ prefix, delimited = false, after = '', token, limit = 1000 }: ListOptions): ListedPage {
+  #list({ prefix, delimited = false, after = '', token, limit = 1000 }: StoreListOptions): ListedPage {
     const objects: ListedObject[] = [];
     const prefixes: string[] = [];
     let last = token;

@@ -19,7 +19,7 @@ import { STORE_PART_BYTES, STORE_PROBE_INTERVAL_MS, STORE_SPACE_AGE_MS } from '.
 import { objectOpener, openObjectDirectory } from '../../../../src/data/disk/object/object-opener.js';
 import { openWatchedDiskSet } from '../../../../src/data/disk/watched-disk-set.js';
 import {
-  BackupWriter,
+  IndexBackupWriter,
   backupName,
   expireBackups,
   readBackup,
@@ -102,7 +102,7 @@ void t.test('a large file is written in parts, and what an interrupted or delete
     yield* pieces;
     partsSeen.push(store.keys('ostraka.parts/').length);
   }
-  await new BackupWriter().write({
+  await new IndexBackupWriter().write({
     disks: [disk],
     copies: 1,
     name,

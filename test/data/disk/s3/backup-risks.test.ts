@@ -6,9 +6,9 @@ import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { readXmlTree } from '../../../../src/base/values/xml-reader.js';
 import { AnswerElement } from '../../../../src/data/disk/s3/answers.js';
-import { type BucketSettings, risksOf } from '../../../../src/data/disk/s3/backup-risks.js';
+import { type BucketSettings, listBackupRisks } from '../../../../src/data/disk/s3/backup-risks.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
-import { lifecycleRulesOf } from '../../../../src/data/disk/s3/lifecycle-rules.js';
+import { parseLifecycleRules } from '../../../../src/data/disk/s3/lifecycle-rules.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 
@@ -25,7 +25,7 @@ const EXPIRY = '<Expiration><Days>30</Days></Expiration>';
 async function rulesOf(content: string): Promise<Pick<BucketSettings, 'rules'>> {
   const xml = Buffer.from(`<LifecycleConfiguration>${content}</LifecycleConfiguration>`);
   const root = await readXmlTree<AnswerElement>(xml, (...parts) => new AnswerElement(...parts), systemClock);
-  return { rules: lifecycleRulesOf(root) };
+  return { rules: parseLifecycleRules(root) };
 }
 
 const amazon = (parts: string, filter = '', status = 'Enabled'): string =>
@@ -34,7 +34,7 @@ const google = (action: string, condition: string): string =>
   `<Rule><Action>${action}</Action><Condition>${condition}</Condition></Rule>`;
 const transition = (to: string): string => `<Transition><StorageClass>${to}</StorageClass></Transition>`;
 const certainties = (settings: Partial<BucketSettings>): boolean[] =>
-  risksOf({ ...NONE, ...settings }, 'nas/').map(({ isCertain }) => isCertain);
+  listBackupRisks({ ...NONE, ...settings }, 'nas/').map(({ isCertain }) => isCertain);
 
 t.test('a rule that removes objects is certain, and one that is not understood warns', async (t) => {
   const age = '<Age>30</Age>';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { appendFile } from 'node:fs/promises';
 import type { Test } from 'tap';
-import type { ListOptions } from '../../../../src/data/disk/object/object-client.js';
+import type { StoreListOptions } from '../../../../src/data/disk/object/object-client.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
 import { BUCKET, credentialsFile, type TestStore } from './test-store.js';
 import { freePort } from '../../../support/ports.js';
@@ -34,7 +34,7 @@ export async function checkClient(t: Test, store: TestStore): Promise<void> {
 
   const keys = ['l/a', 'l/b/1', 'l/b/2', 'l/c', 'l/d/1', 'l/e'];
   await Promise.all(keys.map((key) => client.create(key, [Buffer.from(key)])));
-  const listed = async (options: Partial<ListOptions>): Promise<string[]> => {
+  const listed = async (options: Partial<StoreListOptions>): Promise<string[]> => {
     const found: string[] = [];
     let token: string | undefined;
     do {

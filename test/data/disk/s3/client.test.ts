@@ -8,7 +8,7 @@ import { systemRandom } from '../../../../src/base/async/clock.js';
 import type { ObjectClient } from '../../../../src/data/disk/object/object-client.js';
 import { tryStore } from '../../../../src/data/disk/object/store-trial.js';
 import { parseStoreAddress } from '../../../../src/data/disk/s3/address.js';
-import { accessOf, LazySdk } from '../../../../src/data/disk/s3/bucket-access.js';
+import { createBucketAccess, LazySdk } from '../../../../src/data/disk/s3/bucket-access.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
 import { CONNECTIONS_MAX, FAILED_ATTEMPTS_MAX } from '../../../../src/data/disk/s3/limits.js';
 import { S3ObjectClient } from '../../../../src/data/disk/s3/s3-client.js';
@@ -237,7 +237,7 @@ await t.test("a bucket's URL follows Amazon's rules", async (t) => {
     's3://bucket/a?endpoint=https://store.invalid:9000&style=virtual': 'https://bucket.store.invalid:9000/',
   })) {
     const given = { address, parsed: parseStoreAddress(address), ca: undefined, keys: store.credentials };
-    t.equal((await accessOf(given, new LazySdk(given)).url()).href, url);
+    t.equal((await createBucketAccess(given, new LazySdk(given)).url()).href, url);
   }
 });
 

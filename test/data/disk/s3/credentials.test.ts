@@ -4,14 +4,14 @@
  */
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
-import { credentialsFor } from '../../../../src/data/disk/s3/credentials.js';
+import { chooseCredentials } from '../../../../src/data/disk/s3/credentials.js';
 
 function sourceWith(variables: Record<string, string>, profile?: string): string {
   for (const name of Object.keys(process.env)) {
     if (name.startsWith('AWS_')) Reflect.deleteProperty(process.env, name);
   }
   Object.assign(process.env, variables);
-  const credentials = credentialsFor('s3://bucket', profile, 'us-east-1', systemClock);
+  const credentials = chooseCredentials('s3://bucket', profile, 'us-east-1', systemClock);
   if (credentials === undefined) return 'default chain';
   return typeof credentials === 'function' ? 'files' : 'environment';
 }

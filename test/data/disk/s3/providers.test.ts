@@ -6,8 +6,8 @@ import { randomBytes } from 'node:crypto';
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
-import { Source } from '../../../../src/copies/migration/source.js';
-import { Destination } from '../../../../src/copies/targets/destination.js';
+import { MigrationSource } from '../../../../src/copies/migration/source.js';
+import { ReplicationDestination } from '../../../../src/copies/targets/destination.js';
 import { tryStore } from '../../../../src/data/disk/object/store-trial.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
 import type { VersionCursor, VersionedClient } from '../../../../src/data/disk/s3/versioned-client.js';
@@ -143,7 +143,7 @@ for (const [name, provider] of Object.entries<Provider>(PROVIDERS)) {
   t.test(`${name} takes a replica, and serves a migration`, async (t) => {
     const { rig, proxy, address } = await open(t, provider);
     const { store, bucket } = rig.objects;
-    const destination = new Destination(address, undefined, credentials, systemClock);
+    const destination = new ReplicationDestination(address, undefined, credentials, systemClock);
     t.teardown(() => destination.close());
     t.equal(await destination.isVersioned(), isVersioned);
     await rig.objects.put('a', LARGE, { metadata: new Map([['tags', 'a=b']]) });
@@ -155,7 +155,7 @@ for (const [name, provider] of Object.entries<Provider>(PROVIDERS)) {
 
     const closing = new AbortController();
     t.teardown(() => closing.abort());
-    const source = await Source.open({ from: proxy.endpoint, credentials }, systemClock, closing.signal);
+    const source = await MigrationSource.open({ from: proxy.endpoint, credentials }, systemClock, closing.signal);
     t.ok(LARGE.equals(await source.bytes({ path: '/photos/nas/a' })));
   });
 }

@@ -8,7 +8,7 @@ import { asOperatingError } from '../../../../src/base/errors.js';
 import { MiB } from '../../../../src/base/limits.js';
 import { StoreError, type Transience } from '../../../../src/data/disk/s3/failures.js';
 import { CONNECTIONS_MAX, TIMEOUT_MS } from '../../../../src/data/disk/s3/limits.js';
-import { Requests, type Attempt, type Transfer } from '../../../../src/data/disk/s3/requests.js';
+import { Requests, type Attempt, type RequestTransfer } from '../../../../src/data/disk/s3/requests.js';
 import { ManualClock } from '../manual-clock.js';
 
 const SHARD = { uploadBytes: 4 * MiB };
@@ -41,7 +41,7 @@ class Rig {
   /** Starts a call whose attempts take `ms`, unless `attempt` says otherwise. */
   call(
     ms: number,
-    transfer?: Transfer,
+    transfer?: RequestTransfer,
     attempt?: (attempt: Attempt, count: number) => Promise<void> | undefined,
   ): Call {
     const call: Call = { attempts: 0, outcome: undefined };

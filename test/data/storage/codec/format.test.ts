@@ -10,8 +10,8 @@ import { seededRandom } from '../../../../src/base/async/clock.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import { packageRoot } from '../../../../src/base/package-root.js';
 import { synchronousCodec } from '../../../../src/data/storage/codec/chunk-codec.js';
-import { Layout, NO_BYTES } from '../../../../src/data/storage/codec/layout.js';
-import { decodeTrailer, encodeTrailer } from '../../../../src/data/storage/codec/trailer.js';
+import { EncodedBlobLayout, NO_BYTES } from '../../../../src/data/storage/codec/layout.js';
+import { decodeTrailer, encodeBlobTrailer } from '../../../../src/data/storage/codec/trailer.js';
 import { decodeLocation, encodeLocation } from '../../../../src/data/storage/format/location-codec.js';
 import { keys, MASTER_KEY } from './contents.js';
 
@@ -64,13 +64,13 @@ for (const [name, example] of Object.entries(golden)) {
     const content = Buffer.alloc(encoding.contentBytes, example.text);
     t.equal(encodeLocation(location).toString('hex'), example.location);
     t.match(location, { bytes: stored.length, storageClass: 5 });
-    const layout = new Layout(location);
+    const layout = new EncodedBlobLayout(location);
     const key = layout.salt.length > 0 ? keys.derive('blob', layout.salt) : NO_BYTES;
     const out = Buffer.alloc(content.length);
     t.equal(await synchronousCodec.decode(layout.chunks(0, layout.count), key, stored, 0, out), layout.count);
     t.ok(out.equals(content));
     t.same(decodeTrailer(location, stored, keys), encoding);
-    t.same(encodeTrailer(layout, key, seededRandom(1)), stored.subarray(layout.trailerAt));
+    t.same(encodeBlobTrailer(layout, key, seededRandom(1)), stored.subarray(layout.trailerAt));
 
     const chunks = chunksByTheBook(location, stored);
     if (name === 'encrypted') {

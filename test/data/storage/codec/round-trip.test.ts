@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemRandom } from '../../../../src/base/async/clock.js';
-import { contentBytesOf, type Location } from '../../../../src/base/data/location.js';
+import { blobContentBytes, type Location } from '../../../../src/base/data/location.js';
 import { BLOB_BYTES_MAX, KiB, MiB } from '../../../../src/base/limits.js';
 import { decodeLocation, encodeLocation } from '../../../../src/data/storage/format/location-codec.js';
 import { segmentPath } from '../../../../src/data/storage/format/segment-format.js';
@@ -45,7 +45,7 @@ for (const [disks, make] of [
         for (const { disk } of largest.shards.slice(0, offline)) rig.diskSet.takeOut(disk);
         const wrong: string[] = [];
         for (const [location, data] of blobs) {
-          t.equal(contentBytesOf(location), data.length);
+          t.equal(blobContentBytes(location), data.length);
           for (let n = 0; n < 12; n++) {
             const offset = n === 0 ? 0 : rig.random.below(data.length);
             const bytes =

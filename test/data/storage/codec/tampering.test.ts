@@ -6,8 +6,8 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import { KiB } from '../../../../src/base/limits.js';
-import { Layout } from '../../../../src/data/storage/codec/layout.js';
-import { geometryOf, shardRecord } from '../../../../src/data/storage/format/record.js';
+import { EncodedBlobLayout } from '../../../../src/data/storage/codec/layout.js';
+import { stripeGeometry, shardRecord } from '../../../../src/data/storage/format/record.js';
 import { segmentPath } from '../../../../src/data/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
 import { byTier } from '../../../support/tier.js';
@@ -44,7 +44,7 @@ function withoutDigests(location: Location): Location {
 async function storedBytesOf(rig: Rig, location: Location): Promise<Buffer> {
   const shards = location.shards.slice(0, location.k).map(async ({ disk, segment, offset }) => {
     const file = await must(rig.diskSet.disk(disk), 'disk').open(segmentPath(segment));
-    return file.read(offset + RECORD_HEADER_BYTES, geometryOf(location).shardBytes).finally(() => file.close());
+    return file.read(offset + RECORD_HEADER_BYTES, stripeGeometry(location).shardBytes).finally(() => file.close());
   });
   return Buffer.concat(await Promise.all(shards), location.bytes);
 }
@@ -54,7 +54,7 @@ async function overwrite(rig: Rig, location: Location, bytes: Uint8Array, shards
   for (const shard of shards) {
     const { disk, segment } = must(location.shards[shard], 'shard');
     const file = await must(rig.diskSet.disk(disk), 'disk').open(segmentPath(segment), { write: true });
-    await rig.backend.stripeIo.store(geometryOf(location), bytes, [
+    await rig.backend.stripeIo.store(stripeGeometry(location), bytes, [
       shardRecord(rig.poolId, withoutDigests(location), shard, file),
     ]);
     await file.close();
@@ -106,7 +106,7 @@ void t.test('heal does not reconstruct a lost shard from an altered one', async 
     [3, 10],
   ] as const) {
     const { rig, location, alter, takeOut, reported } = await stored();
-    alter(shard, geometryOf(location).shardBytes - fromEnd);
+    alter(shard, stripeGeometry(location).shardBytes - fromEnd);
     takeOut(0);
     const healed = await rig.storage.rebuild(location, [0], { healthy: true });
     t.same(await rig.storage.alteredShards(healed.location), [shard], 'the new shard is right');
@@ -134,7 +134,7 @@ void t.test(
     const { rig, data, location } = await stored();
     const own = await storedBytesOf(rig, location);
     const other = await storedBytesOf(rig, await rig.put(data));
-    const chunkBytes = new Layout(location).offsetOf(1);
+    const chunkBytes = new EncodedBlobLayout(location).offsetOf(1);
     const swapped = Buffer.concat([
       own.subarray(chunkBytes, 2 * chunkBytes),
       own.subarray(0, chunkBytes),
@@ -159,7 +159,7 @@ void t.test(
 
 void t.test('an altered trailer is found, and is not believed', async (t) => {
   const { rig, location, alter } = await stored({ keys, ...level });
-  const { shardBytes } = geometryOf(location);
+  const { shardBytes } = stripeGeometry(location);
   const at = location.bytes - 30;
   const shard = Math.floor(at / shardBytes);
   alter(shard, at % shardBytes);

@@ -10,12 +10,12 @@ import {
   shardsThatFit,
   zoneKey,
   zoneLimit,
-  type Candidate,
+  type ShardTarget,
 } from '../../../../src/data/storage/disks/placement.js';
 import { reserveBytes } from '../../../../src/data/storage/limits.js';
 import { codeOf, simulatedRig } from '../rig.js';
 
-function randomDisks(random: Random, count: number): Candidate[] {
+function randomDisks(random: Random, count: number): ShardTarget[] {
   const zones = random.below(3) === 0 ? 0 : 1 + random.below(count);
   return Array.from({ length: count }, (_, index) => ({
     disk: index + 1,

@@ -19,14 +19,14 @@ import { crc32c } from '../../../support/simulated/reference-codec.js';
 import { SimulatedMachine } from '../../../support/simulated/machine.js';
 import { SimulatedStripeIo } from '../../../support/simulated/stripe.js';
 import type { StripeIo } from '../../../../src/data/disk/device/stripe.js';
-import { encodeFreed, freedBytesAt } from '../../../../src/data/storage/format/freed-record.js';
+import { encodeFreed, decodeFreedMarker } from '../../../../src/data/storage/format/freed-record.js';
 import { decodeLocation, encodeLocation } from '../../../../src/data/storage/format/location-codec.js';
 import {
-  decodeHeader,
+  decodeRecordHeader,
   encodePrefix,
-  geometryOf,
+  stripeGeometry,
   headerCrc,
-  recordBytesOf,
+  bytesPerRecord,
   recordSeed,
 } from '../../../../src/data/storage/format/record.js';
 import {
@@ -98,8 +98,8 @@ async function makeRecords(disk = simulatedDisk(), stripeIo: StripeIo = new Simu
     prefix: encodePrefix(pool, location, shard),
     seed: recordSeed(pool, location.blob, shard),
   }));
-  t.same(await stripeIo.store(geometryOf(location), content(), records), []);
-  return Promise.all(files.map((file) => file.read(0, recordBytesOf(location.bytes, location.k))));
+  t.same(await stripeIo.store(stripeGeometry(location), content(), records), []);
+  return Promise.all(files.map((file) => file.read(0, bytesPerRecord(location.bytes, location.k))));
 }
 
 void t.test('whole records, byte by byte', async (t) => {
@@ -179,7 +179,7 @@ void t.test('a reader written from the page reads the golden records', async (t)
   const expected = content();
   const shards: Buffer[] = [];
   for (const [number, { disk, segment, offset }] of location.shards.entries()) {
-    const record = undump(await golden(`record-shard${number}.txt`), recordBytesOf(location.bytes, location.k));
+    const record = undump(await golden(`record-shard${number}.txt`), bytesPerRecord(location.bytes, location.k));
     const { fields, shard } = readByThePage(record);
     const { blob, k, m, codec, bytes } = location;
     const epoch = [3, 5, 3][number];
@@ -213,7 +213,7 @@ void t.test('headers decode to what was encoded, and to nothing when any bit dif
   const block = must(record, 'record').subarray(0, 4096);
   const { blob, k, m, codec } = location;
   const place = must(location.shards[0], 'shard');
-  t.same(decodeHeader(block), {
+  t.same(decodeRecordHeader(block), {
     codec,
     k,
     m,
@@ -229,9 +229,9 @@ void t.test('headers decode to what was encoded, and to nothing when any bit dif
   for (let bit = 0; bit < 8 * 4096; bit += 5) {
     const bad = Buffer.from(block);
     bad.writeUInt8(bad.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
-    if (!throwsDecodeError(() => decodeHeader(bad))) t.fail(`bit ${bit} flipped and not seen`);
+    if (!throwsDecodeError(() => decodeRecordHeader(bad))) t.fail(`bit ${bit} flipped and not seen`);
   }
-  t.throws(() => decodeHeader(block.subarray(1)), DecodeError);
+  t.throws(() => decodeRecordHeader(block.subarray(1)), DecodeError);
 });
 
 function throwsDecodeError(work: () => unknown): boolean {
@@ -253,7 +253,7 @@ void t.test('impossible headers with a right checksum', async (t) => {
     header.writeUInt32LE(headerCrc(header), 4092);
     return header;
   };
-  t.ok(decodeHeader(sealed(() => undefined)));
+  t.ok(decodeRecordHeader(sealed(() => undefined)));
   const changes: [string, (header: Buffer) => void][] = [
     ['version', (h) => h.writeUInt16LE(2, 8)],
     ['k 0', (h) => h.writeUInt8(0, 11)],
@@ -272,7 +272,7 @@ void t.test('impossible headers with a right checksum', async (t) => {
   ];
   for (const [what, change] of changes) {
     t.ok(
-      throwsDecodeError(() => decodeHeader(sealed(change))),
+      throwsDecodeError(() => decodeRecordHeader(sealed(change))),
       what,
     );
   }
@@ -304,13 +304,13 @@ void t.test('marks of freed records: the golden one, and none with a bit flipped
   const here = { pool, disk: 300, segment: makeSegmentId(77, 1234) };
   const block = encodeFreed(here, 8192, 24_576);
   t.equal(dump(block), await golden('storage-freed.txt'));
-  t.equal(freedBytesAt(block, 8192, here), 24_576);
-  t.equal(freedBytesAt(block, 4096, here), 0);
-  t.equal(freedBytesAt(block, 8192, { ...here, disk: 301 }), 0);
+  t.equal(decodeFreedMarker(block, 8192, here), 24_576);
+  t.equal(decodeFreedMarker(block, 4096, here), 0);
+  t.equal(decodeFreedMarker(block, 8192, { ...here, disk: 301 }), 0);
   for (let bit = 0; bit < 8 * 4096; bit += 3) {
     const bad = Buffer.from(block);
     bad.writeUInt8(bad.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
-    if (freedBytesAt(bad, 8192, here) !== 0) t.fail(`bit ${bit} flipped and not seen`);
+    if (decodeFreedMarker(bad, 8192, here) !== 0) t.fail(`bit ${bit} flipped and not seen`);
   }
 });
 
@@ -416,7 +416,7 @@ void t.test('fuzz: decoders of locations and headers throw DecodeError and nothi
     block.write('OSTKSHRD', 0, 'latin1');
     block.writeUInt16LE(1, 8);
     block.writeUInt32LE(headerCrc(block), 4092);
-    t.ok(throwsDecodeError(() => decodeHeader(block)));
+    t.ok(throwsDecodeError(() => decodeRecordHeader(block)));
   }
   t.end();
 });

@@ -8,7 +8,7 @@ import { must } from '../../../../src/base/assert.js';
 import type { OperatingError } from '../../../../src/base/errors.js';
 import { FRAME_BYTES } from '../../../../src/base/limits.js';
 import type { Location } from '../../../../src/base/data/location.js';
-import { recordBytesOf } from '../../../../src/data/storage/format/record.js';
+import { bytesPerRecord } from '../../../../src/data/storage/format/record.js';
 import { segmentPath } from '../../../../src/data/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
 import { codeOf, simulatedRig, type Rig, type SimulatedBackend } from '../rig.js';
@@ -26,7 +26,7 @@ void t.test('a flip anywhere in a record: right bytes, the right disk, one repor
   const rig = await simulatedRig(shape);
   const data = rig.content(4 * (FRAME_BYTES + 4096));
   const location = await rig.put(data);
-  const bytes = recordBytesOf(location.bytes, 4);
+  const bytes = bytesPerRecord(location.bytes, 4);
   const table = 256 + 4;
   const places = [
     0,
@@ -83,7 +83,7 @@ void t.test('m damaged shards read right, m+1 give EIO and name the disks', asyn
     flip(rig, location, must(shards[2], 'three'), rig.random.below(RECORD_HEADER_BYTES), rig.random.below(8));
     const out = Buffer.alloc(data.length);
     const code = await codeOf(rig.storage.read(location, 0, out));
-    const dataLost = shards.some((shard) => shard * (recordBytesOf(data.length, 4) - 4096) < data.length && shard < 4);
+    const dataLost = shards.some((shard) => shard * (bytesPerRecord(data.length, 4) - 4096) < data.length && shard < 4);
     if (code === 'resolved') {
       t.notOk(dataLost, 'only parity is bad');
       t.ok(out.equals(data));
@@ -151,7 +151,7 @@ void t.test('a stale record, intact in itself, in the place of another', async (
   const one = await rig.put(rig.content(20_000));
   const data = rig.content(20_000);
   const two = await rig.put(data);
-  const bytes = recordBytesOf(20_000, 4);
+  const bytes = bytesPerRecord(20_000, 4);
   for (const shard of [0, 1]) {
     const { disk, segment, offset } = must(two.shards[shard], 'shard');
     const path = segmentPath(segment);
@@ -304,7 +304,7 @@ void t.test('a scan crosses damage, leaves what is foreign, and takes no record 
   const path = segmentPath(one.segment);
   // A damaged header, and a copy of a record where none was written.
   rig.backend.medium(one.disk).flip(path, one.offset + 60);
-  const bytes = recordBytesOf(20_000, 4);
+  const bytes = bytesPerRecord(20_000, 4);
   const file = rig.backend.medium(one.disk).file(path);
   const onSameDisk = (location: Location | undefined): number =>
     must(

@@ -4,13 +4,13 @@ import { OperatingError } from '../../../../src/base/errors.js';
 import { KiB, MiB, READ_ALONE_BYTES_MAX } from '../../../../src/base/limits.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
-import { placeOf } from '../../../../src/data/storage/disks/pool.js';
+import { shardLocation } from '../../../../src/data/storage/disks/pool.js';
 import {
   PREFETCH_EXCUSE_MS,
   PREFETCH_INTERVAL_MS,
   PREFETCH_REGIONS_MIN,
 } from '../../../../src/data/storage/operations/prefetcher.js';
-import { recordBytesOf } from '../../../../src/data/storage/format/record.js';
+import { bytesPerRecord } from '../../../../src/data/storage/format/record.js';
 import { READ_HEDGE_MS_MIN } from '../../../../src/data/storage/limits.js';
 import { settle } from '../../disk/manual-clock.js';
 import { Rig, simulatedBackend } from '../rig.js';
@@ -58,8 +58,8 @@ async function begin(outcome = (): Promise<void> => Promise.resolve()) {
 }
 
 function recordOf(location: Location, shard: number): string {
-  const { disk, offset } = placeOf(location, shard);
-  return `/disk${disk} ${offset}+${recordBytesOf(location.bytes, location.k)}`;
+  const { disk, offset } = shardLocation(location, shard);
+  return `/disk${disk} ${offset}+${bytesPerRecord(location.bytes, location.k)}`;
 }
 
 t.test('a record that is read in many places is fetched, once', async (t) => {
@@ -99,7 +99,7 @@ t.test('a disk gets one at a time, and one that fails harms no reader', async (t
   );
   // Of four data shards on three disks two lie on one.
   const shards = [await put(), await put()].flatMap((location) => [0, 1].map((shard) => ({ location, shard })));
-  const diskOf = ({ location, shard }: (typeof shards)[number]): number => placeOf(location, shard).disk;
+  const diskOf = ({ location, shard }: (typeof shards)[number]): number => shardLocation(location, shard).disk;
   const [first, second] = shards
     .filter((one) => shards.some((other) => other !== one && diskOf(other) === diskOf(one)))
     .sort((a, b) => diskOf(a) - diskOf(b));
@@ -120,7 +120,7 @@ for (const bytes of [4 * KiB, READ_ALONE_BYTES_MAX + 4 * KiB]) {
       const { rig, backend, data, put, read } = await begin(() => new Promise(() => undefined));
       const location = await put();
       await read(location, 0, PREFETCH_REGIONS_MIN);
-      backend.medium(placeOf(location, 0).disk).stalledPath = '';
+      backend.medium(shardLocation(location, 0).disk).stalledPath = '';
       let answered = false;
       const reading = rig.get(location, 20 * REGION_BYTES, bytes).finally(() => (answered = true));
       await settle();

@@ -8,7 +8,7 @@ import type { DiskNumber } from '../../../../src/base/data/ids.js';
 import { FRAME_BYTES, KiB } from '../../../../src/base/limits.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import type { MemberState } from '../../../../src/data/disk/identity/membership.js';
-import { recordBytesOf } from '../../../../src/data/storage/format/record.js';
+import { bytesPerRecord } from '../../../../src/data/storage/format/record.js';
 import { segmentPath } from '../../../../src/data/storage/format/segment-format.js';
 import { codeOf, nativeRig, simulatedRig, type PoolShape, type Rig, type SimulatedBackend } from '../rig.js';
 
@@ -85,7 +85,7 @@ for (const [name, make] of [
       const object = must(rig.diskSet.disk(disk), 'in');
       const file = await object.open(segmentPath(segment), { write: true });
       await file.write(offset + 5000, [Buffer.from('rot')]);
-      const bytes = recordBytesOf(location.bytes, 4);
+      const bytes = bytesPerRecord(location.bytes, 4);
       const corrupt = await file.read(offset, bytes);
       await file.close();
       const healed = await rig.storage.rebuild(location, [1]);

@@ -4,15 +4,15 @@ import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import { KiB } from '../../../../src/base/limits.js';
-import { Findings } from '../../../../src/engine/durability/check/finding.js';
+import { FindingCollector } from '../../../../src/engine/durability/check/finding.js';
 import { checkRecords } from '../../../../src/engine/durability/check/records.js';
-import { locationIn } from '../../../../src/engine/durability/survey/rows.js';
+import { tryDecodeLocation } from '../../../../src/engine/durability/survey/rows.js';
 import { decodeEndangered, encodeLocationRow } from '../../../../src/metadata/index/schema/blob-rows.js';
 import { decodeClassWalk } from '../../../../src/metadata/index/schema/class-rows.js';
 import { blobKey, endangeredKey, tableRange, TABLES } from '../../../../src/metadata/index/schema/tables.js';
 import { MetadataStore } from '../../../../src/engine/namespace/transactions/metadata-store.js';
 import { encodeLocation } from '../../../../src/data/storage/format/location-codec.js';
-import { geometryOf } from '../../../../src/data/storage/format/record.js';
+import { stripeGeometry } from '../../../../src/data/storage/format/record.js';
 import { indexAfter } from '../../namespace/fixture.js';
 import { keys, text } from '../../../data/storage/codec/contents.js';
 import { forge } from '../../../data/storage/codec/forgery.js';
@@ -28,11 +28,11 @@ async function poolWith(options: PoolShape['options']) {
   const { index } = indexAfter([]);
   const metadataStore = new MetadataStore(index, rig.storage, () => undefined, systemClock);
   await metadataStore.load();
-  const repair = async (row: Uint8Array): Promise<Findings['all']> => {
+  const repair = async (row: Uint8Array): Promise<FindingCollector['all']> => {
     await index.transact((tx) => {
       tx.put(blobKey(location.blob), row);
     });
-    const findings = new Findings(10);
+    const findings = new FindingCollector(10);
     const disks = new Set([1, 2, 3, 4, 5, 6]);
     const reading = { index, view: index, pause: async () => undefined };
     await checkRecords({ ...reading, storage: rig.storage, disks, depth: 'frames', findings, failedDisks: new Set() });
@@ -51,7 +51,7 @@ void t.test('a lost location is rebuilt with its encoding', async (t) => {
     const { rig, location, index, repair } = await poolWith(options);
     t.same(await repair(rowOf(location)), []);
     t.match(await repair(Buffer.of(99)), [{ code: 'location', repair: /rebuilt/ }]);
-    const rebuilt = must(locationIn(must(await index.get(blobKey(location.blob)), 'row')), 'location');
+    const rebuilt = must(tryDecodeLocation(must(await index.get(blobKey(location.blob)), 'row')), 'location');
     t.ok((await rig.get(rebuilt)).equals(content));
   }
 });
@@ -70,7 +70,7 @@ void t.test('a rebuilt location has lost its class, so the data is searched for 
 
 void t.test('a location is not rebuilt from a trailer that is not authentic', async (t) => {
   const { rig, location, repair } = await poolWith({ keys });
-  const at = (location.bytes - 20) % geometryOf(location).shardBytes;
+  const at = (location.bytes - 20) % stripeGeometry(location).shardBytes;
   for (const shard of [3, 4, 5]) forge(rig.backend, location, shard, at);
   const [finding] = await repair(Buffer.of(99));
   t.match(finding, { code: 'location', message: /fail authentication/ });

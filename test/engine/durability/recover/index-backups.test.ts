@@ -15,14 +15,14 @@ import {
   readBackup,
   BACKUP_DIRECTORY,
   backupName,
-  BackupWriter,
+  IndexBackupWriter,
 } from '../../../../src/engine/durability/recover/index-backups.js';
 import { mkdtemp, mkdir, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 const seconds = Date.UTC(2026, 0, 2, 3, 4, 5) / 1000;
-const writer = new BackupWriter();
+const writer = new IndexBackupWriter();
 
 async function* pieces(bytes: number, failAt = Infinity): AsyncGenerator<Buffer> {
   const random = seededRandom(1);

@@ -9,7 +9,7 @@ import type { BlobId } from '../../../../src/base/data/ids.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import { JobUnfinished } from '../../../../src/engine/durability/jobs/job.js';
 import type { HealResult } from '../../../../src/engine/durability/repair/heal.js';
-import { Rebuilder } from '../../../../src/engine/durability/repair/rebuild.js';
+import { BlobRebuilder } from '../../../../src/engine/durability/repair/rebuild.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { countEndangered, recordEndangered } from '../../../../src/engine/durability/survey/survey.js';
 import { endangeredKey } from '../../../../src/metadata/index/schema/tables.js';
@@ -219,7 +219,9 @@ t.test('a rebuilt shard whose place the index refuses is looked for by the next 
   const { metadataStore, pins } = rig.namespace;
   const refusing = { metadataStore, pins, moved: () => Promise.reject(new OperatingError('EROFS', 'no majority')) };
   test.equal(rig.storage.leavesRecords, false);
-  await test.rejects(new Rebuilder({ ...rig.options, namespace: refusing }).rebuild(location, [0]), { code: 'EROFS' });
+  await test.rejects(new BlobRebuilder({ ...rig.options, namespace: refusing }).rebuild(location, [0]), {
+    code: 'EROFS',
+  });
   test.equal(await rig.countRecords(), 4);
   test.equal(rig.storage.leavesRecords, true);
 });

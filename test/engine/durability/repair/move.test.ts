@@ -12,7 +12,7 @@ import { Collector } from '../../../../src/engine/durability/space/collector.js'
 import { Drain } from '../../../../src/engine/durability/repair/drain.js';
 import { JobUnfinished } from '../../../../src/engine/durability/jobs/job.js';
 import { Rebalance } from '../../../../src/engine/durability/repair/rebalance.js';
-import { Rebuilder, type RebuilderOptions } from '../../../../src/engine/durability/repair/rebuild.js';
+import { BlobRebuilder, type RebuilderOptions } from '../../../../src/engine/durability/repair/rebuild.js';
 import { countEndangered } from '../../../../src/engine/durability/survey/survey.js';
 import type { PoolNamespace } from '../../../../src/engine/filesystem/pool-namespace.js';
 import { checkRows } from '../../namespace/check.js';
@@ -211,7 +211,7 @@ t.test('a file that is deleted while its blob waits to be moved is no damage', a
     await rig.collect();
     return rebuild(...of);
   };
-  const rebuilder = new Rebuilder(rig.options);
+  const rebuilder = new BlobRebuilder(rig.options);
   test.equal(await rebuilder.rebuild(location, [0]), undefined);
   await rig.collect();
   test.equal(await rig.countRecords(), 0, 'its space comes back afterwards');
@@ -234,7 +234,9 @@ t.test('two jobs move shards of one blob at once: no disk gets two, and nothing 
   ]) {
     const now = must((await rig.locations()).get(location.blob), 'it stays');
     const avoid = new Set(now.shards.map(({ disk }) => disk));
-    const moves = await Promise.all(shards.map((shard) => new Rebuilder(rig.options).rebuild(now, [shard], { avoid })));
+    const moves = await Promise.all(
+      shards.map((shard) => new BlobRebuilder(rig.options).rebuild(now, [shard], { avoid })),
+    );
     test.equal(moves.filter((moved) => moved !== undefined).length, 1, 'the later one has to look again');
   }
   test.ok([...(await rig.shardsByDisk()).values()].every((shards) => shards === 1));
@@ -258,7 +260,7 @@ async function moveInVain(rig: DurabilityRig, location: Location): Promise<void>
     await rig.pool.syncAll();
     return rig.namespace.moved(old, now);
   };
-  await new Rebuilder({ ...rig.options, namespace: { metadataStore, pins, moved } }).rebuild(location, [0]);
+  await new BlobRebuilder({ ...rig.options, namespace: { metadataStore, pins, moved } }).rebuild(location, [0]);
 }
 
 t.test(

@@ -4,7 +4,7 @@
 import t from 'tap';
 import { DAY_SECONDS, KiB } from '../../../../src/base/limits.js';
 import type { JobOptions } from '../../../../src/engine/durability/jobs/job.js';
-import type { Job } from '../../../../src/engine/durability/jobs/progress.js';
+import type { JobStatus } from '../../../../src/engine/durability/jobs/progress.js';
 import { type Deadline, lateness, withUrgency } from '../../../../src/engine/durability/scrub/deadline.js';
 import { ask } from '../../../admin/ask.js';
 import { writeFile } from '../../../pool/pool-rig.js';
@@ -13,7 +13,7 @@ import { World } from '../../../simulation/world/world.js';
 const LIMIT_MS = 3_600_000;
 const deadline = { from: 0, at: 30 * DAY_SECONDS };
 
-function scrub(percent: number, daysLeft: number | null, state: Job['state'] = 'running'): Job {
+function scrub(percent: number, daysLeft: number | null, state: JobStatus['state'] = 'running'): JobStatus {
   const amounts = { doneBytes: percent, totalBytes: 100, doneItems: 0, totalItems: 0, ratePerSecond: 0 };
   const secondsLeft = daysLeft === null ? null : daysLeft * DAY_SECONDS;
   return { kind: 'scrub', state, ...amounts, secondsLeft, startedAt: 0, finishedAt: null, message: null, result: null };
@@ -31,7 +31,7 @@ t.test('a scrub has high priority while it is behind', async (t) => {
 });
 
 t.test('it is late if it cannot catch up', async (t) => {
-  const late = (job: Job, day: number, options: JobOptions = {}): string | undefined =>
+  const late = (job: JobStatus, day: number, options: JobOptions = {}): string | undefined =>
     lateness(job, { deadline, ...options }, day * DAY_SECONDS);
   t.equal(late(scrub(55, 200), 15), undefined, 'it is slow only because it is on time');
   t.equal(late(scrub(10, 2), 15), undefined, 'it is catching up');

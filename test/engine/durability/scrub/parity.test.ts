@@ -10,13 +10,13 @@ import type { Location } from '../../../../src/base/data/location.js';
 import { pathsOfBlobs } from '../../../../src/pool/jobs/blob-paths.js';
 import { reconstructShard } from '../../../support/simulated/reference-codec.js';
 import { SimulatedStripeIo } from '../../../support/simulated/stripe.js';
-import { check, repair, type CheckOptions } from '../../../../src/engine/durability/check/check.js';
+import { check, repair, type PoolCheckOptions } from '../../../../src/engine/durability/check/check.js';
 import { JobUnfinished } from '../../../../src/engine/durability/jobs/job.js';
-import { Rebuilder } from '../../../../src/engine/durability/repair/rebuild.js';
+import { BlobRebuilder } from '../../../../src/engine/durability/repair/rebuild.js';
 import { relocate } from '../../../../src/engine/durability/recover/relocate.js';
 import { Scrub, type ScrubResult } from '../../../../src/engine/durability/scrub/scrub.js';
 import { countEndangered, recordEndangered } from '../../../../src/engine/durability/survey/survey.js';
-import { shardBytesOf } from '../../../../src/data/storage/format/record.js';
+import { bytesPerShard } from '../../../../src/data/storage/format/record.js';
 import { segmentPath } from '../../../../src/data/storage/format/segment-format.js';
 import { ROOT, writeFile } from '../../namespace/fixture.js';
 import { dropDigests, forgeRecord, shardAt } from '../../../support/records.js';
@@ -66,7 +66,7 @@ class OneBlob {
   }
 
   forge(shard: number, content: 'zeros' | 'noise' | Uint8Array, location = this.written): void {
-    const bytes = shardBytesOf(this.written.bytes, 4);
+    const bytes = bytesPerShard(this.written.bytes, 4);
     let shardBytes: Uint8Array;
     if (content === 'zeros') shardBytes = new Uint8Array(bytes);
     else if (content === 'noise') shardBytes = seededRandom(shard + 1).bytes(bytes);
@@ -129,7 +129,7 @@ class OneBlob {
     }
   }
 
-  checkOptions(depth: 'headers' | 'frames'): CheckOptions {
+  checkOptions(depth: 'headers' | 'frames'): PoolCheckOptions {
     return { index: this.rig.index, clock: systemClock, records: { storage: this.rig.storage, depth } };
   }
 
@@ -179,7 +179,7 @@ t.test('with digests, more than m foreign records give an error and no bytes', a
 t.test('a move does not copy a foreign record', async (test) => {
   const pool = await OneBlob.create(test, { digests: true });
   pool.forge(2, 'noise');
-  await new Rebuilder(pool.rig.options).rebuild(pool.written, [2], { avoid: new Set([pool.diskOf(2)]) });
+  await new BlobRebuilder(pool.rig.options).rebuild(pool.written, [2], { avoid: new Set([pool.diskOf(2)]) });
   await pool.expectIntact(test);
 });
 
@@ -347,7 +347,7 @@ t.test(
     rig.disks.takeOut(pool.diskOf(0));
     await test.rejects(rig.storage.read(await pool.location(), 0, Buffer.alloc(100)), { code: 'EIO' });
     await rig.disks.bringBack(pool.diskOf(0));
-    await new Rebuilder(rig.options).rebuild(await pool.location(), [4, 5]);
+    await new BlobRebuilder(rig.options).rebuild(await pool.location(), [4, 5]);
     test.equal(await countEndangered(rig.index, systemClock), 1);
     for (const { disk } of (await pool.location()).shards.slice(4)) {
       rig.disks.takeOut(disk);

@@ -6,7 +6,7 @@ import {
   CACHE_SIGNATURE,
   CACHE_TAG,
   checkPatterns,
-  type Exclusions,
+  type BackupExclusions,
   PathMatcher,
 } from '../../../../src/engine/namespace/api/exclusions.js';
 import { isDirectory } from '../../../../src/engine/namespace/api/modes.js';
@@ -20,8 +20,8 @@ import { assertSameTree, changesOf, describeTree, encodeStream, inoAt, receiveSt
 /** Returns a function that sends the present state, as changes to the one that it has sent before. */
 function follower({ namespace: { mirrors, snapshots } }: Pool, mirror: Pool, name: string) {
   let round = 0;
-  let baseExclusions: Exclusions | undefined;
-  return async (exclusions: Exclusions | undefined) => {
+  let baseExclusions: BackupExclusions | undefined;
+  return async (exclusions: BackupExclusions | undefined) => {
     const since = snapshots.get(`${name}-${round}`);
     round++;
     const snapshot = await snapshots.create(`${name}-${round}`);
@@ -80,7 +80,7 @@ for (let seed = 1; seed <= byTier(2, bySoak(10, 100)); seed++) {
     const { namespace } = source;
     const history = await RandomHistory.open(source, random);
     let follow = follower(source, await openPool(t), 's');
-    let exclusions: Exclusions | undefined;
+    let exclusions: BackupExclusions | undefined;
     let compared = 0;
     for (let round = 0; round < 8; round++) {
       await history.run(round === 0 ? 150 : 50);

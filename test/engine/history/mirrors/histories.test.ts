@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { type Random, seededRandom } from '../../../../src/base/async/clock.js';
-import type { Outgoing, ReceiveOptions } from '../../../../src/engine/namespace/api/mirrors.js';
+import type { OutgoingTransfer, ReceiveOptions } from '../../../../src/engine/namespace/api/mirrors.js';
 import { lateIndex } from '../../../metadata/index/late-index.js';
 import { bySoak, byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
@@ -51,7 +51,7 @@ class Receiving {
     await this.pool.namespace.idle();
   }
 
-  async receive(sender: Outgoing, options: Partial<ReceiveOptions> = {}): Promise<void> {
+  async receive(sender: OutgoingTransfer, options: Partial<ReceiveOptions> = {}): Promise<void> {
     const { random } = this;
     const { transfer } = sender;
     for (;;) {

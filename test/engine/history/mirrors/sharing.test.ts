@@ -4,7 +4,7 @@ import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { refuse } from '../../../../src/base/errors.js';
 import { decodeExtent } from '../../../../src/metadata/index/schema/extent-row.js';
-import type { Incoming, Outgoing } from '../../../../src/engine/namespace/api/mirrors.js';
+import type { IncomingTransfer, OutgoingTransfer } from '../../../../src/engine/namespace/api/mirrors.js';
 import { type Change, START } from '../../../../src/engine/namespace/api/tree-changes.js';
 import { ChunkTable } from '../../../../src/engine/history/mirrors/chunk-table.js';
 import { SentRanges } from '../../../../src/engine/history/mirrors/sent-ranges.js';
@@ -83,8 +83,8 @@ async function storedBytes({ index, namespace }: Pool): Promise<number> {
  * @param every interrupts the transfer after this many changes
  */
 async function move<T>(
-  sender: Outgoing,
-  open: () => Promise<Incoming<T>>,
+  sender: OutgoingTransfer,
+  open: () => Promise<IncomingTransfer<T>>,
   every = Infinity,
   shares = true,
 ): Promise<[T, number]> {
@@ -101,7 +101,12 @@ async function move<T>(
   }
 }
 
-async function receive({ namespace }: Pool, sender: Outgoing, every?: number, shares?: boolean): Promise<number> {
+async function receive(
+  { namespace }: Pool,
+  sender: OutgoingTransfer,
+  every?: number,
+  shares?: boolean,
+): Promise<number> {
   const open = () => namespace.mirrors.incoming({ pool: TARGET, path: INTO, transfer: sender.transfer, from: 'any' });
   return (await move(sender, open, every, shares))[1];
 }

@@ -4,9 +4,9 @@ import { createHash } from 'node:crypto';
 import { parse } from 'valibot';
 import { must } from '../../../../src/base/assert.js';
 import { uuid } from '../../../../src/base/data/schemas.js';
-import type { Transfer } from '../../../../src/metadata/index/schema/mirror-rows.js';
-import type { Outgoing, Received, ReceiveOptions } from '../../../../src/engine/namespace/api/mirrors.js';
-import { type Change, type Position, START } from '../../../../src/engine/namespace/api/tree-changes.js';
+import type { TreeTransfer } from '../../../../src/metadata/index/schema/mirror-rows.js';
+import type { OutgoingTransfer, Received, ReceiveOptions } from '../../../../src/engine/namespace/api/mirrors.js';
+import { type Change, type ChangePosition, START } from '../../../../src/engine/namespace/api/tree-changes.js';
 import type { PoolNamespace } from '../../../../src/engine/filesystem/pool-namespace.js';
 import { StreamReader, StreamWriter } from '../../../../src/copies/backup/stream/stream-format.js';
 import { type Pool, ROOT } from '../../namespace/fixture.js';
@@ -87,7 +87,7 @@ export function outgoing(
   since?: string,
   path: readonly string[] = [],
   pool = SOURCE,
-): Promise<Outgoing> {
+): Promise<OutgoingTransfer> {
   const { snapshots, mirrors } = namespace;
   return mirrors.outgoing({
     pool,
@@ -97,18 +97,18 @@ export function outgoing(
   });
 }
 
-export async function changesOf(sender: Outgoing, from?: Position, mayShare = false): Promise<Change[]> {
+export async function changesOf(sender: OutgoingTransfer, from?: ChangePosition, mayShare = false): Promise<Change[]> {
   const all: Change[] = [];
   for await (const changes of sender.changes(from, false, mayShare)) all.push(...changes);
   return all;
 }
 
-export function encodeStream(transfer: Transfer, changes: readonly Change[], from = START): Buffer {
+export function encodeStream(transfer: TreeTransfer, changes: readonly Change[], from = START): Buffer {
   const writer = new StreamWriter();
   return Buffer.concat([...writer.header({ transfer, from }), ...writer.changes(changes), ...writer.end()]);
 }
 
-export const streamOf = async (sender: Outgoing): Promise<Buffer> =>
+export const streamOf = async (sender: OutgoingTransfer): Promise<Buffer> =>
   encodeStream(sender.transfer, await changesOf(sender));
 
 export async function receiveStream(

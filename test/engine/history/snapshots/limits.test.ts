@@ -2,7 +2,7 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { CHANGE_STEP_ROWS } from '../../../../src/base/limits.js';
-import { unsavedIn } from '../../../../src/engine/namespace/content/saved-ranges.js';
+import { findUnsavedRanges } from '../../../../src/engine/namespace/content/saved-ranges.js';
 import { SavedState } from '../../../../src/engine/history/snapshots/saved-state.js';
 import { checkRows } from '../../namespace/check.js';
 import {
@@ -161,7 +161,7 @@ void t.test('the gaps between the ranges of snapshots that are being deleted are
     metadataStore.snapshots.set(snapshot.id, { ...snapshot, deleted: true });
   }
   await namespace.release(ino, handle);
-  const { spans } = await unsavedIn(
+  const { spans } = await findUnsavedRanges(
     index,
     metadataStore.snapshots,
     { ino, generation: 0 },

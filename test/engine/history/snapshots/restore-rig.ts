@@ -1,6 +1,6 @@
 /** Restores from a snapshot, checks the rows, and returns what was left out. */
 import { must } from '../../../../src/base/assert.js';
-import type { RestoreOptions, RestoreProgress } from '../../../../src/engine/namespace/api/snapshots.js';
+import type { SnapshotRestoreOptions, RestoreProgress } from '../../../../src/engine/namespace/api/snapshots.js';
 import { checkRows } from '../../namespace/check.js';
 import type { Pool } from '../../namespace/fixture.js';
 
@@ -13,7 +13,7 @@ const namesOf = (path: string): string[] => path.split('/').filter((name) => nam
 export async function restore(
   { namespace, index }: Pool,
   path: string,
-  { to = path, ...options }: RestoreOptions & { readonly to?: string } = {},
+  { to = path, ...options }: SnapshotRestoreOptions & { readonly to?: string } = {},
 ): Promise<RestoreProgress & { omissions: string[]; reasons: string }> {
   const omissions: string[] = [];
   const reasons: string[] = [];

@@ -2,7 +2,13 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
-import { ACCESS_ACL, aclWithin, DEFAULT_ACL, encodeAcl, type Acl } from '../../../../src/engine/namespace/api/acl.js';
+import {
+  ACCESS_ACL,
+  aclWithin,
+  DEFAULT_ACL,
+  encodePosixAcl,
+  type PosixAcl,
+} from '../../../../src/engine/namespace/api/acl.js';
 import { ACL_ENTRY } from '../../../../src/engine/namespace/api/object-store.js';
 import { openPool, ROOT, root, writeFile, type Pool, type Test } from '../../namespace/fixture.js';
 import { BucketRig } from '../../objects/fixture.js';
@@ -14,10 +20,10 @@ const OWNING_GROUP = 0x04;
 const GROUP = 0x08;
 const MASK = 0x10;
 const OTHER = 0x20;
-const aclOf = (...entries: number[][]): Acl =>
+const aclOf = (...entries: number[][]): PosixAcl =>
   entries.map(([tag = 0, permissions = 0, id = 0]) => ({ tag, permissions, id }));
 const withUser = (permissions: number): Buffer =>
-  encodeAcl(aclOf([OWNER, 7], [USER, permissions, 7], [OWNING_GROUP, 5], [MASK, 7], [OTHER, 0]));
+  encodePosixAcl(aclOf([OWNER, 7], [USER, permissions, 7], [OWNING_GROUP, 5], [MASK, 7], [OTHER, 0]));
 
 /** Makes /home/file, both of user 5. */
 async function home(
@@ -135,7 +141,7 @@ void t.test('an S3 ACL comes back only if the object still has it', async (test)
   test.same(await acls(), ['public', 'public', 'public']);
 });
 
-function randomAcl(random: Random): Acl {
+function randomAcl(random: Random): PosixAcl {
   const named = (tag: number): number[][] =>
     [1, 2].flatMap((id) => (random.below(3) === 0 ? [[tag, random.below(8), id]] : []));
   const users = named(USER);
@@ -145,7 +151,7 @@ function randomAcl(random: Random): Acl {
 }
 
 /** Follows the algorithm of acl(5), for a user who is not the owner. */
-function permissionsOf(acl: Acl, gid: number, user: number, groups: readonly number[]): number {
+function permissionsOf(acl: PosixAcl, gid: number, user: number, groups: readonly number[]): number {
   const mask = acl.find(({ tag }) => tag === MASK)?.permissions ?? 7;
   const own = acl.filter(({ tag, id }) => tag === USER && id === user);
   const ofGroups = acl.filter(
@@ -165,7 +171,7 @@ void t.test('a reduced ACL grants no user more than either of its sources', asyn
     if (wanted === undefined || limit === undefined) continue;
     const reduced = aclWithin(wanted, limit);
     for (let who = 0; who < 24; who++) {
-      const of = (acl: Acl, gid: number): number =>
+      const of = (acl: PosixAcl, gid: number): number =>
         permissionsOf(
           acl,
           gid,

@@ -9,7 +9,7 @@ import { check } from '../../../../src/engine/durability/check/check.js';
 import { encodeObjectParts, objectPartsKey } from '../../../../src/metadata/index/schema/object-rows.js';
 import { encodeSnapshot, savedRowKey, snapshotKey } from '../../../../src/metadata/index/schema/snapshot-rows.js';
 import { inodeKey } from '../../../../src/metadata/index/schema/tables.js';
-import { lockOf, toMs } from '../../../../src/engine/namespace/api/locks.js';
+import { inodeLock, toMs } from '../../../../src/engine/namespace/api/locks.js';
 import { checkRows } from '../../namespace/check.js';
 import { classNameOf, openRig, setClass } from '../../rewriting/classes/fixture.js';
 import { codeOf, collect, openPool, pattern, ROOT, root, rowsByTable, writeFile } from '../../namespace/fixture.js';
@@ -310,7 +310,7 @@ void t.test(
     await namespace.locker.set(folder, undefined, { immutable: true });
     await namespace.snapshots.create('s');
     const lockAt = async (path: string) =>
-      lockOf(must(await namespace.metadataStore.inode(await inoAt(pool, path)), path));
+      inodeLock(must(await namespace.metadataStore.inode(await inoAt(pool, path)), path));
     const before = [await lockAt('vault'), await lockAt('vault/b')];
     const lift = { retention: null, legalHold: false, immutable: false, bypassGovernance: true };
     for (const removes of [false, true]) {

@@ -4,8 +4,8 @@
  */
 import { COLUMNS, SlotTable } from '../../../../src/base/data/slot-table.js';
 import type { TakenOverFile } from '../../../../src/engine/namespace/files/files.js';
-import type { Handle, Ino } from '../../../../src/engine/namespace/api/namespace.js';
-import { unsavedIn } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
+import type { OpenHandle, Ino } from '../../../../src/engine/namespace/api/namespace.js';
+import { decodeUnsavedFiles } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
 import type { LogEntry } from '../../../../src/metadata/quorum/api/state-machine.js';
 import { openPool, type Pool, type Test } from '../fixture.js';
 
@@ -28,7 +28,7 @@ export async function next(
   const inherited = {
     files,
     lastHandle: Math.max(0, ...files.map(({ handle }) => handle)),
-    unsaved: unsavedIn(unsaved, written),
+    unsaved: decodeUnsavedFiles(unsaved, written),
     ghosts: pool.namespace.ghosts(),
   };
   const entries = [...(earlier.get(pool) ?? []), ...pool.log.entries];
@@ -45,7 +45,7 @@ export async function next(
   return after;
 }
 
-export const opened = (ino: Ino, handle: Handle, writes = true): TakenOverFile => ({
+export const opened = (ino: Ino, handle: OpenHandle, writes = true): TakenOverFile => ({
   ino,
   handle,
   writes,

@@ -8,7 +8,7 @@ import { seededRandom, systemClock, type Random } from '../../../../src/base/asy
 import { COLUMNS, SlotTable } from '../../../../src/base/data/slot-table.js';
 import type { TakenOverFile } from '../../../../src/engine/namespace/files/files.js';
 import type { Ino } from '../../../../src/engine/namespace/api/namespace.js';
-import { unsavedIn } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
+import { decodeUnsavedFiles } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
 import {
   codeOf,
   contentOf,
@@ -39,24 +39,24 @@ t.test('a file is noted as long as something of it is not saved', async (t) => {
   const { namespace, storage } = await openPool(t, { unsaved });
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
-  t.same(unsavedIn(unsaved), [], 'its name is');
+  t.same(decodeUnsavedFiles(unsaved), [], 'its name is');
   await namespace.write(ino, handle, 0, pattern(100, 1), root);
   await namespace.write(ino, handle, 100, pattern(50, 1), root);
-  t.match(unsavedIn(unsaved), [{ ino, cutOffset: Infinity, end: 150 }]);
+  t.match(decodeUnsavedFiles(unsaved), [{ ino, cutOffset: Infinity, end: 150 }]);
   await namespace.setattr(ino, { size: 20 }, root);
-  t.match(unsavedIn(unsaved), [{ ino, cutOffset: 20, end: 20 }]);
+  t.match(decodeUnsavedFiles(unsaved), [{ ino, cutOffset: 20, end: 20 }]);
   await namespace.flush(ino, handle);
-  t.same(unsavedIn(unsaved), []);
+  t.same(decodeUnsavedFiles(unsaved), []);
   storage.failStores = { count: 1, code: 'EIO' };
   await namespace.write(ino, handle, 0, pattern(30_000, 1), root);
   t.equal(await codeOf(() => namespace.fsync(ino, handle)), 'EIO');
   t.ok(
-    unsavedIn(unsaved).every((file) => file.ino === ino && file.end === 30_000),
+    decodeUnsavedFiles(unsaved).every((file) => file.ino === ino && file.end === 30_000),
     'the kernel goes on with the length of what is lost',
   );
   await namespace.release(ino, handle);
   namespace.forget(ino, 1);
-  t.same(unsavedIn(unsaved), [], 'until it forgets it');
+  t.same(decodeUnsavedFiles(unsaved), [], 'until it forgets it');
 });
 
 t.test('what is open goes on', async (t) => {
@@ -121,9 +121,9 @@ t.test('what was not saved is reported to its writer, and no reader gets somethi
   after.forget(ino, 2);
   await after.write(ino, third, 1000, pattern(10, 3), root);
   t.equal(await codeOf(() => after.fsync(ino, third)), 'none', 'written behind what is there');
-  t.same(unsavedIn(unsaved).length, 1, 'the first writer has it open, and does not know yet');
+  t.same(decodeUnsavedFiles(unsaved).length, 1, 'the first writer has it open, and does not know yet');
   for (const handle of [writer, reader, third]) await codeOf(() => after.release(ino, handle));
-  t.same(unsavedIn(unsaved), []);
+  t.same(decodeUnsavedFiles(unsaved), []);
 });
 
 t.test(
@@ -189,7 +189,7 @@ t.test('fsync says that data is lost, even if the error was already reported, fr
   await after.write(ino, handle, 50_000, pattern(100, 3), root);
   t.equal(await codeOf(() => after.fsync(ino, handle)), 'EIO');
   t.equal(await codeOf(() => after.fsync(ino, handle)), 'none', 'once');
-  t.same(unsavedIn(unsaved, written), []);
+  t.same(decodeUnsavedFiles(unsaved, written), []);
   t.same(await readAll(after, ino, handle, 50_000, 100), pattern(100, 3));
 });
 
@@ -208,7 +208,7 @@ t.test('a write that is refused while another one is being committed', async (t)
   await namespace.statfs();
   t.equal(await codeOf(() => namespace.write(ino, handle, 0, pattern(10, 3), root)), 'ENOSPC');
   t.match(
-    unsavedIn(unsaved, written),
+    decodeUnsavedFiles(unsaved, written),
     [{ ino, cutOffset: 20, end: 30_020, known: false }],
     'what the kernel has of the first one is still noted',
   );
@@ -267,7 +267,7 @@ t.test(`nothing is lost in silence, ${SEEDS} histories`, async (t) => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const unsaved = newTable();
     const { pool, files, seen } = await history(t, seededRandom(seed), unsaved);
-    const noted = new Set(unsavedIn(unsaved).map(({ ino }) => ino));
+    const noted = new Set(decodeUnsavedFiles(unsaved).map(({ ino }) => ino));
     const { namespace: after } = await next(t, pool, unsaved, files);
     for (const { ino, handle, name } of files) {
       const saved = await contentOf(after, ino);
@@ -299,7 +299,7 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
     const restored = new Set<Ino>();
     let after = pool;
     for (let deaths = random.below(3); deaths >= 0; deaths--) {
-      noted = new Set(unsavedIn(unsaved).map(({ ino }) => ino));
+      noted = new Set(decodeUnsavedFiles(unsaved).map(({ ino }) => ino));
       after = await next(t, after, unsaved, files, written);
       let left = deaths === 0 ? Infinity : random.below(4);
       const cached = async function* (ino: Ino, start: number, end: number): AsyncGenerator<Buffer> {
@@ -333,7 +333,10 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
     }
     for (const { ino, handle } of files) await codeOf(() => after.namespace.release(ino, handle));
     t.same(
-      [unsavedIn(unsaved).filter((file) => file.state === 'dirty' || file.state === 'restoring'), written.places()],
+      [
+        decodeUnsavedFiles(unsaved).filter((file) => file.state === 'dirty' || file.state === 'restoring'),
+        written.places(),
+      ],
       [[], []],
       `seed ${seed}: nothing is noted any more`,
     );
@@ -418,7 +421,7 @@ t.test('a restore that comes to nothing leaves the last committed version', asyn
     const inherited = {
       files: [{ ino, handle, writes: true, linkable: false }],
       lastHandle: handle,
-      unsaved: unsavedIn(unsaved, written),
+      unsaved: decodeUnsavedFiles(unsaved, written),
       ghosts: [],
     };
     const after = await openPool(t, {
@@ -462,7 +465,7 @@ for (const inFlight of [false, true]) {
       const inherited = {
         files: [opened(ino, handle)],
         lastHandle: handle,
-        unsaved: unsavedIn(unsaved, written),
+        unsaved: decodeUnsavedFiles(unsaved, written),
         ghosts: [],
       };
       const after = await openPool(t, {

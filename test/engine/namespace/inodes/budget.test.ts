@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { WRITE_BACK_BYTES_MAX } from '../../../../src/pool/config/limits.js';
-import { Budget } from '../../../../src/engine/namespace/inodes/budget.js';
+import { MemoryBudget } from '../../../../src/engine/namespace/inodes/budget.js';
 import {
   BUDGET_LEAVING_BYTES_MAX,
   BUDGET_SMALL_BYTES_MAX,
@@ -13,7 +13,7 @@ import { contentOf, O_WRONLY, openPool, pattern, root, ROOT } from '../fixture.j
 import { MemoryStorage } from '../memory-storage.js';
 
 /** Takes memory as a write does; its name is in `through` once it need not wait any more. */
-function bring(budget: Budget, through: string[], name: string, bytes: number): void {
+function bring(budget: MemoryBudget, through: string[], name: string, bytes: number): void {
   budget.take(bytes);
   const room = budget.room(bytes);
   if (room === undefined) through.push(name);
@@ -21,7 +21,7 @@ function bring(budget: Budget, through: string[], name: string, bytes: number): 
 }
 
 t.test('a writer that overdraws it waits, first come first served', async (t) => {
-  const budget = new Budget(16 * MiB);
+  const budget = new MemoryBudget(16 * MiB);
   const through: string[] = [];
   bring(budget, through, 'a', 16 * MiB);
   bring(budget, through, 'b', MiB);
@@ -37,7 +37,7 @@ t.test('a writer that overdraws it waits, first come first served', async (t) =>
 });
 
 t.test('a large budget does not become a long queue at the disks', async (t) => {
-  const budget = new Budget(1024 * MiB);
+  const budget = new MemoryBudget(1024 * MiB);
   const through: string[] = [];
   budget.take(BUDGET_LEAVING_BYTES_MAX + MiB);
   budget.leaving(BUDGET_LEAVING_BYTES_MAX + MiB);
@@ -51,7 +51,7 @@ t.test('a large budget does not become a long queue at the disks', async (t) => 
 });
 
 t.test('a small write passes large ones, within a bound', async (t) => {
-  const budget = new Budget(16 * MiB);
+  const budget = new MemoryBudget(16 * MiB);
   const through: string[] = [];
   bring(budget, through, 'large', 16 * MiB);
   bring(budget, through, 'larger', 16 * MiB);

@@ -8,7 +8,7 @@ import { must } from '../../../../src/base/assert.js';
 import {
   putRecord,
   setState,
-  unsavedIn,
+  decodeUnsavedFiles,
   type UnsavedRecord,
 } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
 
@@ -26,7 +26,7 @@ for (const [record, numbers] of RELEASED) {
     t.same([...words], numbers);
     const written = new SlotTable(Float64Array.of(7, 10, 20, -7, 1000, 5), false);
     const hasData = (numbers[0] ?? 0) > 0;
-    t.same(unsavedIn(new SlotTable(Float64Array.from(numbers), false), written), [
+    t.same(decodeUnsavedFiles(new SlotTable(Float64Array.from(numbers), false), written), [
       {
         ...record,
         place: 0,
@@ -40,6 +40,6 @@ for (const [record, numbers] of RELEASED) {
 t.test('a change of state keeps the rest of the record', async (t) => {
   const words = Float64Array.of(7, 21, -31);
   const table = new SlotTable(words, false);
-  setState(table, must(unsavedIn(table)[0], 'one record'), 'restoring');
+  setState(table, must(decodeUnsavedFiles(table)[0], 'one record'), 'restoring');
   t.same([...words], [7.5, 21, -31]);
 });

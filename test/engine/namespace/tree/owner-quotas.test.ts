@@ -9,8 +9,8 @@ import { OperatingError } from '../../../../src/base/errors.js';
 import { followUsage, ownUsage } from '../../../../src/cluster/partitions/shared-usage.js';
 import { inodeKey } from '../../../../src/metadata/index/schema/tables.js';
 import type { OwnerId } from '../../../../src/metadata/index/schema/quota-row.js';
-import type { Caller, Ino } from '../../../../src/engine/namespace/api/namespace.js';
-import type { Owner, Part, Upload } from '../../../../src/engine/namespace/api/object-store.js';
+import type { FileCaller, Ino } from '../../../../src/engine/namespace/api/namespace.js';
+import type { FileOwner, Part, MultipartUpload } from '../../../../src/engine/namespace/api/object-store.js';
 import { RECOUNTED_QUOTAS_MAX } from '../../../../src/engine/namespace/limits.js';
 import { isCounting } from '../../../../src/engine/namespace/transactions/owner-quotas.js';
 import type { QuotaLimits } from '../../../../src/engine/namespace/tree/quota-keeper.js';
@@ -33,7 +33,7 @@ function used({ namespace }: Pool, owner: OwnerId): [number, number] {
   return [inodes, bytes];
 }
 
-async function file({ namespace }: Pool, name: string, bytes: number, caller: Caller = ann): Promise<Ino> {
+async function file({ namespace }: Pool, name: string, bytes: number, caller: FileCaller = ann): Promise<Ino> {
   const { attributes, handle } = await namespace.create(ROOT, name, 0o644, O_WRONLY, caller);
   try {
     if (bytes > 0) await namespace.write(attributes.ino, handle, 0, pattern(bytes, 1), caller);
@@ -46,10 +46,10 @@ async function file({ namespace }: Pool, name: string, bytes: number, caller: Ca
 
 async function putPart(
   { store, bucket }: BucketRig,
-  upload: Upload,
+  upload: MultipartUpload,
   number: number,
   bytes: number,
-  owner: Owner,
+  owner: FileOwner,
 ): Promise<Part> {
   const data = pattern(bytes, number);
   const draft = await store.draft(bucket, upload.key, bytes, undefined, { upload: upload.id, number }, owner);
@@ -61,7 +61,7 @@ async function putPart(
   }
 }
 
-const put = (rig: BucketRig, key: string, bytes: number, owner: Owner): Promise<string> =>
+const put = (rig: BucketRig, key: string, bytes: number, owner: FileOwner): Promise<string> =>
   codeOf(() => rig.put(key, pattern(bytes, 2), { owner }));
 
 t.test('files count for their owner and group, once for all links, until they are closed', async (t) => {
@@ -240,7 +240,7 @@ t.test('older versions and parts count, and an object takes the place of its par
   const parts = [await putPart(rig, upload, 1, 20_000, ann), await putPart(rig, upload, 2, 10_000, ann)];
   t.strictSame([used(pool, 'user:ann'), used(pool, 'uid:1000')].flat(), [2, 50_000, 3, 50_000]);
   t.equal(await codeOf(() => putPart(rig, upload, 3, 1, ann)), 'EDQUOT');
-  const complete = (owner: Owner): Promise<string> =>
+  const complete = (owner: FileOwner): Promise<string> =>
     codeOf(() => store.uploads.complete(bucket, upload, parts, { owner, etag: 'e-2' }));
   await limit(pool, 'user:bob', { bytesMax: 29_999 });
   t.strictSame([await complete(bob), await complete(ann)], ['EDQUOT', 'none']);

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { XATTR_VALUE_BYTES_MAX } from '../../../../src/base/limits.js';
 import { TABLES } from '../../../../src/metadata/index/schema/tables.js';
-import { ACCESS_ACL, DEFAULT_ACL, encodeAcl } from '../../../../src/engine/namespace/api/acl.js';
+import { ACCESS_ACL, DEFAULT_ACL, encodePosixAcl } from '../../../../src/engine/namespace/api/acl.js';
 import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../../../../src/engine/namespace/limits.js';
 import { checkRows } from '../check.js';
 import { codeOf, countScanned, openPool, pattern, root, ROOT, rowsByTable, writeFile, type Pool } from '../fixture.js';
@@ -101,7 +101,7 @@ t.test('ACLs have room beside as many others as may be, and one that is not ther
   // Names of all lengths, so that there is no room for another.
   for (let letters = 240; letters >= 0; letters--) await fill(pool, ino, 1, letters);
   // Owner, user 1000, group, mask, others.
-  const acl = encodeAcl([0x01, 0x02, 0x04, 0x10, 0x20].map((tag) => ({ tag, permissions: 5, id: 1000 })));
+  const acl = encodePosixAcl([0x01, 0x02, 0x04, 0x10, 0x20].map((tag) => ({ tag, permissions: 5, id: 1000 })));
   for (const name of acls) await namespace.setxattr(ino, name, acl, 0, root);
   const names = await namespace.listxattr(ino);
   test.same(

@@ -8,7 +8,7 @@ import { check } from '../../../../src/engine/durability/check/check.js';
 import { changedInode, type InodeRow } from '../../../../src/metadata/index/schema/inode-row.js';
 import { NO_DIRECTORY, NO_END } from '../../../../src/metadata/index/schema/lock-rows.js';
 import { toMs, type LockChange } from '../../../../src/engine/namespace/api/locks.js';
-import type { Caller, Ino } from '../../../../src/engine/namespace/api/namespace.js';
+import type { FileCaller, Ino } from '../../../../src/engine/namespace/api/namespace.js';
 import { clearRange } from '../../../../src/engine/namespace/content/content.js';
 import { lockedBelowUntilMs } from '../../../../src/engine/namespace/transactions/locked-entries.js';
 import type { MetadataTransaction } from '../../../../src/engine/namespace/transactions/metadata-transaction.js';
@@ -35,7 +35,7 @@ import { BucketRig } from '../fixture.js';
 const O_APPEND = 0o2000;
 const DAY_MS = 86_400_000;
 const PLAIN = { noReplace: false, exchange: false };
-const kernel: Caller = { ...root, datesContent: true, writesFromCache: true };
+const kernel: FileCaller = { ...root, datesContent: true, writesFromCache: true };
 const data = pattern(5000, 1);
 
 const inDays = (days: number, mode: 'governance' | 'compliance' = 'governance'): LockChange => ({

@@ -1,7 +1,7 @@
 /** Checks which events the changes through the mount and the object store leave in a queue. */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
-import { recordOf } from '../../../../src/frontend/s3/events/message.js';
+import { buildEventRecord } from '../../../../src/frontend/s3/events/message.js';
 import { direntKey, inodeKey } from '../../../../src/metadata/index/schema/tables.js';
 import { QUIET_MS, SWEEP_MS } from '../../../../src/engine/objects/outbox/limits.js';
 import { O_WRONLY, root } from '../../namespace/fixture.js';
@@ -162,7 +162,7 @@ t.test('an event keeps the type and the metadata of its object, also once that i
   await rig.store.delete(rig.bucket, 'a');
   await rig.write('photos/b.txt');
   const objects = (await rig.take()).map(
-    (event) => (recordOf(event, '') as { s3: { object: Record<string, unknown> } }).s3.object,
+    (event) => (buildEventRecord(event, '') as { s3: { object: Record<string, unknown> } }).s3.object,
   );
   t.match(
     objects.map(({ contentType }) => contentType),

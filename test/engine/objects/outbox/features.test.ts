@@ -3,7 +3,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { CHANGE_STEP_ROWS } from '../../../../src/base/limits.js';
 import { passStep, START } from '../../../../src/frontend/s3/lifecycle/pass.js';
-import { rulesOf } from '../../../../src/engine/namespace/api/outbox.js';
+import { readOutboxRules } from '../../../../src/engine/namespace/api/outbox.js';
 import { scanStep } from '../../../../src/copies/targets/scan.js';
 import { root, rowsByTable } from '../../namespace/fixture.js';
 import { outgoing, receiveStream, streamOf } from '../../history/mirrors/support.js';
@@ -42,7 +42,7 @@ t.test('a rollback keeps the present rules, and forgets the copies of the versio
   for (const key of 'aab') await rig.objects.put(key);
   await rig.take();
   t.match(await rollBack(rig.objects.pool, 's'), { failed: 0, omitted: 0 });
-  t.same(rulesOf(rig.bucket), rules);
+  t.same(readOutboxRules(rig.bucket), rules);
   t.same((await rig.lines()).sort(), ['Delete a', 'Delete a', 'Delete b']);
   t.equal(await copyRows(), 2, 'only the removal of each key remains to be sent');
 });
@@ -53,15 +53,15 @@ t.test('a bucket that is made again, or arrives in a stream, says that it has lo
   const snapshot = await rig.namespace.snapshots.create('s');
   const received = await receiveStream(pool, await streamOf(await outgoing(pool, 's')), ['copy']);
   t.match(JSON.stringify(received), /photos-2\\" comes without its rules/);
-  t.same(rulesOf(must(rig.store.buckets.get('photos-2'), 'it has arrived')), NO_RULES);
+  t.same(readOutboxRules(must(rig.store.buckets.get('photos-2'), 'it has arrived')), NO_RULES);
 
   await rig.store.buckets.setVersioning(rig.bucket, { state: 'enabled' });
   t.match((await rollBack(pool, 's', 'photos')).omissions, [/loses its rules/, /restored without its rules/]);
-  t.same(rulesOf(rig.bucket), NO_RULES);
+  t.same(readOutboxRules(rig.bucket), NO_RULES);
 
   await rig.store.buckets.delete(rig.bucket);
   t.match(await rig.namespace.snapshots.restore(snapshot, ['photos'], ['photos']), { omitted: 1 });
-  t.same(rulesOf(rig.bucket), NO_RULES);
+  t.same(readOutboxRules(rig.bucket), NO_RULES);
 });
 
 t.test('a bucket that leaves its files behind leaves no rows of their copies', async (t) => {

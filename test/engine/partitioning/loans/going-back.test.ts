@@ -3,7 +3,7 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { check } from '../../../../src/engine/durability/check/check.js';
-import { LostFile, lostBytesOf, proveLoss } from '../../../../src/engine/durability/recover/lost-file.js';
+import { LostFile, countLostBytes, proveLoss } from '../../../../src/engine/durability/recover/lost-file.js';
 import { discardUnknown, finishRestore } from '../../../../src/engine/durability/recover/restore.js';
 import { freeStranded } from '../../../../src/engine/durability/space/orphans.js';
 import type { Row } from '../../../../src/metadata/index/api/index-store.js';
@@ -132,7 +132,7 @@ class Pair {
     let bytes = 0;
     for await (const { row, pieces } of file.lostExtents()) {
       await namespace.lostExtents.replace(row, pieces, 0);
-      bytes += lostBytesOf(pieces);
+      bytes += countLostBytes(pieces);
     }
     return bytes;
   }

@@ -1,6 +1,6 @@
 /** Provides an in-memory pool with a versioned bucket and the class ARCHIVE, and describes how its data is stored. */
 import { must } from '../../../../src/base/assert.js';
-import { classOf } from '../../../../src/metadata/index/schema/class-rows.js';
+import { inodeStorageClass } from '../../../../src/metadata/index/schema/class-rows.js';
 import { decodeExtent } from '../../../../src/metadata/index/schema/extent-row.js';
 import { parseExtentKey } from '../../../../src/metadata/index/schema/tables.js';
 import type { PassControl, PassResult } from '../../../../src/engine/rewriting/classes/converter.js';
@@ -50,7 +50,9 @@ export async function setClass({ namespace }: Pick<Pool, 'namespace'>, ino: numb
 }
 
 export async function classNameOf({ namespace }: Pick<Pool, 'namespace'>, ino: number): Promise<string> {
-  return namespace.classes.defined.nameOf(classOf(must(await namespace.metadataStore.inode(ino), `inode ${ino}`)));
+  return namespace.classes.defined.nameOf(
+    inodeStorageClass(must(await namespace.metadataStore.inode(ino), `inode ${ino}`)),
+  );
 }
 
 /**

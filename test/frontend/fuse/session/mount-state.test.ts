@@ -15,7 +15,7 @@ import {
 import { CONTROL_INO } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
 import { deriveKernelFeatures } from '../../../../src/frontend/fuse/wire/kernel-features.js';
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
-import { Unsaved } from '../../../../src/engine/namespace/inodes/unsaved.js';
+import { UnsavedFiles } from '../../../../src/engine/namespace/inodes/unsaved.js';
 
 const GOLDEN = new URL('../../../../../test/golden/mount-state.json', import.meta.url);
 const GOLDEN_LARGE = new URL('../../../../../test/golden/mount-state-large.json', import.meta.url);
@@ -180,7 +180,7 @@ t.test(
     const memory = new ArrayBuffer(MOUNT_STATE_BYTES_MIN);
     const state = new MountState(memory);
     state.begin(negotiated);
-    const unsaved = new Unsaved(state.unsaved);
+    const unsaved = new UnsavedFiles(state.unsaved);
     const dirty = (ino: number, cutOffset: number, end: number) => ({
       ino,
       state: 'dirty' as const,

@@ -1,7 +1,7 @@
 /** Tests that inodes found by lookups after an ESTALE are held for a limited time and in limited numbers. */
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
-import { Retries } from '../../../../src/frontend/fuse/session/retries.js';
+import { LookupRetries } from '../../../../src/frontend/fuse/session/retries.js';
 import type { Attributes, Ino } from '../../../../src/engine/namespace/api/namespace.js';
 import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 
@@ -14,7 +14,7 @@ function bench() {
   const held: Ino[] = [];
   const forgotten: Ino[] = [];
   const gone = new Set<Ino>();
-  const retries = new Retries(
+  const retries = new LookupRetries(
     {
       hold: async (ino) => {
         if (gone.has(ino)) throw new OperatingError('ESTALE', 'gone');
@@ -84,7 +84,7 @@ t.test('what is held is bounded', async (t) => {
 
 t.test('a hold that fails is told', async (t) => {
   const forgotten: Ino[] = [];
-  const retries = new Retries(
+  const retries = new LookupRetries(
     { hold: () => Promise.reject(new OperatingError('EIO', 'no')), forget: (ino) => void forgotten.push(ino) },
     new ManualClock(),
     () => undefined,

@@ -1,9 +1,9 @@
 /** Converts a request to plain values, for golden files and comparisons. */
 import * as decode from '../../../../src/frontend/fuse/wire/decode.js';
 import { Opcode, opcodeName } from '../../../../src/frontend/fuse/wire/protocol.js';
-import { Request } from '../../../../src/frontend/fuse/wire/request.js';
+import { FuseRequest } from '../../../../src/frontend/fuse/wire/request.js';
 
-type Decoder = (request: Request) => unknown;
+type Decoder = (request: FuseRequest) => unknown;
 
 const nothing: Decoder = (request) => {
   request.exactly(0);
@@ -11,7 +11,7 @@ const nothing: Decoder = (request) => {
 };
 
 const decoders = new Map<number, Decoder>([
-  [Opcode.LOOKUP, decode.decodeName],
+  [Opcode.LOOKUP, decode.decodeNameRequest],
   [Opcode.FORGET, decode.decodeForget],
   [Opcode.GETATTR, decode.decodeGetattr],
   [Opcode.SETATTR, decode.decodeSetattr],
@@ -19,10 +19,10 @@ const decoders = new Map<number, Decoder>([
   [Opcode.SYMLINK, decode.decodeSymlink],
   [Opcode.MKNOD, decode.decodeMknod],
   [Opcode.MKDIR, decode.decodeMkdir],
-  [Opcode.UNLINK, decode.decodeName],
-  [Opcode.RMDIR, decode.decodeName],
+  [Opcode.UNLINK, decode.decodeNameRequest],
+  [Opcode.RMDIR, decode.decodeNameRequest],
   [Opcode.RENAME, decode.decodeRename],
-  [Opcode.LINK, decode.decodeLink],
+  [Opcode.LINK, decode.decodeLinkRequest],
   [Opcode.OPEN, decode.decodeOpen],
   [Opcode.READ, decode.decodeRead],
   [Opcode.WRITE, decode.decodeWrite],
@@ -65,7 +65,7 @@ export const describedOpcodes: readonly number[] = [...decoders.keys()];
 
 /** @throws DecodeError */
 export function describeRequest(memory: Buffer, start: number, length: number): Record<string, unknown> {
-  const request = new Request(memory, start, length);
+  const request = new FuseRequest(memory, start, length);
   const { ino, uid, gid, pid } = request;
   const decoder = decoders.get(request.opcode);
   const body: unknown = decoder === undefined ? undefined : decoder(request);

@@ -7,7 +7,7 @@ import { packageRoot } from '../../../../src/base/package-root.js';
 import {
   direntBytes,
   encodeAttrOut,
-  encodeDirent,
+  encodeReaddirEntry,
   encodeInvalidateEntry,
   encodePrune,
   encodeInvalidateInode,
@@ -15,7 +15,7 @@ import {
 } from '../../../../src/frontend/fuse/wire/encode.js';
 import { negotiate } from '../../../../src/frontend/fuse/wire/negotiate.js';
 import { Opcode, opcodeName } from '../../../../src/frontend/fuse/wire/protocol.js';
-import { Request } from '../../../../src/frontend/fuse/wire/request.js';
+import { FuseRequest } from '../../../../src/frontend/fuse/wire/request.js';
 import { describedOpcodes, describeRequest } from './describe-request.js';
 import { play } from '../session.js';
 
@@ -155,7 +155,7 @@ t.test('numbers beyond 2^53, odd names and odd times are refused', async (t) => 
   setattr.writeUInt32LE(1 << 5, 0);
   setattr.writeUInt32LE(1e9, 60);
   refused(request(Opcode.SETATTR, setattr), 'nanoseconds');
-  t.throws(() => new Request(Buffer.alloc(39), 0, 39), DecodeError, 'shorter than a header');
+  t.throws(() => new FuseRequest(Buffer.alloc(39), 0, 39), DecodeError, 'shorter than a header');
   const extended = request(Opcode.FORGET, u64(1));
   extended.writeUInt16LE(2, 36);
   refused(extended, 'extensions longer than the message');
@@ -164,17 +164,23 @@ t.test('numbers beyond 2^53, odd names and odd times are refused', async (t) => 
 t.test('any inode may be asked for by a file handle', async (t) => {
   const bytes = request(Opcode.LOOKUP, Buffer.from('.\0'));
   bytes.fill(0xff, 16, 24);
-  t.equal(new Request(bytes, 0, bytes.length).ino, Number.MAX_SAFE_INTEGER);
+  t.equal(new FuseRequest(bytes, 0, bytes.length).ino, Number.MAX_SAFE_INTEGER);
 });
 
 t.test('names are bytes', async (t) => {
   const bytes = request(Opcode.LOOKUP, Buffer.from([0xff, 0xc3, 0xa4, 0x0a, 0]));
   t.equal(describeRequest(bytes, 0, bytes.length).body, '\xff\xc3\xa4\n');
   const out = Buffer.alloc(direntBytes(2, false), 0xee);
-  encodeDirent(out, 0, { ino: 3, name: '\xff\xc3', type: 0o100000, nextOffset: 4, attributes: undefined }, false, {
-    entrySeconds: 1,
-    attributeSeconds: 1,
-  });
+  encodeReaddirEntry(
+    out,
+    0,
+    { ino: 3, name: '\xff\xc3', type: 0o100000, nextOffset: 4, attributes: undefined },
+    false,
+    {
+      entrySeconds: 1,
+      attributeSeconds: 1,
+    },
+  );
   t.equal(out.toString('hex'), '030000000000000004000000000000000200000008000000ffc3000000000000');
 });
 

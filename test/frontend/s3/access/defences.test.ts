@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { CreateBucketCommandInput } from '@aws-sdk/client-s3';
 import { Authoriser } from '../../../../src/frontend/s3/access/authoriser.js';
-import type { Session } from '../../../../src/frontend/s3/api/caller.js';
+import type { TemporarySession } from '../../../../src/frontend/s3/api/caller.js';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { Bucket, codeOf } from '../operations/fixture.js';
@@ -73,7 +73,7 @@ t.test('grants', async (t) => {
     "only an object's owner has the owner's rights",
   );
 
-  const mayWrite = (session: Partial<Session>, groups: string[] = []): boolean => {
+  const mayWrite = (session: Partial<TemporarySession>, groups: string[] = []): boolean => {
     const user = { ...must(store.accounts.user('guest'), 'it was created'), groups };
     const accounts = Object.create(store.accounts, { user: { value: () => user } }) as typeof store.accounts;
     const identity = {

@@ -3,7 +3,7 @@
  */
 import t from 'tap';
 import type { S3 } from '@aws-sdk/client-s3';
-import { AS_COPY, ROUTES, type Route } from '../../../../src/frontend/s3/operations/routes.js';
+import { AS_COPY, ROUTES, type S3Route } from '../../../../src/frontend/s3/operations/routes.js';
 import { uploadIdText } from '../../../../src/frontend/s3/operations/uploads.js';
 import { STS_OPERATIONS } from '../../../../src/frontend/s3/sts/operations.js';
 import { assuming, callSts, EARLY, LATE, putRole, shiftedClock, type StsReply } from '../sts/fixture.js';
@@ -46,10 +46,10 @@ const ACTIONS: Record<string, string> = {
   PutBucketReplication: 'PutReplicationConfiguration',
   DeleteBucketReplication: 'PutReplicationConfiguration',
 };
-const actionOf = ({ name }: Route): string => `s3:${ACTIONS[name] ?? name}`;
+const actionOf = ({ name }: S3Route): string => `s3:${ACTIONS[name] ?? name}`;
 
 /** The actions for a request that names a version. */
-const versionActionOf = (route: Route): string =>
+const versionActionOf = (route: S3Route): string =>
   actionOf(route).replace(/Object(?!Retention|LegalHold)/, 'ObjectVersion');
 
 const clock = shiftedClock();
@@ -102,7 +102,7 @@ async function faultsOf(client: S3, target: string, expected = 'AccessDenied', v
   ];
 }
 
-async function walk(visit: (target: string, route: Route) => Promise<string[]>): Promise<string[]> {
+async function walk(visit: (target: string, route: S3Route) => Promise<string[]>): Promise<string[]> {
   const faults: string[] = [];
   for (const [target, route] of ROUTES) faults.push(...(await visit(target, route)));
   return faults;

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
-import { VerifiedBody, type Source } from '../../../../src/frontend/s3/body/verified-body.js';
+import { VerifiedBody, type BodySource } from '../../../../src/frontend/s3/body/verified-body.js';
 import { Hasher } from '../../../../src/frontend/s3/hashing/hasher.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
 import { BUFFERED_BYTES_MAX } from '../../../../src/frontend/s3/protocol/limits.js';
@@ -46,7 +46,7 @@ const UNSIGNED_HEADERS = {
   'x-amz-trailer': 'x-amz-checksum-crc32',
 };
 
-const bodyOf = (source: Source, headers: Headers): VerifiedBody =>
+const bodyOf = (source: BodySource, headers: Headers): VerifiedBody =>
   new VerifiedBody(resources, source, new Map(Object.entries(headers)));
 
 /** Returns the content, or the error's code. */
@@ -102,7 +102,7 @@ t.test('a damaged chunked body gives the right content or a client error', async
 });
 
 t.test('buffered bodies are bounded', async (t) => {
-  const source = (): Source => inPieces(random, Buffer.alloc(100), 10);
+  const source = (): BodySource => inPieces(random, Buffer.alloc(100), 10);
   const unread = { next: () => Promise.reject(new Error('the body was read')) };
   await t.rejects(bodyOf(unread, { 'content-length': '100' }).buffer(99), {
     name: 'OperatingError',

@@ -8,7 +8,7 @@ import { systemClock, systemRandom, type Clock } from '../../../../src/base/asyn
 import { guarded } from '../../../../src/cluster/log/guarded-stores.js';
 import { watchBuckets } from '../../../../src/cluster/partitions/bucket-map.js';
 import { Peers } from '../../../../src/cluster/peers/peers.js';
-import type { Transfers, TransferSockets } from '../../../../src/cluster/routing/direct-link.js';
+import type { DirectTransfers, TransferSockets } from '../../../../src/cluster/routing/direct-link.js';
 import { startRouter } from '../../../../src/cluster/routing/router.js';
 import { connectTransfer } from '../../../../src/cluster/routing/transfer-workers.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
@@ -104,7 +104,7 @@ export class DirectRig {
         guarded(await this.workerStores.connect(address), (call) => this.before(call, address)),
     });
     await once(worker.listen(this.workerSocket), 'listening');
-    const transfers: Transfers = {
+    const transfers: DirectTransfers = {
       offers: () => true,
       open: async (skipBytes) =>
         (this.sockets[this.sockets.length] = connectTransfer(this.workerSocket, this.sockets.length, skipBytes)),

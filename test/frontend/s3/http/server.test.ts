@@ -2,7 +2,7 @@
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { OperatingError } from '../../../../src/base/errors.js';
-import type { Handler } from '../../../../src/frontend/s3/api/exchange.js';
+import type { S3Handler } from '../../../../src/frontend/s3/api/exchange.js';
 import {
   CLOSE_GRACE_MS,
   FIRST_REQUEST_LINGER_MS,
@@ -20,10 +20,10 @@ const MiB = 1 << 20;
  * Returns operations that count what they do. A GET's key is its size in MiB, and its parameter `fail` is the piece
  * that fails.
  */
-function counting(): { handler: Handler; seen: { received: number; sent: number; open: number } } {
+function counting(): { handler: S3Handler; seen: { received: number; sent: number; open: number } } {
   const seen = { received: 0, sent: 0, open: 0 };
   const piece = Buffer.alloc(MiB, 'x');
-  const handler: Handler = async ({ method, key, query, body }) => {
+  const handler: S3Handler = async ({ method, key, query, body }) => {
     seen.open++;
     if (method === 'PUT') {
       await body.receive(async (data) => void (seen.received += data.length)).finally(() => seen.open--);

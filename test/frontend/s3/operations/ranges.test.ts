@@ -1,11 +1,15 @@
 /** Tests the parsers of byte ranges against examples and, from a seed, against a model. */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
-import { parseCopyRange, parseRange, type ByteRange } from '../../../../src/frontend/s3/operations/ranges.js';
+import { parseCopyRange, parseRange, type RequestedRange } from '../../../../src/frontend/s3/operations/ranges.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
 import { byTier } from '../../../support/tier.js';
 
-function outcome(parse: (header: string, size: number) => ByteRange | undefined, header: string, size: number): string {
+function outcome(
+  parse: (header: string, size: number) => RequestedRange | undefined,
+  header: string,
+  size: number,
+): string {
   try {
     const range = parse(header, size);
     return range === undefined ? 'all' : `${range.start}..${range.end}`;

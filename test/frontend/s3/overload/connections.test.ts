@@ -6,7 +6,7 @@ import { Socket } from 'node:net';
 import { must } from '../../../../src/base/assert.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { noRefusals, resolveLimits, type GivenLimits } from '../../../../src/frontend/s3/api/load.js';
-import type { Connection } from '../../../../src/frontend/s3/http/connection.js';
+import type { HttpConnection } from '../../../../src/frontend/s3/http/connection.js';
 import { Connections } from '../../../../src/frontend/s3/http/connections.js';
 import { ownTables } from '../../../../src/frontend/s3/overload/own-tables.js';
 import * as limits from '../../../../src/frontend/s3/protocol/limits.js';
@@ -32,7 +32,7 @@ class Table {
   }
 
   /** The first letter of the name is the address. */
-  add(name: string, isProxy = false): Connection | undefined {
+  add(name: string, isProxy = false): HttpConnection | undefined {
     const socket = new Socket();
     this.#open.set(name, socket);
     const connection = this.connections.add(socket, { address: '::1', group: name.charAt(0), isProxy });

@@ -1,6 +1,6 @@
 /** Provides an S3 server whose operations only record their requests, and wait if the test asks for it. */
-import type { Client } from '../../../../src/frontend/s3/api/caller.js';
-import type { Handler } from '../../../../src/frontend/s3/api/exchange.js';
+import type { RequestPeer } from '../../../../src/frontend/s3/api/caller.js';
+import type { S3Handler } from '../../../../src/frontend/s3/api/exchange.js';
 import type { RefusalCause } from '../../../../src/frontend/s3/api/load.js';
 import type { S3ServerOptions } from '../../../../src/frontend/s3/api/server.js';
 import type { Test } from '../../../engine/namespace/fixture.js';
@@ -8,14 +8,14 @@ import { ServerRig, until, type Headers, type RawConnection } from '../server-ri
 
 export class GatedRig {
   /** The client of each request that has reached its operation. */
-  readonly clients: Client[] = [];
+  readonly clients: RequestPeer[] = [];
   rig!: ServerRig;
   #gates: (() => void)[] = [];
 
   /** A request with the header `x-gate` waits for `release`. A PUT then reads its body. */
   static async open(t: Test, settings: Partial<S3ServerOptions> = {}): Promise<GatedRig> {
     const gated = new GatedRig();
-    const handler: Handler = async ({ method, headers, client, body }) => {
+    const handler: S3Handler = async ({ method, headers, client, body }) => {
       gated.clients.push(client);
       if (headers.has('x-gate')) await new Promise<void>((open) => gated.#gates.push(open));
       if (method === 'PUT') await body.receive(() => Promise.resolve());

@@ -2,11 +2,11 @@
 import t from 'tap';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { noRefusals, resolveLimits, type GivenLimits } from '../../../../src/frontend/s3/api/load.js';
-import { ANONYMOUS, Admission } from '../../../../src/frontend/s3/overload/admission.js';
+import { ANONYMOUS, RequestAdmission } from '../../../../src/frontend/s3/overload/admission.js';
 import { Failures } from '../../../../src/frontend/s3/overload/failures.js';
 import * as limits from '../../../../src/frontend/s3/overload/limits.js';
 import { ownDueTimes, ownTables } from '../../../../src/frontend/s3/overload/own-tables.js';
-import { Rate } from '../../../../src/frontend/s3/overload/rate.js';
+import { RateLimiter } from '../../../../src/frontend/s3/overload/rate.js';
 import { Scheduler } from '../../../../src/frontend/s3/overload/scheduler.js';
 import { Slots } from '../../../../src/frontend/s3/overload/slots.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
@@ -75,7 +75,7 @@ t.test('each limit refuses its own requests only', async (t) => {
       const name = `${scope}${kind}` as const;
       const clock = new ManualClock();
       const refusals = noRefusals();
-      const admission = new Admission({ ...resolveLimits(), [name]: 2 }, ownTables(refusals), clock);
+      const admission = new RequestAdmission({ ...resolveLimits(), [name]: 2 }, ownTables(refusals), clock);
       for (const caller of used) admission.enter(...caller);
       t.throws(() => admission.enter(...refused), { message: /request rate/ }, name);
       if (spared !== undefined) admission.enter(...spared);
@@ -91,7 +91,7 @@ t.test('each limit refuses its own requests only', async (t) => {
 t.test('shares follow their totals, and the table of rates is bounded', async (t) => {
   const given: GivenLimits = { requests: 12, address_requests: 3 };
   t.match(resolveLimits(given), { ...given, key_requests: 8, anonymous_requests: 2 });
-  const rate = new Rate(1, 1000, ownDueTimes());
+  const rate = new RateLimiter(1, 1000, ownDueTimes());
   for (let name = 0; name <= limits.RATES_KEPT; name++) rate.spend(String(name), 0);
   t.strictSame([rate.waitMs('0', 0), rate.waitMs('1', 0)], [0, 1000]);
   t.notMatch(new S3Error('AccessDenied').stack, /\n +at /, 'a refusal has no stack trace');
@@ -182,7 +182,7 @@ t.test('listings wait for a slot', async (t) => {
   await until(() => gated.waiting === 1);
   gated.release();
   t.equal(await outcomeOf(next), '200');
-  const admission = new Admission(resolveLimits(), ownTables(), rig.clock);
+  const admission = new RequestAdmission(resolveLimits(), ownTables(), rig.clock);
   const slots = (method: string, key: string, name: string, bytes: number): unknown =>
     admission.slotsFor({ method, key, query: new Map([[name, '']]) }, bytes);
   const documents = slots('GET', '', '', 0);

@@ -3,7 +3,7 @@ import { Socket } from 'node:net';
 import t from 'tap';
 import { resolveLimits, type GivenLimits } from '../../../../src/frontend/s3/api/load.js';
 import { Connections } from '../../../../src/frontend/s3/http/connections.js';
-import { Admission, ANONYMOUS } from '../../../../src/frontend/s3/overload/admission.js';
+import { RequestAdmission, ANONYMOUS } from '../../../../src/frontend/s3/overload/admission.js';
 import { BURST_MS, FAILURE_BURST_MS } from '../../../../src/frontend/s3/overload/limits.js';
 import { SharedTables, sharedTablesBytes, WorkerTables } from '../../../../src/frontend/s3/overload/shared-tables.js';
 import { NEWCOMERS_MIN, TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
@@ -15,7 +15,7 @@ function server(given: GivenLimits) {
   const limits = resolveLimits(given);
   const start = (number: number) => {
     const tables = new WorkerTables(memory, 2, number);
-    const admission = new Admission(limits, tables, clock);
+    const admission = new RequestAdmission(limits, tables, clock);
     const connections = new Connections(clock, limits, tables);
     const connect = (group: string) => connections.add(new Socket(), { address: '::1', group, isProxy: false });
     return { tables, admission, connections, connect };

@@ -1,24 +1,29 @@
 /** Tables of the rules that AWS documents for the elements of a policy, its condition operators and its variables. */
 import t from 'tap';
-import { actionNamed, ACTIONS, targetOf, type Action } from '../../../../src/frontend/s3/policy/actions.js';
+import {
+  actionNamed,
+  ACTIONS,
+  actionResourceKind,
+  type PolicyAction,
+} from '../../../../src/frontend/s3/policy/actions.js';
 import {
   ACCOUNT,
   resourceArn,
   roleArn,
-  roleNamedBy,
+  parseRoleArn,
   sessionArn,
   userArn,
 } from '../../../../src/frontend/s3/policy/arns.js';
 import { BUILT_IN_POLICIES } from '../../../../src/frontend/s3/policy/built-in.js';
 import { parsePolicy, type PolicyUse } from '../../../../src/frontend/s3/policy/document.js';
-import { evaluate, type Question } from '../../../../src/frontend/s3/policy/evaluate.js';
+import { evaluate, type PolicyQuestion } from '../../../../src/frontend/s3/policy/evaluate.js';
 import { isPublic } from '../../../../src/frontend/s3/policy/public.js';
 import { readSource } from '../../../support/sources.js';
 import { ask, BUCKET, IDENTITY, policyOf, textOf, type Values } from './samples.js';
 
-const matches = (statement: object, question: Question, use = IDENTITY): boolean =>
+const matches = (statement: object, question: PolicyQuestion, use = IDENTITY): boolean =>
   evaluate(policyOf([statement], use), question) !== undefined;
-const object = (key: string, values?: Values): Question => ask({ resource: resourceArn('photos', key) }, values);
+const object = (key: string, values?: Values): PolicyQuestion => ask({ resource: resourceArn('photos', key) }, values);
 
 t.test('the first Deny wins, then the first Allow, and otherwise nothing matches', async (t) => {
   const deny = { Effect: 'Deny', Action: 's3:Delete*' };
@@ -29,14 +34,19 @@ t.test('the first Deny wins, then the first Allow, and otherwise nothing matches
 });
 
 t.test('actions ignore case, and those of absent features have no effect', async (t) => {
-  const granted = (Action: unknown): Action[] => ACTIONS.filter((action) => matches({ Action }, ask({ action })));
+  const granted = (Action: unknown): PolicyAction[] => ACTIONS.filter((action) => matches({ Action }, ask({ action })));
   t.same(granted('S3:getOBJECT'), ['s3:GetObject']);
   t.same(granted('s3:???ObjectAcl'), ['s3:GetObjectAcl', 's3:PutObjectAcl']);
   t.same(granted('sts:*'), ['sts:GetSessionToken', 'sts:AssumeRole']);
   t.same(granted(['s3:RestoreObject', 's3:*AccessPoint*', 's3:PutBucketLogging']), []);
   t.same(['S3:PUTOBJECT', 's3:RestoreObject', 'constructor'].map(actionNamed), ['s3:PutObject', undefined, undefined]);
-  const samples: Action[] = ['s3:ListAllMyBuckets', 's3:ListBucket', 's3:ListMultipartUploadParts', 'sts:AssumeRole'];
-  t.same(samples.map(targetOf), ['service', 'bucket', 'object', 'role']);
+  const samples: PolicyAction[] = [
+    's3:ListAllMyBuckets',
+    's3:ListBucket',
+    's3:ListMultipartUploadParts',
+    'sts:AssumeRole',
+  ];
+  t.same(samples.map(actionResourceKind), ['service', 'bucket', 'object', 'role']);
 });
 
 t.test('resources', async (t) => {
@@ -61,7 +71,7 @@ t.test('resources', async (t) => {
   for (const [Resource, resource, expected] of cases) {
     t.equal(matches({ Resource }, ask({ resource })), expected, `${Resource} ${resource}`);
   }
-  t.same([roleArn('a'), 'arn:aws:iam:::role/a', 'arn:aws:iam::111111111111:role/a', userArn('a')].map(roleNamedBy), [
+  t.same([roleArn('a'), 'arn:aws:iam:::role/a', 'arn:aws:iam::111111111111:role/a', userArn('a')].map(parseRoleArn), [
     'a',
     'a',
     undefined,
@@ -262,7 +272,7 @@ t.test('values are asked for only if principal, action and resource match', asyn
 
 t.test('an evaluation that needs too much work fails closed', async (t) => {
   const costly = { StringNotLike: { 'aws:UserAgent': `*${'a'.repeat(1000)}b` } };
-  const agent = (length: number): Question => ask({}, { 'aws:useragent': 'a'.repeat(length) });
+  const agent = (length: number): PolicyQuestion => ask({}, { 'aws:useragent': 'a'.repeat(length) });
   t.ok(matches({ Condition: costly }, agent(100)));
   t.notOk(matches({ Condition: costly }, agent(30_000)), 'an Allow does not match');
   const denying = policyOf([{}, { Effect: 'Deny', Condition: { StringLike: costly.StringNotLike } }]);
@@ -309,7 +319,7 @@ t.test('the meaning of public', async (t) => {
 });
 
 t.test('the built-in policies', async (t) => {
-  const granted = (name: string, values: Values = {}): Action[] => {
+  const granted = (name: string, values: Values = {}): PolicyAction[] => {
     const policy = parsePolicy(BUILT_IN_POLICIES.get(name) ?? '', IDENTITY);
     t.ok(policy.statements.every(({ sid }) => sid !== undefined));
     return ACTIONS.filter((action) => evaluate(policy, ask({ action }, values))?.effect === 'Allow');
@@ -327,7 +337,7 @@ t.test('the built-in policies', async (t) => {
   );
   t.same(granted('read-write').sort(), [...reading, ...changing].sort());
   t.same(granted('write-only'), ['s3:GetBucketLocation', ...upload]);
-  const inBucketOf = (owner?: string, user?: string): Action[] =>
+  const inBucketOf = (owner?: string, user?: string): PolicyAction[] =>
     granted('own-buckets', { 'ostraka:bucketowner': owner, 'aws:username': user });
   t.same(
     inBucketOf('alice', 'alice'),
@@ -341,7 +351,13 @@ t.test('the built-in policies', async (t) => {
 t.test('the examples of the manual do what it says', async (t) => {
   const { text } = await readSource('docs/guides/policies.md');
   const [home = '', cap = ''] = [...text.matchAll(/```json([^`]*)```/g)].map(([, json]) => json);
-  const effect = (json: string, use: PolicyUse, action: Action, resource: string, values: Values): string | undefined =>
+  const effect = (
+    json: string,
+    use: PolicyUse,
+    action: PolicyAction,
+    resource: string,
+    values: Values,
+  ): string | undefined =>
     evaluate(parsePolicy(json, use), ask({ action, resource }, { 'aws:username': 'alice', ...values }))?.effect;
   for (const [key, expected] of [
     ['alice/a', 'Allow'],

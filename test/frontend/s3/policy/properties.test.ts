@@ -4,7 +4,7 @@ import { BlockList } from 'node:net';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { resourceArn, roleArn } from '../../../../src/frontend/s3/policy/arns.js';
 import { parsePolicy, PolicyError } from '../../../../src/frontend/s3/policy/document.js';
-import { evaluate, type Question } from '../../../../src/frontend/s3/policy/evaluate.js';
+import { evaluate, type PolicyQuestion } from '../../../../src/frontend/s3/policy/evaluate.js';
 import { isPublic } from '../../../../src/frontend/s3/policy/public.js';
 import { isWithin, parseNetwork } from '../../../../src/frontend/s3/policy/scalars.js';
 import { matchesShortText, parseWildcards } from '../../../../src/frontend/s3/policy/wildcards.js';
@@ -55,7 +55,7 @@ function randomStatement(Effect = pick(['Allow', 'Allow', 'Deny'])): object {
   return { Effect, ...Object.fromEntries(elements), Condition: Object.fromEntries(conditions) };
 }
 
-function randomQuestion(): Question {
+function randomQuestion(): PolicyQuestion {
   const action = pick(['s3:GetObject', 's3:PutObject', 's3:ListBucket'] as const);
   const principal = pick([{ user: 'a' }, { user: 'b' }, { role: 'a', session: 'b' }, undefined]);
   const values = {

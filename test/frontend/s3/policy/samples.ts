@@ -1,7 +1,7 @@
 /** Builds policies and questions for the tests of the policy language. */
 import { resourceArn } from '../../../../src/frontend/s3/policy/arns.js';
 import { parsePolicy, type Policy, type PolicyUse } from '../../../../src/frontend/s3/policy/document.js';
-import type { Question } from '../../../../src/frontend/s3/policy/evaluate.js';
+import type { PolicyQuestion } from '../../../../src/frontend/s3/policy/evaluate.js';
 
 export const IDENTITY: PolicyUse = { kind: 'identity' };
 export const BUCKET: PolicyUse = { kind: 'bucket', bucket: 'photos' };
@@ -23,8 +23,8 @@ export function policyOf(statements: readonly object[], use = IDENTITY): Policy 
 }
 
 /** By default, alice reads photos/a.jpg. */
-export function ask(changes: Partial<Question> = {}, values: Values = {}): Question {
-  const value: Question['value'] = (key, tag) => values[tag === '' ? key : `${key}/${tag}`];
+export function ask(changes: Partial<PolicyQuestion> = {}, values: Values = {}): PolicyQuestion {
+  const value: PolicyQuestion['value'] = (key, tag) => values[tag === '' ? key : `${key}/${tag}`];
   return {
     action: 's3:GetObject',
     resource: resourceArn('photos', 'a.jpg'),

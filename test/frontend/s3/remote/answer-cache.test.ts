@@ -4,7 +4,7 @@ import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { KiB } from '../../../../src/base/limits.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
-import type { Purpose, ServedStore } from '../../../../src/frontend/s3/api/store.js';
+import type { ReaderPurpose, ServedStore } from '../../../../src/frontend/s3/api/store.js';
 import { AnswerCache } from '../../../../src/frontend/s3/remote/answer-cache.js';
 import {
   ANSWER_OVERHEAD_BYTES,
@@ -50,7 +50,7 @@ async function open(t: Test): Promise<{ rig: BucketRig; link: LinkedStore; count
 async function seen(
   store: ServedStore,
   { bucket }: BucketRig,
-  purpose: Purpose,
+  purpose: ReaderPurpose,
   key = KEY,
   version?: number,
 ): Promise<unknown> {

@@ -1,9 +1,9 @@
 /** Tests the calls between two processes, with both ends in this one. */
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
-import { ClusterError, Misdirected, summaryOf } from '../../../../src/frontend/s3/api/partition.js';
+import { ClusterError, Misdirected, findClusterSummary } from '../../../../src/frontend/s3/api/partition.js';
 import { asS3Error, S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
-import { Channel } from '../../../../src/frontend/s3/remote/channel.js';
+import { WorkerChannel } from '../../../../src/frontend/s3/remote/channel.js';
 import { UNSTARTED_CALLS_MAX } from '../../../../src/frontend/s3/remote/limits.js';
 import { LockError } from '../../../../src/engine/namespace/api/locks.js';
 import { ObjectError } from '../../../../src/engine/namespace/api/object-store.js';
@@ -18,15 +18,18 @@ interface Calls {
 /** A worker and an owner whose event-loop ticks the test makes. */
 class Pair {
   readonly started: number[] = [];
-  readonly worker: Channel<Calls & { unknown: () => void }>;
-  readonly owner: Channel<Calls>;
+  readonly worker: WorkerChannel<Calls & { unknown: () => void }>;
+  readonly owner: WorkerChannel<Calls>;
   messagesToOwner = 0;
   #waiting: (() => void)[] = [];
 
   constructor(run: Calls['run'], callsPerTick = Infinity) {
     const clock = { yield: () => new Promise<void>((wake) => this.#waiting.push(wake)) };
-    this.owner = new Channel({ clock, callsPerTick, send: (message) => this.worker.receive(message) });
-    this.worker = new Channel({ clock, send: (message) => ++this.messagesToOwner && this.owner.receive(message) });
+    this.owner = new WorkerChannel({ clock, callsPerTick, send: (message) => this.worker.receive(message) });
+    this.worker = new WorkerChannel({
+      clock,
+      send: (message) => ++this.messagesToOwner && this.owner.receive(message),
+    });
     this.owner.serve<Calls>({ run: (number) => this.started.push(number) && run(number) });
   }
 
@@ -101,7 +104,7 @@ t.test('an error keeps what decides the answer to an S3 client', async (t) => {
       error.constructor.name,
       Object.entries(error),
       error.message,
-      summaryOf(error),
+      findClusterSummary(error),
       s3Code,
       status,
       message,

@@ -13,7 +13,7 @@ import {
 } from '../../../../src/frontend/s3/remote/limits.js';
 import type { BucketName } from '../../../../src/frontend/s3/remote/protocol.js';
 import { SettingsFeed } from '../../../../src/frontend/s3/remote/settings.js';
-import type { Place } from '../../../../src/frontend/s3/remote/shared-memory.js';
+import type { SharedMemoryRange } from '../../../../src/frontend/s3/remote/shared-memory.js';
 import { settle } from '../../../data/disk/manual-clock.js';
 import { codeOf, collect, pattern, until, type Test } from '../../../engine/namespace/fixture.js';
 import { BucketRig, contentOfReader, md5, owner, reasonOf } from '../../../engine/objects/fixture.js';
@@ -132,7 +132,7 @@ t.test('a wrong handle, place or range fails only its call', async (t) => {
   await channel.call('open', bucket, 'a', undefined, reader, 'handle');
   await channel.call('beginRange', reader, range, 0, 10);
   await channel.call('draft', draft, [bucket, 'b', LARGE.length, undefined, undefined, undefined]);
-  const places: Place[] = [
+  const places: SharedMemoryRange[] = [
     [-1, 1],
     [0.5, 1],
     [0, -1],
@@ -146,7 +146,7 @@ t.test('a wrong handle, place or range fails only its call', async (t) => {
     [0.5, 1],
     [0, LARGE.length + 1],
   ] as const;
-  const tooLong: Place = [0, rig.store.blobBytesMax + 1];
+  const tooLong: SharedMemoryRange = [0, rig.store.blobBytesMax + 1];
   const calls = [
     channel.call('partsOfObject', draft),
     channel.call('read', reader, [0, 1]),

@@ -1,8 +1,8 @@
 /** Signs in at a provider that has the documented habits of Google and Entra ID. */
 import t from 'tap';
-import { changedSettings, defaultSettings, type SettingsChange } from '../../../../src/admin/sso/settings.js';
+import { changedSettings, defaultSettings, type ProviderSettingsChange } from '../../../../src/admin/sso/settings.js';
 import { systemClock as clock, systemRandom as random } from '../../../../src/base/async/clock.js';
-import { beginSignIn, finishSignIn } from '../../../../src/frontend/s3/sso/code-flow.js';
+import { beginCodeFlow, finishCodeFlow } from '../../../../src/frontend/s3/sso/code-flow.js';
 import { FakeProvider } from './fake-provider.js';
 
 const clientId = '12-ab.apps.example';
@@ -13,12 +13,12 @@ idp.metadata = Object.fromEntries(
 );
 Object.assign(idp.metadata, { id_token_signing_alg_values_supported: ['ES256'] });
 
-async function signIn(claims: object, change: Partial<SettingsChange> = {}) {
+async function signIn(claims: object, change: Partial<ProviderSettingsChange> = {}) {
   const secrets = { clientSecret: change.clientSecret ?? 'top-se_cr~et', tokenSecret: 'token' };
   const settings = changedSettings(defaultSettings('corp', idp.issuer), { name: 'corp', clientId, ...change });
   const provider = { name: 'corp', settings, secrets, sealed: secrets };
   idp.fault = undefined;
-  const { url, flow } = await beginSignIn(provider, { clock, random }, { redirectUri, again: false });
+  const { url, flow } = await beginCodeFlow(provider, { clock, random }, { redirectUri, again: false });
   const { state, nonce } = Object.fromEntries(new URL(url).searchParams);
   idp.fault = (response) => {
     const { url: path, headers } = response.req;
@@ -36,7 +36,7 @@ async function signIn(claims: object, change: Partial<SettingsChange> = {}) {
       response.writeHead(401, json).end('{"error": "invalid_client"}');
     }
   };
-  return finishSignIn(provider, clock, { redirectUri, flow, query: `?state=${state}&code=c` });
+  return finishCodeFlow(provider, clock, { redirectUri, flow, query: `?state=${state}&code=c` });
 }
 
 t.test('a provider need not decode the credentials of the client', async (t) => {

@@ -3,13 +3,13 @@ import { createHmac } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
 import type { S3 } from '@aws-sdk/client-s3';
 import t from 'tap';
-import { changedSettings, defaultSettings, type SettingsChange } from '../../../../src/admin/sso/settings.js';
+import { changedSettings, defaultSettings, type ProviderSettingsChange } from '../../../../src/admin/sso/settings.js';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, systemClock, systemRandom, type Clock } from '../../../../src/base/async/clock.js';
 import { Sessions } from '../../../../src/frontend/console/sessions.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
 import * as limits from '../../../../src/frontend/s3/sso/limits.js';
-import { hasRights, userOf } from '../../../../src/frontend/s3/sso/persons.js';
+import { hasRights, personToUser } from '../../../../src/frontend/s3/sso/persons.js';
 import { parseTrustPolicy } from '../../../../src/frontend/s3/sso/trust.js';
 import { requestLine } from '../../../../src/admin/monitoring/audit/request-line.js';
 import type { Provider } from '../../../../src/engine/namespace/api/accounts.js';
@@ -58,7 +58,7 @@ const putPolicy = (name: string, ...statements: object[]): Promise<unknown> =>
   accounts.edit((edit) => edit.putPolicy({ name, document: policyOf(...statements) }));
 
 /** Adds the provider, or resets its settings and the keys that the server has kept. */
-function configure(change: Partial<SettingsChange> = {}): Promise<Provider> {
+function configure(change: Partial<ProviderSettingsChange> = {}): Promise<Provider> {
   const settings = changedSettings(defaultSettings('corp', idp.issuer), { name: 'corp', clientId: CLIENT, ...change });
   const secrets = accounts.provider('corp')?.secrets ?? {
     clientSecret: SECRET,
@@ -248,7 +248,11 @@ t.test('a mapped group cannot be deleted, and its persons are refused if it is l
   const admits = (...groups: string[]): boolean =>
     hasRights(
       lost,
-      userOf(lost, must(accounts.provider('corp'), 'it exists'), new Map(Object.entries({ sub: 'id-1', groups }))),
+      personToUser(
+        lost,
+        must(accounts.provider('corp'), 'it exists'),
+        new Map(Object.entries({ sub: 'id-1', groups })),
+      ),
     );
   t.same([admits('staff', 'unknown'), admits('staff', 'barred')], [true, false]);
 });
@@ -436,7 +440,7 @@ t.test('a provider that fails', async (t) => {
 });
 
 t.test('the settings of a provider are checked', async (t) => {
-  const issuerOf = (address: string, more: Partial<SettingsChange> = {}): string =>
+  const issuerOf = (address: string, more: Partial<ProviderSettingsChange> = {}): string =>
     changedSettings(defaultSettings('a', address), { name: 'a', clientId: CLIENT, ...more }).issuer;
   t.equal(issuerOf('https://login.example/a/.well-known/openid-configuration'), 'https://login.example/a');
   t.throws(() => issuerOf('http://login.example'), /does not use https/);

@@ -8,7 +8,7 @@ import t from 'tap';
 import { DecodeError } from '../../../../src/base/data/bytes.js';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
 import { packageRoot } from '../../../../src/base/package-root.js';
-import { compareKeys, keyAfter, KeyReader, keyOf, prefixEnd } from '../../../../src/metadata/index/kv/keys.js';
+import { compareKeys, keyAfter, KeyReader, startKey, prefixEnd } from '../../../../src/metadata/index/kv/keys.js';
 
 type Tuple = [tag: number, number: number, bytes: Buffer, second: number, rest: Buffer];
 
@@ -26,7 +26,7 @@ function randomNumber(random: Random): number {
 }
 
 const build = ([tag, number, bytes, second, rest]: Tuple): Buffer =>
-  keyOf(tag).number(number).bytes(bytes).number(second).rest(rest).end();
+  startKey(tag).number(number).bytes(bytes).number(second).rest(rest).end();
 
 function compareTuples(a: Tuple, b: Tuple): number {
   return a[0] - b[0] || a[1] - b[1] || Buffer.compare(a[2], b[2]) || a[3] - b[3] || Buffer.compare(a[4], b[4]);
@@ -60,24 +60,24 @@ t.test('order of keys is order of elements; keys come apart again', async (t) =>
 
 t.test('strings of one character a byte build the same keys', async (t) => {
   const name = Buffer.from([0x61, 0x00, 0xff, 0xc3]).toString('latin1');
-  t.same(keyOf(3).text(name).end(), keyOf(3).bytes(Buffer.from(name, 'latin1')).end());
-  t.same(keyOf(3).number(9).restText(name).end(), keyOf(3).number(9).rest(Buffer.from(name, 'latin1')).end());
-  t.equal(new KeyReader(keyOf(3).text(name).end()).text(), name);
-  t.equal(new KeyReader(keyOf(3).restText(name).end()).restText(), name);
-  t.throws(() => keyOf(3).text('Ω'), { name: 'AssertionError' });
+  t.same(startKey(3).text(name).end(), startKey(3).bytes(Buffer.from(name, 'latin1')).end());
+  t.same(startKey(3).number(9).restText(name).end(), startKey(3).number(9).rest(Buffer.from(name, 'latin1')).end());
+  t.equal(new KeyReader(startKey(3).text(name).end()).text(), name);
+  t.equal(new KeyReader(startKey(3).restText(name).end()).restText(), name);
+  t.throws(() => startKey(3).text('Ω'), { name: 'AssertionError' });
 });
 
 t.test('ranges: a prefix holds exactly the keys that begin with it', async (t) => {
   const random = seededRandom(2);
   for (let i = 0; i < 5000; i++) {
-    const prefix = keyOf(random.below(2)).number(randomNumber(random)).rest(randomBytes(random)).end();
+    const prefix = startKey(random.below(2)).number(randomNumber(random)).rest(randomBytes(random)).end();
     const end = prefixEnd(prefix);
     const key = Buffer.concat([random.below(2) === 0 ? prefix : prefix.subarray(0, 2), randomBytes(random)]);
     const within = compareKeys(key, prefix) >= 0 && compareKeys(key, end) < 0;
     if (within !== key.subarray(0, prefix.length).equals(prefix)) t.same(key, prefix);
     if (compareKeys(keyAfter(key), key) <= 0) t.fail('not after');
   }
-  const { start, end, limit, reverse } = keyOf(4).number(7).range(10, true);
+  const { start, end, limit, reverse } = startKey(4).number(7).range(10, true);
   t.same([start, end, limit, reverse], [Buffer.from([4, 1, 7]), Buffer.from([4, 1, 8]), 10, true]);
   t.same(prefixEnd(Buffer.from([4, 0xff, 0xff])), Buffer.from([5]));
   t.throws(() => prefixEnd(Buffer.from([0xff])), { name: 'AssertionError' });
@@ -85,11 +85,11 @@ t.test('ranges: a prefix holds exactly the keys that begin with it', async (t) =
 
 t.test('what no key can hold is a bug', async (t) => {
   for (const number of [-1, 0.5, 2 ** 53, Number.NaN]) {
-    t.throws(() => keyOf(1).number(number), { name: 'AssertionError' });
+    t.throws(() => startKey(1).number(number), { name: 'AssertionError' });
   }
-  t.throws(() => keyOf(255), { name: 'AssertionError' });
-  t.throws(() => keyOf(1).rest(Buffer.alloc(3200)), { name: 'AssertionError' });
-  t.equal(keyOf(1).rest(Buffer.alloc(3199)).end().length, 3200);
+  t.throws(() => startKey(255), { name: 'AssertionError' });
+  t.throws(() => startKey(1).rest(Buffer.alloc(3200)), { name: 'AssertionError' });
+  t.equal(startKey(1).rest(Buffer.alloc(3199)).end().length, 3200);
 });
 
 t.test('golden keys', async (t) => {
@@ -99,12 +99,12 @@ t.test('golden keys', async (t) => {
   >;
   t.same(
     {
-      'tag 1': keyOf(1).end().toString('hex'),
-      'tag 2, number 0': keyOf(2).number(0).end().toString('hex'),
-      'tag 2, number 255, number 256': keyOf(2).number(255).number(256).end().toString('hex'),
-      'tag 2, number 2^53-1': keyOf(2).number(Number.MAX_SAFE_INTEGER).end().toString('hex'),
-      'tag 3, number 1, rest "name"': keyOf(3).number(1).restText('name').end().toString('hex'),
-      'tag 4, bytes 61 00 62, number 5': keyOf(4)
+      'tag 1': startKey(1).end().toString('hex'),
+      'tag 2, number 0': startKey(2).number(0).end().toString('hex'),
+      'tag 2, number 255, number 256': startKey(2).number(255).number(256).end().toString('hex'),
+      'tag 2, number 2^53-1': startKey(2).number(Number.MAX_SAFE_INTEGER).end().toString('hex'),
+      'tag 3, number 1, rest "name"': startKey(3).number(1).restText('name').end().toString('hex'),
+      'tag 4, bytes 61 00 62, number 5': startKey(4)
         .bytes(Buffer.from([0x61, 0, 0x62]))
         .number(5)
         .end()

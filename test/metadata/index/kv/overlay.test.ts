@@ -1,7 +1,7 @@
 /** Compares an overlay of changed rows with a plain list, and checks how many underlying rows it reads. */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
-import type { Range, Row } from '../../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../../src/metadata/index/api/index-store.js';
 import { Overlay } from '../../../../src/metadata/index/kv/overlay.js';
 import { SortedRows } from '../../../../src/metadata/index/kv/sorted-rows.js';
 
@@ -12,7 +12,7 @@ const shown = (rows: readonly Row[]): string =>
 /** Values by the numbers of their keys. */
 type Values = (Buffer | null)[];
 
-function rowsOf(values: Values, { start, end, limit, reverse }: Range): Row[] {
+function rowsOf(values: Values, { start, end, limit, reverse }: IndexRange): Row[] {
   const all = values.flatMap((value, number) => (value === null ? [] : [{ key: keyOf(number), value }]));
   const rows = all.filter(({ key }) => key.compare(start) >= 0 && key.compare(end) < 0);
   return (reverse === true ? rows.reverse() : rows).slice(0, limit);
@@ -34,7 +34,7 @@ class Layers {
     this.model[number] = value;
   }
 
-  scan(range: Range): Row[] {
+  scan(range: IndexRange): Row[] {
     return this.#overlay.scan(range, (asked) => {
       const rows = rowsOf(this.below, asked);
       this.scans++;

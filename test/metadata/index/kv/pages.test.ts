@@ -3,17 +3,17 @@
  * memory.
  */
 import t from 'tap';
-import type { Range, Row } from '../../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../../src/metadata/index/api/index-store.js';
 import { pages } from '../../../../src/metadata/index/kv/pages.js';
 
 const keyOf = (number: number): Buffer => Buffer.from([number]);
 
 /** Rows by number, and the scans that were made. */
-function table(count: number): { rows: Set<number>; scans: number; scan: (range: Range) => Promise<Row[]> } {
+function table(count: number): { rows: Set<number>; scans: number; scan: (range: IndexRange) => Promise<Row[]> } {
   const made = {
     rows: new Set(Array.from({ length: count }, (_, number) => number)),
     scans: 0,
-    scan: async ({ start, end, limit }: Range): Promise<Row[]> => {
+    scan: async ({ start, end, limit }: IndexRange): Promise<Row[]> => {
       made.scans++;
       const within = [...made.rows]
         .sort((a, b) => a - b)

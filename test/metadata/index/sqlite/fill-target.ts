@@ -6,7 +6,7 @@ import { statSync } from 'node:fs';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
-import { keyOf } from '../../../../src/metadata/index/kv/keys.js';
+import { startKey } from '../../../../src/metadata/index/kv/keys.js';
 import { createIndexStore } from '../../../../src/metadata/index/log-index.js';
 import { openWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
 import { silent } from '../engines.js';
@@ -23,7 +23,7 @@ await replica.rebuildFrom(undefined);
 const log = new FakeLog(replica);
 const store = createIndexStore(log, replica);
 const key = (row: number): Buffer =>
-  keyOf(1)
+  startKey(1)
     .number((row * 7919) % ROWS)
     .end();
 const before = process.memoryUsage().rss;

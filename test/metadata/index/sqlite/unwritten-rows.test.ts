@@ -2,7 +2,7 @@
 import t from 'tap';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
 import { decodeWrites } from '../../../../src/metadata/index/kv/entry.js';
-import type { Range, Row } from '../../../../src/metadata/index/api/index-store.js';
+import type { IndexRange, Row } from '../../../../src/metadata/index/api/index-store.js';
 import { compareKeys } from '../../../../src/metadata/index/kv/keys.js';
 import { UnwrittenRows } from '../../../../src/metadata/index/sqlite/unwritten-rows.js';
 import type { LogEntry } from '../../../../src/metadata/quorum/api/state-machine.js';
@@ -56,7 +56,7 @@ class Pool {
   }
 }
 
-function rangeOf(random: Random): Range {
+function rangeOf(random: Random): IndexRange {
   const one = TABLES[random.below(TABLES.length)] ?? 0;
   const other = TABLES[random.below(TABLES.length)] ?? 0;
   const ranges = [

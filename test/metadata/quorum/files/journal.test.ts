@@ -8,7 +8,7 @@ import { seededRandom } from '../../../../src/base/async/clock.js';
 import { journalMemory, memoryJournal, openSharedJournal } from '../../../../src/metadata/quorum/files/journal.js';
 import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
 import type { Journal } from '../../../../src/metadata/quorum/api/quorum-log.js';
-import { decodeRecord, encodeRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
+import { decodeLogRecord, encodeLogRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import { poolId } from '../world.js';
 
 const identity = { poolId, bootId: 'boot' };
@@ -18,14 +18,14 @@ class Writer {
   last = originPoint;
 
   next(payloadBytes: number): LogRecord {
-    const record = encodeRecord(this.last, 1, 'data', 0, Buffer.alloc(payloadBytes, this.last.position));
+    const record = encodeLogRecord(this.last, 1, 'data', 0, Buffer.alloc(payloadBytes, this.last.position));
     this.last = record.point;
     return record;
   }
 }
 
 const positions = (journal: Journal): number[] =>
-  journal.recover().map((bytes) => must(decodeRecord(Buffer.from(bytes)), 'a record').point.position);
+  journal.recover().map((bytes) => must(decodeLogRecord(Buffer.from(bytes)), 'a record').point.position);
 
 void t.test('what was appended and not trimmed is found, also around the end of the ring', (t) => {
   const memory = journalMemory(BYTES);

@@ -3,9 +3,9 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { EntryTable } from '../../../../src/metadata/quorum/format/entry-table.js';
-import { RunReader, runOf } from '../../../../src/metadata/quorum/files/log-run.js';
+import { RunReader, locateLogRun } from '../../../../src/metadata/quorum/files/log-run.js';
 import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
-import { encodeRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
+import { encodeLogRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import type { LogPoint } from '../../../../src/metadata/quorum/api/state-machine.js';
 import { BLOCK_BYTES } from '../../../../src/metadata/quorum/format/voter-format.js';
@@ -16,7 +16,7 @@ import { put, quiet, World } from '../world.js';
 function records(from: LogPoint, sizes: readonly number[], letter = 'a'): LogRecord[] {
   const made: LogRecord[] = [];
   for (const size of sizes) {
-    const record = encodeRecord(made.at(-1)?.point ?? from, 1, 'data', 0, Buffer.alloc(size, letter));
+    const record = encodeLogRecord(made.at(-1)?.point ?? from, 1, 'data', 0, Buffer.alloc(size, letter));
     made.push(record);
   }
   return made;
@@ -116,8 +116,8 @@ t.test('a run is one piece of each file that it touches', async (test) => {
     offset: BLOCK_BYTES * first,
     bytes: BLOCK_BYTES * (last - first) + bytes,
   });
-  test.same(runOf(disk, table, originPoint, 2).pieces, [piece(1, 1, 2)]);
-  const whole = runOf(disk, table, must(all[0], 'it').point, 7);
+  test.same(locateLogRun(disk, table, originPoint, 2).pieces, [piece(1, 1, 2)]);
+  const whole = locateLogRun(disk, table, must(all[0], 'it').point, 7);
   test.same(whole.pieces, [piece(1, 2, 3), piece(2, 1, 3), piece(3, 1, 1)]);
   test.same(whole.to, must(all[6], 'it').point);
 });

@@ -4,14 +4,14 @@
  */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
-import { EntryTable, rowsOf } from '../../../../src/metadata/quorum/format/entry-table.js';
+import { EntryTable, buildEntryRows } from '../../../../src/metadata/quorum/format/entry-table.js';
 import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
-import { encodeRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
-import type { FileId } from '../../../../src/metadata/quorum/format/voter-format.js';
+import { encodeLogRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
+import type { VoterFileId } from '../../../../src/metadata/quorum/format/voter-format.js';
 
 interface Known {
   readonly record: LogRecord;
-  readonly file: FileId;
+  readonly file: VoterFileId;
   readonly offset: number;
 }
 
@@ -32,7 +32,7 @@ class Log {
       if (first === undefined) return;
       const places = waiting.map(({ offset }) => offset - first.offset);
       this.table.append(
-        rowsOf(
+        buildEntryRows(
           waiting.map(({ record }) => record),
           places,
         ),
@@ -50,7 +50,7 @@ class Log {
         this.#offset = 4096;
       }
       const kind = before.position % 7 === 6 ? 'barrier' : 'data';
-      const record = encodeRecord(
+      const record = encodeLogRecord(
         before,
         epoch,
         kind,
@@ -147,7 +147,7 @@ t.test('an entry that is there already takes a new place, another one cuts what 
   t.equal(log.table.place(2000).offset, 123_456);
   t.equal(log.table.lastPosition, 3000, 'what follows stays');
   const before = must(log.known[1998], 'it was put').record.point;
-  const other = encodeRecord(before, 2, 'lead', 0, Buffer.alloc(0));
+  const other = encodeLogRecord(before, 2, 'lead', 0, Buffer.alloc(0));
   log.table.put(other, 77);
   t.equal(log.table.lastPosition, 2000);
   t.same(log.table.last, { ...other.point, chain: Buffer.from(other.point.chain) });

@@ -9,8 +9,8 @@ import { packageRoot } from '../../../../src/base/package-root.js';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
 import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
 import {
-  decodeRecord,
-  encodeRecord,
+  decodeLogRecord,
+  encodeLogRecord,
   followsPoint,
   recordLength,
 } from '../../../../src/metadata/quorum/format/record.js';
@@ -21,7 +21,7 @@ import {
   encodeLogHeader,
   encodeMark,
   encodePromise,
-  highestEpoch,
+  highestNamedEpoch,
   logName,
   markName,
   parseNames,
@@ -30,9 +30,9 @@ import {
 import { poolId } from '../world.js';
 
 const identity = { poolId, voter: 7 };
-const data = encodeRecord(originPoint, 3, 'data', 0, Buffer.from('hello'));
-const barrier = encodeRecord(data.point, 3, 'barrier', 1, Buffer.alloc(0));
-const lead = encodeRecord(barrier.point, 4, 'lead', 2, Buffer.alloc(0));
+const data = encodeLogRecord(originPoint, 3, 'data', 0, Buffer.from('hello'));
+const barrier = encodeLogRecord(data.point, 3, 'barrier', 1, Buffer.alloc(0));
+const lead = encodeLogRecord(barrier.point, 4, 'lead', 2, Buffer.alloc(0));
 const mark = { id: { epoch: 4, sequence: 2 }, version: 9, first: { epoch: 3, sequence: 1 }, point: lead.point };
 const header = { id: { epoch: 4, sequence: 2 }, base: barrier.point };
 
@@ -72,7 +72,7 @@ void t.test('formats are as released', (t) => {
 
 void t.test('what was written is read', (t) => {
   for (const record of [data, barrier, lead]) {
-    t.same(decodeRecord(Buffer.concat([record.bytes, Buffer.alloc(9, 1)])), record);
+    t.same(decodeLogRecord(Buffer.concat([record.bytes, Buffer.alloc(9, 1)])), record);
   }
   t.ok(followsPoint(barrier, data.point));
   t.notOk(followsPoint(lead, data.point), 'leaves out one');
@@ -109,8 +109,8 @@ void t.test('names', (t) => {
       { epoch: 10, sequence: 1 },
     ],
   });
-  t.equal(highestEpoch(names), 10);
-  t.equal(highestEpoch(parseNames([])), 0);
+  t.equal(highestNamedEpoch(names), 10);
+  t.equal(highestNamedEpoch(parseNames([])), 0);
   const many = [99_999, 100_000, 2 ** 32 - 1].map((sequence) => ({ epoch: EPOCH_MAX, sequence }));
   t.same(
     parseNames([...many.map(logName).reverse(), ...many.map(markName), promiseName(EPOCH_MAX)]),
@@ -127,11 +127,11 @@ void t.test('any change of a byte is found, any garbage is refused', (t) => {
     const bytes = Buffer.from(data.bytes);
     const at = random.below(bytes.length);
     bytes[at] = (bytes[at] ?? 0) ^ (1 << random.below(8));
-    if (decodeRecord(bytes) !== undefined) accepted++;
+    if (decodeLogRecord(bytes) !== undefined) accepted++;
     const garbage = Buffer.from(random.bytes(random.below(200)));
     if (round % 2 === 0 && garbage.length > 64) data.bytes.copy(garbage, 0, 0, random.below(64));
     recordLength(garbage);
-    if (decodeRecord(garbage) !== undefined) accepted++;
+    if (decodeLogRecord(garbage) !== undefined) accepted++;
   }
   t.equal(accepted, 0);
   for (const [whole, decode] of [

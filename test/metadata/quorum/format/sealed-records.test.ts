@@ -15,8 +15,8 @@ import type { OpenedLog, QuorumOptions } from '../../../../src/metadata/quorum/a
 import { readVoter } from '../../../../src/metadata/quorum/files/voter-reader.js';
 import {
   CHAIN_AT,
-  decodeRecord,
-  encodeRecord,
+  decodeLogRecord,
+  encodeLogRecord,
   RECORD_HEADER_BYTES,
 } from '../../../../src/metadata/quorum/format/record.js';
 import { logName, voterPath } from '../../../../src/metadata/quorum/format/voter-format.js';
@@ -37,37 +37,37 @@ const open = (world: World, options: Partial<QuorumOptions> = {}): Promise<Opene
 t.test('golden record', async (t) => {
   const golden = readFileSync(join(packageRoot, 'test/golden/sealed-record.hex'), 'utf8').replace(/\s/g, '');
   t.equal(
-    encodeRecord(originPoint, 3, 'data', 0, SECRET, testCipher('log', testKeys, 1)).bytes.toString('hex'),
+    encodeLogRecord(originPoint, 3, 'data', 0, SECRET, testCipher('log', testKeys, 1)).bytes.toString('hex'),
     golden,
   );
-  t.same(decodeRecord(Buffer.from(golden, 'hex'), testCipher('log'))?.payload, SECRET);
+  t.same(decodeLogRecord(Buffer.from(golden, 'hex'), testCipher('log'))?.payload, SECRET);
 });
 
 t.test('a record that was changed is refused, although its checksum is right', async (t) => {
   const cipher = testCipher('log');
-  const first = encodeRecord(originPoint, 3, 'data', 0, SECRET, cipher);
-  const second = encodeRecord(first.point, 3, 'data', 0, Buffer.from(SECRET).reverse(), cipher);
-  const barrier = encodeRecord(second.point, 3, 'barrier', 1, Buffer.alloc(0), cipher);
+  const first = encodeLogRecord(originPoint, 3, 'data', 0, SECRET, cipher);
+  const second = encodeLogRecord(first.point, 3, 'data', 0, Buffer.from(SECRET).reverse(), cipher);
+  const barrier = encodeLogRecord(second.point, 3, 'barrier', 1, Buffer.alloc(0), cipher);
   for (const { bytes } of [first, barrier]) {
     const accepted = [...bytes.keys()].filter((at) => {
       const changed = Buffer.from(bytes);
       changed[at] = bytes.readUInt8(at) ^ 2;
-      return !corrected(changed).equals(bytes) && decodeRecord(changed, cipher) !== undefined;
+      return !corrected(changed).equals(bytes) && decodeLogRecord(changed, cipher) !== undefined;
     });
     t.same(accepted, []);
   }
   const swapped = corrected(
     Buffer.concat([first.bytes.subarray(0, RECORD_HEADER_BYTES), second.bytes.subarray(RECORD_HEADER_BYTES)]),
   );
-  t.ok(decodeRecord(swapped), 'the checksum alone accepts the payload of another entry');
-  t.equal(decodeRecord(swapped, cipher), undefined);
+  t.ok(decodeLogRecord(swapped), 'the checksum alone accepts the payload of another entry');
+  t.equal(decodeLogRecord(swapped, cipher), undefined);
   t.equal(
-    decodeRecord(encodeRecord(originPoint, 3, 'data', 0, Buffer.alloc(99)).bytes, cipher),
+    decodeLogRecord(encodeLogRecord(originPoint, 3, 'data', 0, Buffer.alloc(99)).bytes, cipher),
     undefined,
     'plaintext',
   );
-  t.equal(decodeRecord(first.bytes, testCipher('log', otherKeys)), undefined, 'another key');
-  t.throws(() => decodeRecord(first.bytes)?.payload, { code: 'EBADMSG' }, 'no key');
+  t.equal(decodeLogRecord(first.bytes, testCipher('log', otherKeys)), undefined, 'another key');
+  t.throws(() => decodeLogRecord(first.bytes)?.payload, { code: 'EBADMSG' }, 'no key');
 });
 
 t.test('no salt and counter repeat, and a key is retired at its limit', async (t) => {
@@ -126,7 +126,7 @@ t.test("a voter's forged entry is replaced from the other voters", async (t) => 
   let point = must(table.pointAt(position - 1), 'it is in the log');
   let offset = place.offset;
   for (let count = 0; count < 5; count++) {
-    const record = encodeRecord(point, log.epoch, 'data', 0, Buffer.from('forged'), testCipher('log', otherKeys));
+    const record = encodeLogRecord(point, log.epoch, 'data', 0, Buffer.from('forged'), testCipher('log', otherKeys));
     world
       .medium(1)
       .file(voterPath(logName(place.file)))

@@ -7,20 +7,20 @@ import { MiB } from '../../../../src/base/limits.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { EntryTable } from '../../../../src/metadata/quorum/format/entry-table.js';
-import { History } from '../../../../src/metadata/quorum/history/history.js';
+import { LogHistory } from '../../../../src/metadata/quorum/history/history.js';
 import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
-import { encodeRecord, RECORD_HEADER_BYTES, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
+import { encodeLogRecord, RECORD_HEADER_BYTES, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import { BLOCK_BYTES } from '../../../../src/metadata/quorum/format/voter-format.js';
 import { REPLICA_BATCH_BYTES, REPLICA_BATCH_ENTRY_BYTES } from '../../../../src/metadata/quorum/limits.js';
 
-function filled(count: number): History {
-  const history = new History(originPoint);
+function filled(count: number): LogHistory {
+  const history = new LogHistory(originPoint);
   grow(history, count);
   return history;
 }
 
-function grow(history: History, count: number): void {
-  for (let i = 0; i < count; i++) history.push(encodeRecord(history.head, 1, 'data', 0, Buffer.alloc(100, i)));
+function grow(history: LogHistory, count: number): void {
+  for (let i = 0; i < count; i++) history.push(encodeLogRecord(history.head, 1, 'data', 0, Buffer.alloc(100, i)));
 }
 
 const positions = (records: readonly LogRecord[] | undefined): number[] | undefined =>
@@ -60,12 +60,12 @@ t.test('a log that is cut while it is read from is not taken for a damaged one',
   for (const sequence of [1, 2]) {
     table.addFile({ id: { epoch: 1, sequence }, base: before });
     for (let i = 0; i < 3; i++) {
-      const record = encodeRecord(before, 1, 'data', 0, Buffer.alloc(100));
+      const record = encodeLogRecord(before, 1, 'data', 0, Buffer.alloc(100));
       table.put(record, BLOCK_BYTES * (1 + i));
       before = record.point;
     }
   }
-  const history = new History(before);
+  const history = new LogHistory(before);
   const disk = {
     open: () => {
       table.dropFiles(3, { epoch: 1, sequence: 1 });
@@ -81,11 +81,11 @@ t.test('a log that is cut while it is read from is not taken for a damaged one',
 });
 
 t.test('batches end where enough was appended, for all in the same places', (test) => {
-  const history = new History(originPoint);
+  const history = new LogHistory(originPoint);
   const payload = Buffer.alloc(MiB / 2);
   const perEntry = payload.length + RECORD_HEADER_BYTES + REPLICA_BATCH_ENTRY_BYTES;
   const each = Math.ceil(REPLICA_BATCH_BYTES / perEntry);
-  for (let i = 0; i < 2 * each + 1; i++) history.push(encodeRecord(history.head, 1, 'data', 0, payload));
+  for (let i = 0; i < 2 * each + 1; i++) history.push(encodeLogRecord(history.head, 1, 'data', 0, payload));
   test.equal(history.batchEnd(0), each);
   test.equal(history.batchEnd(each - 1), each);
   test.equal(history.batchEnd(each), 2 * each);
@@ -100,8 +100,8 @@ t.test('batches end where enough was appended, for all in the same places', (tes
   );
   history.evict(history.head.position);
   test.equal(history.batchEnd(0), each, 'whatever is in memory');
-  const recovered = new History(history.head);
-  for (let i = 0; i < each; i++) recovered.push(encodeRecord(recovered.head, 1, 'data', 0, payload));
+  const recovered = new LogHistory(history.head);
+  for (let i = 0; i < each; i++) recovered.push(encodeLogRecord(recovered.head, 1, 'data', 0, payload));
   test.equal(recovered.batchEnd(history.head.position), recovered.head.position);
   test.equal(
     recovered.batchEnd(history.head.position - 1),

@@ -5,7 +5,7 @@ import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { packageRoot } from '../../../../src/base/package-root.js';
 import { SimulatedMachine } from '../../../support/simulated/machine.js';
-import { isForeignTo, type DiskHistory } from '../../../../src/metadata/quorum/lineage/foreign-disks.js';
+import { isForeignDisk, type DiskHistory } from '../../../../src/metadata/quorum/lineage/foreign-disks.js';
 import { LINEAGE_FILE, readLineage, writeLineage } from '../../../../src/metadata/quorum/files/lineage-file.js';
 import {
   decodeLineage,
@@ -14,13 +14,13 @@ import {
   KNOWN_LEADERSHIPS_MAX,
   LINEAGE_SLOT_BYTES,
   mergeLineages,
-  type Leadership,
+  type LineageLeadership,
   type LineageRecord,
 } from '../../../../src/metadata/quorum/format/lineage-record.js';
 
 const identity = { poolId: 'a'.repeat(32), voter: 3 };
-const leadership = (epoch: number, digit = '1'): Leadership => ({ epoch, id: digit.repeat(16) });
-const following = (followed: Leadership): LineageRecord => ({ ...emptyLineage, known: [followed], followed });
+const leadership = (epoch: number, digit = '1'): LineageLeadership => ({ epoch, id: digit.repeat(16) });
+const following = (followed: LineageLeadership): LineageRecord => ({ ...emptyLineage, known: [followed], followed });
 
 t.test('golden bytes', async (t) => {
   const record = {
@@ -56,8 +56,8 @@ t.test(
       record,
       'the largest record fits',
     );
-    const foreign = (followed: Leadership): boolean =>
-      isForeignTo(record, { record: following(followed) } as DiskHistory);
+    const foreign = (followed: LineageLeadership): boolean =>
+      isForeignDisk(record, { record: following(followed) } as DiskHistory);
     t.same([leadership(10, 'e'), leadership(11), leadership(11, 'e'), leadership(10, 'f')].map(foreign), [
       false,
       false,

@@ -5,14 +5,14 @@
 import { systemClock } from '../../../../src/base/async/clock.js';
 import type { KeyValueStore } from '../../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../../src/cluster/api/keys.js';
-import type { Leadership } from '../../../../src/cluster/api/leadership.js';
+import type { PartitionLeadership } from '../../../../src/cluster/api/leadership.js';
 import { EtcdStore } from '../../../../src/cluster/etcd/etcd-store.js';
 import { fencedLeadership } from '../../../../src/cluster/etcd/fenced-leadership.js';
 import { PartitionFront } from '../../../../src/cluster/node/partition/front.js';
 
 const sample = fencedLeadership({ kv: {} as KeyValueStore, partition: 0, revision: 0, clock: systemClock });
 sample.close();
-const leadership = Object.getPrototypeOf(sample) as Leadership;
+const leadership = Object.getPrototypeOf(sample) as PartitionLeadership;
 /* eslint-disable @typescript-eslint/unbound-method -- They are called with their object below. */
 const { transact: guarded } = leadership;
 const { transact } = EtcdStore.prototype;

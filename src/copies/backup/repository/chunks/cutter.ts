@@ -5,8 +5,8 @@
 import { Buffer } from 'node:buffer';
 import { KeyedHash } from '../../../../base/crypto/keyed-hash.js';
 import { KiB, MiB } from '../../../../base/limits.js';
-import type { Extent } from '../packs/pack-format.js';
-import type { Sealer } from '../packs/sealer.js';
+import type { PackExtent } from '../packs/pack-format.js';
+import type { PackSealer } from '../packs/sealer.js';
 
 /** The keyed hash that names a chunk, with one character for each byte. */
 export type ChunkId = string;
@@ -21,34 +21,34 @@ const NAMED_BYTES_MIN = 128;
 /** A larger chunk is hashed in Node's thread pool. */
 const INLINE_BYTES_MAX = 64 * KiB;
 
-export interface Chunk {
+export interface BackupChunk {
   bytes: number;
   /** The chunk's id. It is set by `take`, except for a tiny chunk. */
   id: ChunkId | undefined;
   /** Where the repository has the chunk, or as much of it as has been stored. */
-  extents: Extent[];
+  extents: PackExtent[];
   /** The repository had it before. */
   isKnown: boolean;
 }
 
 /** The part of a buffer that belongs to one chunk, and its offset there. */
 export interface Slice {
-  readonly chunk: Chunk;
+  readonly chunk: BackupChunk;
   readonly offset: number;
   readonly data: Buffer;
 }
 
-const newChunk = (): Chunk => ({ bytes: 0, id: undefined, extents: [], isKnown: false });
+const newChunk = (): BackupChunk => ({ bytes: 0, id: undefined, extents: [], isKnown: false });
 
 export class Cutter {
   readonly #gear = new Int32Array(256);
   readonly #ids: KeyedHash;
-  readonly #ended: { readonly chunk: Chunk; readonly parts: readonly Buffer[] }[] = [];
+  readonly #ended: { readonly chunk: BackupChunk; readonly parts: readonly Buffer[] }[] = [];
   #open = newChunk();
   #parts: Buffer[] = [];
   #hash = 0;
 
-  constructor(sealer: Sealer) {
+  constructor(sealer: PackSealer) {
     this.#ids = new KeyedHash(sealer.keyOf(Buffer.from('chunk ids')));
     const keys = Array.from({ length: 32 }, (_, at) => sealer.keyOf(Buffer.from(`chunk cuts ${at}`)));
     const gear = Buffer.concat(keys);
@@ -56,7 +56,7 @@ export class Cutter {
   }
 
   /** The chunk that the next bytes will belong to. */
-  get open(): Chunk {
+  get open(): BackupChunk {
     return this.#open;
   }
 
@@ -103,7 +103,7 @@ export class Cutter {
   }
 
   /** Gives the chunks that have ended since the last call their ids, and returns them. */
-  async take(): Promise<Chunk[]> {
+  async take(): Promise<BackupChunk[]> {
     const ended = this.#ended.splice(0);
     const hashing: Promise<void>[] = [];
     for (const { chunk, parts } of ended) {
@@ -114,7 +114,7 @@ export class Cutter {
     return ended.map(({ chunk }) => chunk);
   }
 
-  async #hashInThread(chunk: Chunk, parts: readonly Buffer[]): Promise<void> {
+  async #hashInThread(chunk: BackupChunk, parts: readonly Buffer[]): Promise<void> {
     const digest = await this.#ids.inThread(parts);
     chunk.id = digest.slice(0, ID_BYTES);
   }

@@ -8,19 +8,19 @@ import { inParallel } from '../../../../base/async/in-parallel.js';
 import { ByteReader, ByteWriter } from '../../../../base/data/bytes.js';
 import { rank } from '../../../../base/data/sorted.js';
 import { REQUESTS_MAX, SECTION_CHUNKS, TABLE_CACHE_BYTES, TABLE_PAGE_BYTES } from '../../limits.js';
-import { addExtent, type Extent, getExtent, putExtent } from '../packs/pack-format.js';
+import { addExtent, type PackExtent, getExtent, putPackExtent } from '../packs/pack-format.js';
 import type { PackReader } from '../packs/pack-reader.js';
 import type { PackWriter } from '../packs/pack-writer.js';
 import { type ChunkId, ID_BYTES } from './cutter.js';
 
 /** An id, the size of the rest (u16), and extents. It has one character for each byte, and sorts by its id. */
-export type Entry = string;
+export type ChunkTableEntry = string;
 
-export interface Table {
+export interface ChunkTableReference {
   readonly count: number;
-  readonly directory: Extent;
+  readonly directory: PackExtent;
   /** All that the table occupies. */
-  readonly extents: Extent[];
+  readonly extents: PackExtent[];
 }
 
 const HEAD_BYTES = ID_BYTES + 2;
@@ -32,18 +32,18 @@ const CACHED_ITEM_BYTES = 128;
 
 const scratch = new ByteWriter();
 
-export function entryOf(id: ChunkId, extents: readonly Extent[]): Entry {
+export function encodeChunkEntry(id: ChunkId, extents: readonly PackExtent[]): ChunkTableEntry {
   scratch.reset();
-  for (const extent of extents) putExtent(scratch, extent);
+  for (const extent of extents) putPackExtent(scratch, extent);
   const rest = scratch.view().toString('latin1');
   return id + String.fromCharCode(rest.length & 0xff, rest.length >> 8) + rest;
 }
 
-export const idIn = (entry: Entry): ChunkId => entry.slice(0, ID_BYTES);
+export const chunkEntryId = (entry: ChunkTableEntry): ChunkId => entry.slice(0, ID_BYTES);
 
-export function extentsIn(entry: Entry): Extent[] {
+export function decodeChunkExtents(entry: ChunkTableEntry): PackExtent[] {
   const reader = new ByteReader(Buffer.from(entry.slice(HEAD_BYTES), 'latin1'));
-  const extents: Extent[] = [];
+  const extents: PackExtent[] = [];
   while (reader.remaining > 0) extents.push(getExtent(reader));
   return extents;
 }
@@ -52,8 +52,8 @@ const u16At = (text: string, at: number): number => text.charCodeAt(at) | (text.
 const u24At = (text: string, at: number): number => u16At(text, at) | (text.charCodeAt(at + 2) << 16);
 const endOfEntry = (page: string, at: number): number => at + HEAD_BYTES + u16At(page, at + ID_BYTES);
 
-function entriesIn(page: string): Entry[] {
-  const entries: Entry[] = [];
+function entriesIn(page: string): ChunkTableEntry[] {
+  const entries: ChunkTableEntry[] = [];
   for (let at = 0; at < page.length; at = endOfEntry(page, at)) entries.push(page.slice(at, endOfEntry(page, at)));
   return entries;
 }
@@ -62,7 +62,7 @@ function entriesIn(page: string): Entry[] {
 const bitOf = (id: ChunkId, probe: number, filterBytes: number): number =>
   (u24At(id, ID_BYTES - 6) + probe * u24At(id, ID_BYTES - 3)) % (8 * filterBytes);
 
-function filterOf(entries: readonly Entry[]): Buffer {
+function filterOf(entries: readonly ChunkTableEntry[]): Buffer {
   const filter = Buffer.alloc(Math.ceil((entries.length * FILTER_BITS) / 8));
   for (const entry of entries) {
     for (let probe = 0; probe < FILTER_PROBES; probe++) {
@@ -84,31 +84,33 @@ function passes(filter: string, id: ChunkId): boolean {
 /** Returns undefined if there are no entries. The table can be read once the writer has been flushed. */
 export async function writeTable(
   writer: PackWriter,
-  sorted: AsyncIterable<readonly Entry[]>,
-): Promise<Table | undefined> {
-  const extents: Extent[] = [];
-  const append = (content: Buffer): Extent => {
+  sorted: AsyncIterable<readonly ChunkTableEntry[]>,
+): Promise<ChunkTableReference | undefined> {
+  const extents: PackExtent[] = [];
+  const append = (content: Buffer): PackExtent => {
     const extent = writer.append(content);
     addExtent(extents, extent);
     return extent;
   };
-  const sections: Entry[] = [];
-  const writeSection = async (entries: readonly Entry[]): Promise<void> => {
-    const pages: Entry[] = [];
+  const sections: ChunkTableEntry[] = [];
+  const writeSection = async (entries: readonly ChunkTableEntry[]): Promise<void> => {
+    const pages: ChunkTableEntry[] = [];
     let page = '';
     for (const [at, entry] of entries.entries()) {
       page += entry;
       if (page.length < TABLE_PAGE_BYTES && at + 1 < entries.length) continue;
-      pages.push(entryOf(idIn(page), [append(Buffer.from(page, 'latin1'))]));
+      pages.push(encodeChunkEntry(chunkEntryId(page), [append(Buffer.from(page, 'latin1'))]));
       page = '';
       await writer.room();
     }
     const list = pages.join('');
-    sections.push(entryOf(idIn(list), [append(filterOf(entries)), append(Buffer.from(list, 'latin1'))]));
+    sections.push(
+      encodeChunkEntry(chunkEntryId(list), [append(filterOf(entries)), append(Buffer.from(list, 'latin1'))]),
+    );
   };
 
   let count = 0;
-  const waiting: Entry[] = [];
+  const waiting: ChunkTableEntry[] = [];
   for await (const entries of sorted) {
     count += entries.length;
     for (const entry of entries) waiting.push(entry);
@@ -124,9 +126,9 @@ export async function writeTable(
 }
 
 /** Divides ids among the entries of a directory or of a section. Each entry has the first id of what it leads to. */
-function divide(list: string, ids: readonly ChunkId[]): [Entry, ChunkId[]][] {
+function divide(list: string, ids: readonly ChunkId[]): [ChunkTableEntry, ChunkId[]][] {
   const entries = entriesIn(list);
-  const groups = new Map<Entry, ChunkId[]>();
+  const groups = new Map<ChunkTableEntry, ChunkId[]>();
   for (const id of ids) {
     // The suffix is above any byte, so the id sorts after its own entry.
     const entry = entries[rank(entries, `${id}\u0100`) - 1];
@@ -147,13 +149,13 @@ export class TableReader {
 
   constructor(private readonly packs: PackReader) {}
 
-  async #read(extent: Extent | undefined): Promise<string> {
+  async #read(extent: PackExtent | undefined): Promise<string> {
     if (extent === undefined) return '';
     const content = await this.packs.readCached(extent);
     return content.toString('latin1');
   }
 
-  async #cached(extent: Extent | undefined): Promise<string> {
+  async #cached(extent: PackExtent | undefined): Promise<string> {
     const key = `${extent?.pack} ${extent?.offset}`;
     const content = this.#cache.get(key) ?? (await this.#read(extent));
     this.#cache.set(key, content);
@@ -161,18 +163,18 @@ export class TableReader {
   }
 
   /** Returns the entries that the table has for these ids. */
-  async find({ directory }: Table, ids: readonly ChunkId[]): Promise<Entry[]> {
+  async find({ directory }: ChunkTableReference, ids: readonly ChunkId[]): Promise<ChunkTableEntry[]> {
     const sections = divide(await this.#cached(directory), ids);
     const pages = await inParallel(sections, REQUESTS_MAX, async ([section, wanted]) => {
-      const [filterExtent, listExtent] = extentsIn(section);
+      const [filterExtent, listExtent] = decodeChunkExtents(section);
       const filter = await this.#cached(filterExtent);
       const likely = wanted.filter((id) => passes(filter, id));
       return likely.length === 0 ? [] : divide(await this.#cached(listExtent), likely);
     });
 
-    const found: Entry[] = [];
+    const found: ChunkTableEntry[] = [];
     await inParallel(pages.flat(), REQUESTS_MAX, async ([listed, wanted]) => {
-      const page = await this.#cached(extentsIn(listed)[0]);
+      const page = await this.#cached(decodeChunkExtents(listed)[0]);
       for (const id of wanted) {
         // An id in the middle of an entry is as unlikely as a collision of two hashes.
         const at = page.indexOf(id);
@@ -182,11 +184,11 @@ export class TableReader {
     return found;
   }
 
-  async *pages({ directory }: Table): AsyncGenerator<Entry[], void, undefined> {
+  async *pages({ directory }: ChunkTableReference): AsyncGenerator<ChunkTableEntry[], void, undefined> {
     for (const section of entriesIn(await this.#read(directory))) {
-      const list = await this.#read(extentsIn(section)[1]);
+      const list = await this.#read(decodeChunkExtents(section)[1]);
       for (const listed of entriesIn(list)) {
-        const page = await this.#read(extentsIn(listed)[0]);
+        const page = await this.#read(decodeChunkExtents(listed)[0]);
         yield entriesIn(page);
       }
     }

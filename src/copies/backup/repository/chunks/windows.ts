@@ -12,8 +12,8 @@ import {
   type NodeId,
 } from '../../../../engine/namespace/api/tree-changes.js';
 import { CHUNK_WINDOW_BYTES, REWRITTEN_SHARE, WINDOW_CHANGES } from '../../limits.js';
-import type { Sealer } from '../packs/sealer.js';
-import { type Chunk, Cutter, type Slice } from './cutter.js';
+import type { PackSealer } from '../packs/sealer.js';
+import { type BackupChunk, Cutter, type Slice } from './cutter.js';
 
 interface HeldChange {
   /** The sender may have reused its data. The slices have a copy. */
@@ -26,7 +26,7 @@ interface HeldChange {
 export interface Window {
   readonly changes: readonly HeldChange[];
   /** With those of earlier windows, these are all chunks of the changes. */
-  readonly chunks: Promise<readonly Chunk[]>;
+  readonly chunks: Promise<readonly BackupChunk[]>;
   /** The files of the base whose successors arrive as data from their start on. */
   readonly rewritten: readonly NodeId[];
 }
@@ -47,7 +47,7 @@ export class Windows {
   /** The current file, while it may still turn out to be rewritten. */
   #file: { readonly base: NodeId; readonly size: number } | undefined;
 
-  constructor(sealer: Sealer) {
+  constructor(sealer: PackSealer) {
     this.#cutter = new Cutter(sealer);
   }
 

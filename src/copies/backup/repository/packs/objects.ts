@@ -3,14 +3,19 @@
  * key is the true one, whatever versions and delete markers others have put on top of it.
  */
 import { Buffer } from 'node:buffer';
-import { lengthOf } from '../../../../base/data/bytes.js';
+import { totalLength } from '../../../../base/data/bytes.js';
 import { freeChunk } from '../../../../base/data/free-chunk.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../../base/errors.js';
 import type { ListedObject } from '../../../../data/disk/object/object-client.js';
-import { StoreError, statusOf } from '../../../../data/disk/s3/failures.js';
-import type { Protection, Risk, VersionCursor, VersionedClient } from '../../../../data/disk/s3/versioned-client.js';
+import { StoreError, errorHttpStatus } from '../../../../data/disk/s3/failures.js';
+import type {
+  BucketProtection,
+  Risk,
+  VersionCursor,
+  VersionedClient,
+} from '../../../../data/disk/s3/versioned-client.js';
 import { DAMAGED_PACKS_MAX, LOCAL_READ_BYTES, READ_BYTES, UNREADABLE_ROUNDS } from '../../limits.js';
-import { Retries, type RetryOptions } from '../../transfer/retries.js';
+import { RetrySeries, type RetryOptions } from '../../transfer/retries.js';
 
 export interface ObjectOptions extends RetryOptions {
   readonly address: string;
@@ -23,7 +28,7 @@ export interface ObjectOptions extends RetryOptions {
   readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
 }
 
-export interface StoredObject extends ListedObject {
+export interface RepositoryObject extends ListedObject {
   /** The oldest version, if the bucket has versions. */
   readonly version?: string;
   /** The later versions and the delete markers. */
@@ -45,7 +50,9 @@ function transienceOf(error: OperatingError): StoreError['transience'] {
 function mayConcernObject(error: OperatingError): boolean {
   const transience = transienceOf(error);
   if (transience === undefined) return error.code === 'EIO' || error.code === 'EACCES';
-  return ['failed', 'unavailable', 'unreachable'].includes(transience) && ![502, 504].includes(statusOf(error) ?? 0);
+  return (
+    ['failed', 'unavailable', 'unreachable'].includes(transience) && ![502, 504].includes(errorHttpStatus(error) ?? 0)
+  );
 }
 
 export class Objects {
@@ -55,11 +62,11 @@ export class Objects {
    */
   outlastsOutages = false;
   /** Is told of each object that is created or deleted. */
-  onChange: ((object: StoredObject, sign: 1 | -1) => void) | undefined;
+  onChange: ((object: RepositoryObject, sign: 1 | -1) => void) | undefined;
   /** The store's answer for each object that it cannot serve. */
   readonly unreadable = new Map<string, string>();
   readonly traffic = { sentBytes: 0, fetchedBytes: 0 };
-  #protection: Protection = { isVersioned: false, hasLock: false };
+  #protection: BucketProtection = { isVersioned: false, hasLock: false };
   readonly #abort = (): void => this.client.close();
 
   private constructor(
@@ -85,7 +92,7 @@ export class Objects {
     return this.options.address;
   }
 
-  get protection(): Protection {
+  get protection(): BucketProtection {
     return this.#protection;
   }
 
@@ -128,7 +135,7 @@ export class Objects {
   }
 
   async #call<T>(request: () => Promise<T>, isWorthRetry = (): boolean => false): Promise<T> {
-    const retries = new Retries(this.options);
+    const retries = new RetrySeries(this.options);
     for (;;) {
       this.throwIfAborted();
       try {
@@ -138,7 +145,7 @@ export class Objects {
         this.throwIfAborted();
         if (transienceOf(error) !== undefined && (this.outlastsOutages || isWorthRetry())) {
           await retries.after(error);
-        } else if (statusOf(error) === 413) {
+        } else if (errorHttpStatus(error) === 413) {
           throw this.failure(error.code, error.message, 'Allow requests of 32 MiB there.');
         } else {
           throw error;
@@ -152,8 +159,8 @@ export class Objects {
     await this.#call(() =>
       this.client.create(key, content, { pace: this.options.throttle, needsChecksum: true, reserveShare }),
     );
-    this.traffic.sentBytes += lengthOf(content);
-    this.onChange?.({ key, bytes: lengthOf(content) }, 1);
+    this.traffic.sentBytes += totalLength(content);
+    this.onChange?.({ key, bytes: totalLength(content) }, 1);
   }
 
   /**
@@ -169,7 +176,7 @@ export class Objects {
 
   /** Returns undefined if the object is gone, and no bytes if the store keeps failing on this object alone. */
   read(
-    { key, version }: Pick<StoredObject, 'key' | 'version'>,
+    { key, version }: Pick<RepositoryObject, 'key' | 'version'>,
     offset: number,
     bytes: number,
   ): Promise<Buffer | undefined> {
@@ -198,7 +205,7 @@ export class Objects {
    * that size.
    */
   async #concernsOnly(
-    object: Pick<StoredObject, 'key' | 'version'>,
+    object: Pick<RepositoryObject, 'key' | 'version'>,
     bytes: number,
     error: OperatingError,
   ): Promise<boolean> {
@@ -224,7 +231,7 @@ export class Objects {
   }
 
   /** Yields the objects in the order of their keys, a page at a time. */
-  async *pages(prefix: string): AsyncGenerator<readonly StoredObject[], void, undefined> {
+  async *pages(prefix: string): AsyncGenerator<readonly RepositoryObject[], void, undefined> {
     if (this.#protection.isVersioned) return yield* this.#versionPages(prefix);
     let token: string | undefined;
     do {
@@ -234,13 +241,13 @@ export class Objects {
     } while (token !== undefined);
   }
 
-  async *#versionPages(prefix: string): AsyncGenerator<readonly StoredObject[], void, undefined> {
+  async *#versionPages(prefix: string): AsyncGenerator<readonly RepositoryObject[], void, undefined> {
     let from: VersionCursor | undefined;
     // The versions of one key may span pages.
     let open: { key: string; bytes: number; version?: string; others: string[] } | undefined;
     do {
       const { versions, next } = await this.#call(() => this.client.versions.list(prefix, from));
-      const page: StoredObject[] = [];
+      const page: RepositoryObject[] = [];
       for (const { key, bytes, version, isMarker, ...more } of versions) {
         if (open?.key !== key) {
           if (open?.version !== undefined) page.push(open);
@@ -265,14 +272,14 @@ export class Objects {
     } while (from !== undefined);
   }
 
-  async list(prefix: string): Promise<StoredObject[]> {
-    const all: StoredObject[] = [];
+  async list(prefix: string): Promise<RepositoryObject[]> {
+    const all: RepositoryObject[] = [];
     for await (const page of this.pages(prefix)) all.push(...page);
     return all;
   }
 
   /** Deletes an object with all its versions. Returns false if Object Lock retains it. */
-  async delete(object: StoredObject): Promise<boolean> {
+  async delete(object: RepositoryObject): Promise<boolean> {
     const { key, version, others = [] } = object;
     try {
       if (version === undefined) {
@@ -289,7 +296,7 @@ export class Objects {
     }
   }
 
-  async retain({ key, version }: StoredObject, untilSeconds: number): Promise<void> {
+  async retain({ key, version }: RepositoryObject, untilSeconds: number): Promise<void> {
     const mode = this.#protection.retention?.mode;
     if (mode !== undefined && version !== undefined) {
       await this.#call(() => this.client.versions.retain(key, version, mode, untilSeconds));

@@ -8,7 +8,7 @@ import type { Random } from '../../../../base/async/clock.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../../base/data/bytes.js';
 import { rank } from '../../../../base/data/sorted.js';
 import { READ_BYTES, WINDOW_CHANGES } from '../../limits.js';
-import type { Objects, StoredObject } from './objects.js';
+import type { Objects, RepositoryObject } from './objects.js';
 import { SALT_BYTES, tableBytes } from './sealer.js';
 
 /** Twenty hexadecimal digits: eight for the run that wrote the pack, and twelve random ones. */
@@ -16,23 +16,23 @@ export type PackId = string;
 const ID_BYTES = 10;
 const FRAME_BYTES_MAX = 65_536;
 
-export interface Extent {
+export interface PackExtent {
   readonly pack: PackId;
   readonly offset: number;
   readonly bytes: number;
 }
 
 /** The start and the end of each range in turn, ascending. Ranges do not touch. */
-export type Ranges = readonly number[];
+export type PackRanges = readonly number[];
 
 export interface PackIndex {
   readonly salt: Buffer;
   readonly frameBytes: number;
-  readonly ranges: Ranges;
+  readonly ranges: PackRanges;
   readonly table: Buffer;
 }
 
-export interface PackObject extends StoredObject {
+export interface PackObject extends RepositoryObject {
   readonly generation: number;
 }
 
@@ -46,9 +46,9 @@ const hex8 = (value: number): string => value.toString(16).padStart(8, '0');
 export const newPackId = (run: number, random: Random): PackId =>
   hex8(run) + Buffer.from(random.bytes(ID_BYTES - 4)).toString('hex');
 export const firstPackId = (run: number): PackId => hex8(run).padEnd(2 * ID_BYTES, '0');
-export const runOf = (id: PackId): number => parseInt(id.slice(0, 8), 16);
-export const runPrefix = (run: number): string => `packs/${hex8(run)}/`;
-export const packPrefix = (id: PackId): string => runPrefix(runOf(id)) + id.slice(8);
+export const packRunNumber = (id: PackId): number => parseInt(id.slice(0, 8), 16);
+export const packRunPrefix = (run: number): string => `packs/${hex8(run)}/`;
+export const packPrefix = (id: PackId): string => packRunPrefix(packRunNumber(id)) + id.slice(8);
 export const packKey = (id: PackId, generation: number): string => `${packPrefix(id)}-${hex8(generation)}`;
 
 /** Yields the packs in the order of their ids, a page at a time. It ignores other objects. */
@@ -72,17 +72,17 @@ export async function* listPacks(
   yield page;
 }
 
-export function putExtent(to: ByteWriter, { pack, offset, bytes }: Extent): ByteWriter {
+export function putPackExtent(to: ByteWriter, { pack, offset, bytes }: PackExtent): ByteWriter {
   return to.bytes(Buffer.from(pack, 'hex')).varint(offset).varint(bytes);
 }
 
 /** @throws DecodeError */
-export function getExtent(reader: ByteReader): Extent {
+export function getExtent(reader: ByteReader): PackExtent {
   return { pack: reader.bytes(ID_BYTES).toString('hex'), offset: reader.varint(), bytes: reader.varint() };
 }
 
 /** Appends an extent to a list, or lengthens the last one if it continues that. */
-export function addExtent(extents: Extent[], next: Extent): void {
+export function addExtent(extents: PackExtent[], next: PackExtent): void {
   const last = extents.at(-1);
   if (last?.pack === next.pack && last.offset + last.bytes === next.offset) {
     extents[extents.length - 1] = { ...last, bytes: last.bytes + next.bytes };
@@ -91,22 +91,22 @@ export function addExtent(extents: Extent[], next: Extent): void {
   }
 }
 
-export function* eachRange(ranges: Ranges): Generator<readonly [start: number, end: number], void, undefined> {
+export function* eachRange(ranges: PackRanges): Generator<readonly [start: number, end: number], void, undefined> {
   for (let at = 0; at < ranges.length; at += 2) yield [ranges[at] ?? 0, ranges[at + 1] ?? 0];
 }
 
-export const rangeBytes = (ranges: Ranges): number =>
+export const rangeBytes = (ranges: PackRanges): number =>
   ranges.reduce((sum, bound, at) => sum + (at % 2 === 0 ? -bound : bound), 0);
 
-export function covers(ranges: Ranges, start: number, end: number): boolean {
+export function coversPackRange(ranges: PackRanges, start: number, end: number): boolean {
   const at = rank(ranges, start);
   return at % 2 === 1 && end <= (ranges[at] ?? 0);
 }
 
-export const coversAll = (ranges: Ranges, needed: Ranges): boolean => subtract(needed, ranges).length === 0;
+export const coversAll = (ranges: PackRanges, needed: PackRanges): boolean => subtract(needed, ranges).length === 0;
 
 /** Returns the parts of `ranges` that lie outside `others`. */
-export function subtract(ranges: Ranges, others: Ranges): number[] {
+export function subtract(ranges: PackRanges, others: PackRanges): number[] {
   const left: number[] = [];
   for (const [start, end] of eachRange(ranges)) {
     const from = rank(others, start);
@@ -119,8 +119,8 @@ export function subtract(ranges: Ranges, others: Ranges): number[] {
 }
 
 /** Yields the ranges of a pack as extents, in groups that fit one read. */
-export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Extent[], void, undefined> {
-  let group: Extent[] = [];
+export function* groupPackReads(pack: PackId, ranges: PackRanges): Generator<readonly PackExtent[], void, undefined> {
+  let group: PackExtent[] = [];
   let total = 0;
   for (const [start, end] of eachRange(ranges)) {
     for (let offset = start; offset < end;) {

@@ -12,13 +12,13 @@ import { rank } from '../../../../base/data/sorted.js';
 import { asOperatingError, ignoreFailure, isErrno } from '../../../../base/errors.js';
 import { KiB } from '../../../../base/limits.js';
 import * as limits from '../../limits.js';
-import type { Objects, StoredObject } from './objects.js';
+import type { Objects, RepositoryObject } from './objects.js';
 import {
   addRange,
-  covers,
+  coversPackRange,
   decodeIndex,
   eachRange,
-  type Extent,
+  type PackExtent,
   listPacks,
   type PackId,
   type PackIndex,
@@ -26,16 +26,16 @@ import {
   type PackObject,
   packPrefix,
   rangeBytes,
-  type Ranges,
+  type PackRanges,
   subtract,
 } from './pack-format.js';
 import { isWholeSize, repaired } from './parity.js';
-import { areFramesIntact, blockBytes, decodeFrames, frameOffsets, type Frames, type Sealer } from './sealer.js';
+import { areFramesIntact, blockBytes, decodeFrames, frameOffsets, type Frames, type PackSealer } from './sealer.js';
 
 /** One generation of a pack. A position is an offset in the bytes that it keeps. */
 export interface OpenPack extends PackIndex {
   /** With `body`, the bytes come from there and not from the repository. */
-  readonly object: Pick<StoredObject, 'key' | 'version'> & { readonly body?: Buffer };
+  readonly object: Pick<RepositoryObject, 'key' | 'version'> & { readonly body?: Buffer };
   readonly key: Buffer;
   readonly contentBytes: number;
   /** The position of each range. */
@@ -46,24 +46,25 @@ export interface OpenPack extends PackIndex {
 }
 
 /** A generation that was read whole. */
-export interface Inspection {
+export interface PackInspection {
   readonly object: PackObject;
   /** The opened pack. Undefined if its index cannot be read. */
   readonly pack: OpenPack | undefined;
   /** The ranges that can be read, also by means of the parity. */
-  readonly readable: Ranges;
+  readonly readable: PackRanges;
   readonly isIntact: boolean;
 }
 
 /** Bytes at an offset of a pack. */
-export interface Found {
+export interface PackBytes {
   readonly offset: number;
   readonly data: Buffer;
 }
 
 const bodyBytesOf = ({ indexBytes, offsets }: OpenPack): number => indexBytes + (offsets.at(-1) ?? 0);
 
-export const hasWholeSize = (pack: OpenPack, { bytes }: StoredObject): boolean => isWholeSize(bodyBytesOf(pack), bytes);
+export const hasWholeSize = (pack: OpenPack, { bytes }: RepositoryObject): boolean =>
+  isWholeSize(bodyBytesOf(pack), bytes);
 
 /** Describes the frames from `first` up to `end`, and where they lie in the object. */
 function spanOf(pack: OpenPack, first: number, end: number): { frames: Frames; offset: number; bytes: number } {
@@ -87,12 +88,12 @@ export class PackReader {
   readonly #packs = new LRUCache<PackId, Promise<OpenPack>>({ maxSize: limits.INDEX_CACHE_BYTES });
   readonly #frames = new LRUCache<string, Promise<Buffer>>({ maxSize: limits.FRAME_CACHE_BYTES });
   readonly #reading = new Semaphore(limits.READING_BYTES_MAX);
-  readonly #damaged = new LRUCache<PackId, Promise<Inspection[]>>({ maxSize: limits.DAMAGED_CACHE_BYTES });
+  readonly #damaged = new LRUCache<PackId, Promise<PackInspection[]>>({ maxSize: limits.DAMAGED_CACHE_BYTES });
   readonly #inspecting = new Semaphore(limits.INSPECTIONS_MAX);
 
   constructor(
     private readonly objects: Objects,
-    private readonly sealer: Sealer,
+    private readonly sealer: PackSealer,
   ) {}
 
   /** Reads the index of one generation. */
@@ -157,7 +158,7 @@ export class PackReader {
   }
 
   /** Reads and verifies all bytes of a generation. */
-  inspect(object: PackObject): Promise<Inspection> {
+  inspect(object: PackObject): Promise<PackInspection> {
     return this.#inspecting.run(async () => this.#examine(object, await this.#readWhole(object)));
   }
 
@@ -171,7 +172,7 @@ export class PackReader {
     });
   }
 
-  async #examine(object: PackObject, stored: Buffer): Promise<Inspection> {
+  async #examine(object: PackObject, stored: Buffer): Promise<PackInspection> {
     const { body = stored, wasIntact = true } = repaired(stored) ?? {};
     const pack = await this.tryToOpen({ ...object, body });
     if (pack === undefined) return { object, pack, readable: [], isIntact: false };
@@ -220,7 +221,7 @@ export class PackReader {
   }
 
   /** Inspects all generations, oldest first, and keeps the result for later reads. */
-  inspectAll(id: PackId): Promise<Inspection[]> {
+  inspectAll(id: PackId): Promise<PackInspection[]> {
     const known = this.#damaged.get(id);
     if (known !== undefined) return known;
     this.suspect(id);
@@ -249,8 +250,8 @@ export class PackReader {
   }
 
   /** Returns the parts of an extent that any of the generations has, in order. */
-  async salvage(generations: readonly Inspection[], { pack: id, offset, bytes }: Extent): Promise<Found[]> {
-    const found: Found[] = [];
+  async salvage(generations: readonly PackInspection[], { pack: id, offset, bytes }: PackExtent): Promise<PackBytes[]> {
+    const found: PackBytes[] = [];
     let left = [offset, offset + bytes];
     for (const { pack, readable } of generations) {
       if (pack === undefined) continue;
@@ -297,7 +298,7 @@ export class PackReader {
   }
 
   #positionOf({ ranges, positions, object }: OpenPack, offset: number, bytes: number): number {
-    if (!covers(ranges, offset, offset + bytes)) {
+    if (!coversPackRange(ranges, offset, offset + bytes)) {
       throw this.objects.damage(object.key, 'no longer holds data that is needed');
     }
     const at = rank(ranges, offset) - 1;
@@ -318,7 +319,7 @@ export class PackReader {
   }
 
   /** Reads extents of one generation, which must be sorted. Extents that lie close together share a request. */
-  async readFrom(pack: OpenPack, extents: readonly Extent[]): Promise<Buffer[]> {
+  async readFrom(pack: OpenPack, extents: readonly PackExtent[]): Promise<Buffer[]> {
     const spans: { start: number; end: number; pieces: { position: number; bytes: number }[] }[] = [];
     for (const { offset, bytes } of extents) {
       const position = this.#positionOf(pack, offset, bytes);
@@ -349,9 +350,9 @@ export class PackReader {
   }
 
   /** Reads extents of any packs, past the cache of frames. It leaves out the parts that cannot be read. */
-  async readAll(extents: readonly Extent[]): Promise<Map<Extent, Found[]>> {
-    const byPack = new Map<PackId, Extent[]>();
-    const found = new Map<Extent, Found[]>();
+  async readAll(extents: readonly PackExtent[]): Promise<Map<PackExtent, PackBytes[]>> {
+    const byPack = new Map<PackId, PackExtent[]>();
+    const found = new Map<PackExtent, PackBytes[]>();
     for (const extent of extents) {
       const own = byPack.get(extent.pack);
       if (own === undefined) byPack.set(extent.pack, [extent]);
@@ -372,7 +373,7 @@ export class PackReader {
   }
 
   /** Reads one small extent through the cache of frames. */
-  async readCached(extent: Extent): Promise<Buffer> {
+  async readCached(extent: PackExtent): Promise<Buffer> {
     const read = this.#damaged.has(extent.pack) ? undefined : await this.#readFrames(extent).catch(ignoreDamage);
     if (read !== undefined) return read;
     const generations = await this.inspectAll(extent.pack);
@@ -383,7 +384,7 @@ export class PackReader {
     throw this.objects.damage(key ?? packKey(extent.pack, 0), key === undefined ? 'is missing' : 'was altered');
   }
 
-  #readFrames({ pack: id, offset, bytes }: Extent): Promise<Buffer> {
+  #readFrames({ pack: id, offset, bytes }: PackExtent): Promise<Buffer> {
     return this.#withPack(id, async (pack) => {
       const position = this.#positionOf(pack, offset, bytes);
       const first = Math.floor(position / pack.frameBytes);

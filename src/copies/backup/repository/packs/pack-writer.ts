@@ -1,7 +1,7 @@
 /** Fills packs and uploads them. Appending is synchronous, and the caller awaits `room` between appends. */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../../base/async/clock.js';
-import { lengthOf } from '../../../../base/data/bytes.js';
+import { totalLength } from '../../../../base/data/bytes.js';
 import { asOperatingError, type OperatingError } from '../../../../base/errors.js';
 import {
   DATA_FRAME_BYTES,
@@ -12,9 +12,9 @@ import {
   UPLOADS_MAX,
 } from '../../limits.js';
 import type { Objects } from './objects.js';
-import { encodeIndex, type Extent, newPackId, type PackId, packKey, type Ranges } from './pack-format.js';
-import { parityOf } from './parity.js';
-import { encodeFrames, type Sealer, storedBytesMax } from './sealer.js';
+import { encodeIndex, type PackExtent, newPackId, type PackId, packKey, type PackRanges } from './pack-format.js';
+import { computePackParity } from './parity.js';
+import { encodeFrames, type PackSealer, storedBytesMax } from './sealer.js';
 
 /** Work that runs beside its caller. The first failure is thrown by every later `below`. */
 export class Pending {
@@ -66,7 +66,7 @@ export class PackBuilder {
    * late.
    */
   constructor(
-    private readonly sealer: Sealer,
+    private readonly sealer: PackSealer,
     private readonly frameBytes = DATA_FRAME_BYTES,
     private readonly spare: Buffer[] = [],
   ) {
@@ -121,7 +121,7 @@ export class PackBuilder {
   async upload(
     to: PackSink,
     id: PackId,
-    ranges: Ranges,
+    ranges: PackRanges,
     {
       first,
       copies,
@@ -136,9 +136,9 @@ export class PackBuilder {
     let bytes = 0;
     for (let generation = first; generation < first + copies; generation++) {
       const body = [await this.sealer.sealBlock(packKey(id, generation), index), ...frames];
-      const content = [...body, ...parityOf(body, to.parityShards)];
+      const content = [...body, ...computePackParity(body, to.parityShards)];
       await to.objects.create(packKey(id, generation), content, reserveShare);
-      bytes += lengthOf(content);
+      bytes += totalLength(content);
     }
 
     const released = this.#held.splice(0);
@@ -155,7 +155,7 @@ export class PackWriter {
   readonly #spare: Buffer[] = [];
 
   constructor(
-    private readonly store: PackSink & { readonly sealer: Sealer; readonly random: Random },
+    private readonly store: PackSink & { readonly sealer: PackSealer; readonly random: Random },
     /** New packs get this number. */
     public run: number,
     private readonly frameBytes: number,
@@ -163,7 +163,7 @@ export class PackWriter {
   ) {}
 
   /** `data` must not be empty. It is copied. */
-  append(data: Buffer): Extent {
+  append(data: Buffer): PackExtent {
     this.#open ??= {
       id: newPackId(this.run, this.store.random),
       builder: new PackBuilder(this.store.sealer, this.frameBytes, this.#spare),

@@ -3,7 +3,7 @@
  * checksums only locate damage: a reader still authenticates what was repaired. README.md lays out the bytes.
  */
 import { Buffer } from 'node:buffer';
-import { ByteWriter, lengthOf } from '../../../../base/data/bytes.js';
+import { ByteWriter, totalLength } from '../../../../base/data/bytes.js';
 import { nativeIo } from '../../../../base/native/native-io.js';
 
 const DATA_SHARDS = 20;
@@ -67,9 +67,9 @@ function rebuild(shards: readonly Buffer[], isGood: (shard: number) => boolean):
 }
 
 /** Returns the bytes that follow a body. */
-export function parityOf(body: readonly Buffer[], m: number): Buffer[] {
+export function computePackParity(body: readonly Buffer[], m: number): Buffer[] {
   if (m === 0) return [];
-  const layout = new Layout(lengthOf(body), m);
+  const layout = new Layout(totalLength(body), m);
   const parity = Buffer.allocUnsafeSlow(m * layout.shardBytes);
   const table = new ByteWriter(layout.tableBytes);
   const shards = [...layout.shards(body, DATA_SHARDS), ...layout.shards([parity], m)];

@@ -94,7 +94,7 @@ export function blockBytes(start: Buffer): number | undefined {
   return bytes > BLOCK_HEAD_BYTES && bytes <= BLOCK_BYTES_MAX ? bytes : undefined;
 }
 
-export class Sealer {
+export class PackSealer {
   readonly store: string;
   readonly #keys: PoolKeys;
 

@@ -1,14 +1,14 @@
 /** Opens the points of a backup without a pool. The points of a cluster's partitions appear as one tree. */
 import type { Included } from '../../../../engine/namespace/api/included-paths.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 import { chooseParts, holdsCluster, type OpenPart } from '../partitions/choose-parts.js';
 import { choosePoint, type PointChoice } from '../points/choose-point.js';
-import type { Destination, Download } from '../../destinations/destination.js';
-import { joinedDownload, joinedKindAt } from '../partitions/joined-download.js';
-import { kindAt, type PathKind, refuseSeveralPaths } from '../points/point-paths.js';
+import type { BackupDestination, PointDownload } from '../../destinations/destination.js';
+import { joinedDownload, findJoinedPathKind } from '../partitions/joined-download.js';
+import { findPathKind, type PathKind, refuseSeveralPaths } from '../points/point-paths.js';
 import type { PointReport } from '../../common/results.js';
 import { stored } from '../../common/site.js';
-import { type DestinationKind, kindOf } from '../../destinations/kinds.js';
+import { type DestinationKind, destinationKind } from '../../destinations/kinds.js';
 import { partAddress } from '../../transfer/part-address.js';
 
 /** A point that is open for browsing. Its paths are text. It is valid until its reader opens another point. */
@@ -20,16 +20,16 @@ export interface OpenPoint {
   readonly notes: readonly string[];
   /** Names what a cluster had, but none of its points. */
   readonly lacking: readonly string[];
-  kindAt(path: Path): Promise<PathKind | undefined>;
-  download(path: Path, included?: Included): Promise<Download>;
+  kindAt(path: PoolPath): Promise<PathKind | undefined>;
+  download(path: PoolPath, included?: Included): Promise<PointDownload>;
 }
 
-type Connect = (address: string) => Promise<Destination>;
+type Connect = (address: string) => Promise<BackupDestination>;
 
 /** Calls must not overlap, and `close` must come last. */
 export class BackupReader {
   readonly kind: DestinationKind;
-  #destination: Destination | undefined;
+  #destination: BackupDestination | undefined;
   #hasConnected = false;
   #hasOpenedPoint = false;
 
@@ -39,12 +39,12 @@ export class BackupReader {
     private readonly address: string,
     private partition?: number,
   ) {
-    this.kind = kindOf(address);
+    this.kind = destinationKind(address);
   }
 
   readonly #openPart: OpenPart = (partition) => this.connect(partAddress(this.address, partition));
 
-  async #connected(): Promise<Destination> {
+  async #connected(): Promise<BackupDestination> {
     if (!this.kind.refusesClusterAddress && this.partition === undefined && !this.#hasConnected) {
       const isCluster = await holdsCluster(this.#openPart);
       if (isCluster) this.partition = 0;
@@ -74,7 +74,7 @@ export class BackupReader {
       isSorted: true,
       notes,
       lacking: [],
-      kindAt: (path) => kindAt(destination, report, path),
+      kindAt: (path) => findPathKind(destination, report, path),
       download: (path, included) => destination.download(report, path, false, included),
     };
   }
@@ -87,7 +87,7 @@ export class BackupReader {
       isSorted: false,
       notes,
       lacking: parts.lacking,
-      kindAt: (path) => joinedKindAt(this.#openPart, parts, stored(path)),
+      kindAt: (path) => findJoinedPathKind(this.#openPart, parts, stored(path)),
       download: async (path, included) => {
         refuseSeveralPaths(included);
         return joinedDownload(this.#openPart, parts, stored(path), false, notes);

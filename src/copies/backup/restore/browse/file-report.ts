@@ -29,7 +29,7 @@ const TYPES: Readonly<Record<number, FileReport['type']>> = {
   [S_IFLNK]: 'symlink',
 };
 
-export function reportOf({ path, attributes }: PointEntry): FileReport {
+export function reportPointEntry({ path, attributes }: PointEntry): FileReport {
   const { mode, size, uid, gid, mtime, target } = attributes;
   return {
     path: nameFromStored(path),

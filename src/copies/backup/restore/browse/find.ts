@@ -1,13 +1,13 @@
 /** Searches points for files, and joins the successive points that have the same version of one. */
 import { asOperatingError, refuse } from '../../../../base/errors.js';
 import { MiB } from '../../../../base/limits.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 import type { PointChoice } from '../points/choose-point.js';
-import type { Incomplete, PointReport } from '../../common/results.js';
+import type { IncompleteReport, PointReport } from '../../common/results.js';
 import type { BackupReader, OpenPoint } from './backup-reader.js';
-import { type FileReport, reportOf } from './file-report.js';
-import { Listing } from './listing.js';
-import type { Pattern } from './pattern.js';
+import { type FileReport, reportPointEntry } from './file-report.js';
+import { PointListing } from './listing.js';
+import type { PathPattern } from './pattern.js';
 
 /** At this size the versions are handed out, so that a later point lists one again. That is after about 200,000. */
 const HELD_BYTES_MAX = 96 * MiB;
@@ -16,7 +16,7 @@ const VERSION_BYTES = 400;
 /** A search ends even if the points expire faster than it reads them. */
 const NEW_POINTS_MAX = 10;
 
-export interface VersionReport extends FileReport {
+export interface BackupVersionReport extends FileReport {
   readonly first_point: string;
   readonly first_at: number;
   readonly last_point: string;
@@ -26,12 +26,12 @@ export interface VersionReport extends FileReport {
 export interface Search {
   /** Without `point` and `at`, all points are searched. */
   readonly choice: PointChoice;
-  readonly path: Path | undefined;
-  readonly pattern: Pattern | undefined;
+  readonly path: PoolPath | undefined;
+  readonly pattern: PathPattern | undefined;
   readonly onProgress: (donePoints: number, points: number) => void;
   readonly onWarning?: (sentence: string) => void;
   /** Gets what could not be searched. */
-  readonly onGap: (point: string, gap: Incomplete) => void;
+  readonly onGap: (point: string, gap: IncompleteReport) => void;
 }
 
 interface Version {
@@ -67,7 +67,7 @@ class Versions {
     this.bytes += VERSION_BYTES + 2 * (file.path.length + (file.target?.length ?? 0));
   }
 
-  *take(): Generator<VersionReport, void, undefined> {
+  *take(): Generator<BackupVersionReport, void, undefined> {
     for (const path of [...this.#byPath.keys()].sort()) {
       for (const { file, first, last } of this.#byPath.get(path) ?? []) {
         yield { ...file, first_point: first.point, first_at: first.at, last_point: last.point, last_at: last.at };
@@ -78,7 +78,7 @@ class Versions {
   }
 }
 
-const wholeGap = (why: string): Incomplete => ({ count: 1, paths: [`/ (${why})`] });
+const wholeGap = (why: string): IncompleteReport => ({ count: 1, paths: [`/ (${why})`] });
 
 const isOnePoint = ({ choice }: Search): boolean => choice.point !== undefined || choice.at !== undefined;
 
@@ -109,16 +109,16 @@ async function choicesOf(reader: BackupReader, search: Search): Promise<PointCho
 async function* matchesIn(
   point: OpenPoint,
   { path, pattern }: Search,
-  gaps: Incomplete[],
+  gaps: IncompleteReport[],
 ): AsyncGenerator<Version, void, undefined> {
   const { report, lacking } = point;
-  const listing = await Listing.find(point, path ?? pattern?.start ?? []);
+  const listing = await PointListing.find(point, path ?? pattern?.start ?? []);
   if (listing === undefined) {
     if (lacking.length > 0) gaps.push({ count: lacking.length, paths: [...lacking] });
     return;
   }
   for await (const entry of listing.entries({ withTop: true })) {
-    const file = reportOf(entry);
+    const file = reportPointEntry(entry);
     if (pattern?.matches(file.path, file.type === 'directory') === false) continue;
     yield { file, nanoseconds: entry.attributes.mtime.nanoseconds, first: report, last: report };
   }
@@ -147,14 +147,14 @@ async function replaceExpired(
 export async function* findVersions(
   reader: BackupReader,
   search: Search,
-): AsyncGenerator<VersionReport, void, undefined> {
+): AsyncGenerator<BackupVersionReport, void, undefined> {
   const choices = await choicesOf(reader, search);
   const versions = new Versions();
   const replacesUntil = isOnePoint(search) ? 0 : choices.length + NEW_POINTS_MAX;
   for (const [done, choice] of choices.entries()) {
     search.onProgress(done, choices.length);
     let name = choice.point ?? '';
-    const gaps: Incomplete[] = [];
+    const gaps: IncompleteReport[] = [];
     try {
       const point = await reader.open(choice);
       name = point.report.point;

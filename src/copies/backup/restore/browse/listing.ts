@@ -2,23 +2,23 @@
 import { Buffer } from 'node:buffer';
 import { refuse } from '../../../../base/errors.js';
 import { respell } from '../../../../base/values/spellings.js';
-import type { Outgoing } from '../../../../engine/namespace/api/mirrors.js';
+import type { OutgoingTransfer } from '../../../../engine/namespace/api/mirrors.js';
 import { MissingList } from '../../../../engine/namespace/api/missing-files.js';
 import { isDirectory } from '../../../../engine/namespace/api/modes.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 import {
   type ContentChange,
   isContent,
   type NodeAttributes,
   type NodeId,
 } from '../../../../engine/namespace/api/tree-changes.js';
-import { type Incomplete, incompleteOf } from '../../common/results.js';
+import { type IncompleteReport, describeIncomplete } from '../../common/results.js';
 import { shown, stored } from '../../common/site.js';
 import type { OpenPoint } from './backup-reader.js';
 import type { PointEntry } from './file-report.js';
 import { OpenDirectories, outOfOrder } from './open-directories.js';
 
-export interface ListOptions {
+export interface PointListOptions {
   /** 1 stands for the entries of the directory. The default is no limit. */
   readonly depth?: number;
   /** Lists the directory itself first. */
@@ -36,31 +36,31 @@ function detached(attributes: NodeAttributes): NodeAttributes {
 
 export const isValidName = (name: string): boolean => !/^\.{0,2}$|[/\0]/.test(name);
 
-export class Listing {
+export class PointListing {
   readonly #invalid = new MissingList();
 
   private constructor(
     private readonly point: OpenPoint,
-    private readonly outgoing: Outgoing,
+    private readonly outgoing: OutgoingTransfer,
     /** The directory itself, or that of the file. */
-    private readonly top: Path,
+    private readonly top: PoolPath,
     readonly isFile: boolean,
   ) {}
 
   /** Returns undefined if the point has the path in none of its spellings. */
-  static async find(point: OpenPoint, typed: Path): Promise<Listing | undefined> {
+  static async find(point: OpenPoint, typed: PoolPath): Promise<PointListing | undefined> {
     if (!typed.every(isValidName)) return undefined;
     const path = await respell(typed, async (names) => (await point.kindAt(names)) !== undefined);
     const kind = await point.kindAt(path);
     if (kind === undefined) return undefined;
     const { outgoing } = await point.download(path);
     const isFile = kind === 'file';
-    return new Listing(point, outgoing, isFile ? path.slice(0, -1) : path, isFile);
+    return new PointListing(point, outgoing, isFile ? path.slice(0, -1) : path, isFile);
   }
 
   /** @throws OperatingError ENOENT */
-  static async open(point: OpenPoint, typed: Path): Promise<Listing> {
-    const listing = await Listing.find(point, typed);
+  static async open(point: OpenPoint, typed: PoolPath): Promise<PointListing> {
+    const listing = await PointListing.find(point, typed);
     return (
       listing ??
       refuse('ENOENT', `this point in time has no ${shown(typed)}`, 'Give a path from the top of the backup.')
@@ -68,13 +68,13 @@ export class Listing {
   }
 
   /** Names the files and directories whose rows could not be read so far. */
-  get incomplete(): Incomplete | undefined {
-    return incompleteOf(this.top, [this.outgoing.missing, this.#invalid], this.isFile ? [] : this.point.lacking)
+  get incomplete(): IncompleteReport | undefined {
+    return describeIncomplete(this.top, [this.outgoing.missing, this.#invalid], this.isFile ? [] : this.point.lacking)
       .incomplete;
   }
 
   /** A directory precedes its entries. */
-  async *entries(options: ListOptions = {}): AsyncGenerator<PointEntry, void, undefined> {
+  async *entries(options: PointListOptions = {}): AsyncGenerator<PointEntry, void, undefined> {
     for await (const item of this.#items(options, false)) {
       if (!('path' in item)) continue;
       yield item;
@@ -89,7 +89,7 @@ export class Listing {
   }
 
   async *#items(
-    { depth = Infinity, withTop = false, after }: ListOptions,
+    { depth = Infinity, withTop = false, after }: PointListOptions,
     withContent: boolean,
   ): AsyncGenerator<PointEntry | ContentChange, void, undefined> {
     const { outgoing, top } = this;

@@ -22,7 +22,7 @@ export class OpenDirectories<T> {
   readonly #chain: Open<T>[] = [];
 
   /**
-   * @param revisits as in `Outgoing`
+   * @param revisits as in `OutgoingTransfer`
    * @param onComplete gets each directory after all that lie in it
    */
   constructor(

@@ -1,15 +1,15 @@
 /** Matches the paths of a point against one pattern in the syntax of .gitignore. */
 import ignore, { type Ignore } from 'ignore';
 import { refuse } from '../../../../base/errors.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 
 /** The library remembers the result for each path, so it is replaced after this many. */
 const REMEMBERED_MAX = 10_000;
 const SPECIAL = /[*?[\\]| $/;
 
-export class Pattern {
+export class PathPattern {
   /** All matches lie at or below this path. */
-  readonly start: Path;
+  readonly start: PoolPath;
   readonly isAnchored: boolean;
   readonly #rule: string;
   /** A name with brackets is found as it is typed. */

@@ -4,14 +4,14 @@ import { refuse } from '../../../../base/errors.js';
 import { KiB } from '../../../../base/limits.js';
 import { nameFromStored } from '../../../../base/printable.js';
 import { fileType } from '../../../../engine/namespace/api/modes.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 import type { ContentChange } from '../../../../engine/namespace/api/tree-changes.js';
 import type { ArchiveEntry, ArchiveSource } from '../../../../frontend/console/api/archive-source.js';
 import { hasCustomerKey } from '../../../../metadata/index/schema/object-rows.js';
 import { shown } from '../../common/site.js';
 import type { OpenPoint } from './backup-reader.js';
 import type { PointEntry } from './file-report.js';
-import { Listing } from './listing.js';
+import { PointListing } from './listing.js';
 
 type Item = PointEntry | ContentChange;
 
@@ -25,7 +25,7 @@ function refuseDamaged(path: string): never {
   return refuse('EIO', `${path} is damaged in this point`, 'A restore brings back all that is intact.');
 }
 
-export class Selection implements ArchiveSource {
+export class ArchiveSelection implements ArchiveSource {
   /** One stream serves all files, because a request for each small file would take long. */
   readonly #contents = this.#allContents();
   #item: Item | undefined;
@@ -33,13 +33,13 @@ export class Selection implements ArchiveSource {
   /** @param paths have one character for each byte */
   constructor(
     private readonly point: OpenPoint,
-    private readonly paths: readonly Path[],
+    private readonly paths: readonly PoolPath[],
     private readonly onClose: () => Promise<void>,
   ) {}
 
   async *entries(): AsyncGenerator<ArchiveEntry, void, undefined> {
     for (const top of this.paths) {
-      const listing = await Listing.open(this.point, top.map(nameFromStored));
+      const listing = await PointListing.open(this.point, top.map(nameFromStored));
       for await (const { path, attributes } of listing.entries({ withTop: true })) {
         const { mode, size, mtime: modified, target } = attributes;
         const link = target.length === 0 ? undefined : target.toString('latin1');
@@ -53,7 +53,7 @@ export class Selection implements ArchiveSource {
 
   async *#allContents(): AsyncGenerator<Item, undefined, undefined> {
     for (const top of this.paths) {
-      const listing = await Listing.open(this.point, top.map(nameFromStored));
+      const listing = await PointListing.open(this.point, top.map(nameFromStored));
       yield* listing.contents();
     }
   }
@@ -64,7 +64,7 @@ export class Selection implements ArchiveSource {
     return value;
   }
 
-  async *read(path: Path, size: number): AsyncGenerator<Buffer, void, undefined> {
+  async *read(path: PoolPath, size: number): AsyncGenerator<Buffer, void, undefined> {
     const wanted = shown(path);
     let item = this.#item;
     while (item === undefined || !('path' in item) || item.path !== wanted) {

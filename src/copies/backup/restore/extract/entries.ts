@@ -17,12 +17,12 @@ const writeAsync = promisify(write);
 export const PRIVATE_MODE = 0o700;
 
 /** With the empty name, it is the open file or directory itself. */
-export interface Entry {
+export interface DescriptorEntry {
   readonly fd: number;
   readonly name: string;
 }
 
-export const failsWith = (status: number, ...codes: ErrnoName[]): boolean =>
+export const hasErrno = (status: number, ...codes: ErrnoName[]): boolean =>
   status < 0 && codes.includes(errnoName(-status));
 
 export const lacksRoom = ({ code }: OperatingError): boolean => code === 'ENOSPC' || code === 'EDQUOT';
@@ -36,20 +36,20 @@ export function succeeded(status: number): number {
 }
 
 /** Returns a path for Node's own calls. */
-export const pathOf = (fd: number): string => `/proc/self/fd/${fd}`;
+export const descriptorPath = (fd: number): string => `/proc/self/fd/${fd}`;
 
-export const exists = (fd: number, name: string): boolean => nativeIo().entryMode(fd, name) >= 0;
+export const entryExists = (fd: number, name: string): boolean => nativeIo().entryMode(fd, name) >= 0;
 
 export function openDirectory(fd: number, name: string): number {
   return succeeded(nativeIo().openEntry(fd, name, O_RDONLY | O_DIRECTORY));
 }
 
-export function makeDirectory(fd: number, name: string): void {
+export function makeDirectoryEntry(fd: number, name: string): void {
   succeeded(nativeIo().makeEntry(fd, name, S_IFDIR, 0, ''));
 }
 
 /** Returns a descriptor, or the status of the failure. */
-export function tryToCreateFile({ fd, name }: Entry): number {
+export function tryToCreateFile({ fd, name }: DescriptorEntry): number {
   return nativeIo().openEntry(fd, name, O_WRONLY | O_CREAT | O_EXCL);
 }
 
@@ -57,11 +57,11 @@ export function createFile(fd: number, name: string): number {
   return succeeded(tryToCreateFile({ fd, name }));
 }
 
-export function writeAll(fd: number, data: Buffer, offset: number): void {
+export function writeToDescriptor(fd: number, data: Buffer, offset: number): void {
   for (let done = 0; done < data.length;) done += writeSync(fd, data, done, data.length - done, offset + done);
 }
 
-/** Works like `writeAll`, on a thread of Node's pool. */
+/** Works like `writeToDescriptor`, on a thread of Node's pool. */
 export async function writeAllOnThread(fd: number, data: Buffer, offset: number): Promise<void> {
   for (let done = 0; done < data.length;) {
     const { bytesWritten } = await writeAsync(fd, data, done, data.length - done, offset + done);
@@ -69,20 +69,20 @@ export async function writeAllOnThread(fd: number, data: Buffer, offset: number)
   }
 }
 
-export async function* namesIn(fd: number): AsyncGenerator<string, void, undefined> {
-  for await (const { name } of await opendir(pathOf(fd), { encoding: 'latin1' })) yield name;
+export async function* readDirectoryNames(fd: number): AsyncGenerator<string, void, undefined> {
+  for await (const { name } of await opendir(descriptorPath(fd), { encoding: 'latin1' })) yield name;
 }
 
 /** Removes an entry with all that lies below it, if it exists. */
 export async function removeTree(fd: number, name: string): Promise<void> {
   const mode = nativeIo().entryMode(fd, name);
-  if (failsWith(mode, 'ENOENT')) return;
+  if (hasErrno(mode, 'ENOENT')) return;
   const isFolder = isDirectory(succeeded(mode));
   if (isFolder) {
     nativeIo().setEntryMode(fd, name, PRIVATE_MODE);
     const own = openDirectory(fd, name);
     try {
-      for await (const below of namesIn(own)) await removeTree(own, below);
+      for await (const below of readDirectoryNames(own)) await removeTree(own, below);
     } finally {
       closeSync(own);
     }

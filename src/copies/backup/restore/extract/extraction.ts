@@ -1,8 +1,8 @@
 /** Restores a point, or some paths of it, into an ordinary directory. It needs no pool. */
 import { asOperatingError, refuse } from '../../../../base/errors.js';
 import { ACCESS_ACL } from '../../../../engine/namespace/api/acl.js';
-import type { Outgoing } from '../../../../engine/namespace/api/mirrors.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import type { OutgoingTransfer } from '../../../../engine/namespace/api/mirrors.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 import { type Barriers, ownerOfBarrier } from '../../../../engine/namespace/api/restore-plan.js';
 import { type Change, positionAfter, START } from '../../../../engine/namespace/api/tree-changes.js';
 import { isOpenMode } from '../../../../engine/namespace/tree/private-paths.js';
@@ -14,13 +14,13 @@ import { reconnecting } from '../../destinations/open-destination.js';
 import { partNotes } from '../../common/part-record.js';
 import { unconfirmedText } from '../../common/damage-text.js';
 import { barriersInBackup, spelledChoice } from '../points/point-paths.js';
-import { incompleteOf, type PointReport } from '../../common/results.js';
-import { stored, type Work } from '../../common/site.js';
+import { describeIncomplete, type PointReport } from '../../common/results.js';
+import { stored, type BackupWork } from '../../common/site.js';
 import { readChanges } from '../../transfer/pump.js';
 import type { Described } from './attributes.js';
 import { Names } from './names.js';
-import { type Listeners, Tally, type Totals } from './tally.js';
-import { STAGING, Target } from './target.js';
+import { type Listeners, ExtractionTally, type Totals } from './tally.js';
+import { STAGING, ExtractionTarget } from './target.js';
 import { addXattr, keptAttributes, TreeWriter } from './tree-writer.js';
 
 /** Only a whole point has totals. Measuring a part of it walks the tree again, which would slow a short extraction. */
@@ -28,7 +28,7 @@ const PART_MEASURED_AFTER_MS = 20_000;
 
 export interface ExtractOptions extends Listeners {
   readonly choice: PointChoice;
-  readonly paths: readonly Path[];
+  readonly paths: readonly PoolPath[];
   readonly to: string;
 }
 
@@ -63,11 +63,11 @@ class TopReader {
 }
 
 class Extraction {
-  readonly #tally: Tally;
+  readonly #tally: ExtractionTally;
   readonly #topReader = new TopReader();
   #report: PointReport | undefined;
-  #outgoing: Outgoing | undefined;
-  #target: Target | undefined;
+  #outgoing: OutgoingTransfer | undefined;
+  #target: ExtractionTarget | undefined;
   #writer: TreeWriter | undefined;
   #identity: string | undefined;
   #position = START;
@@ -79,9 +79,9 @@ class Extraction {
   constructor(
     private readonly reader: BackupReader,
     private readonly options: ExtractOptions,
-    private readonly work: Work,
+    private readonly work: BackupWork,
   ) {
-    this.#tally = new Tally(options);
+    this.#tally = new ExtractionTally(options);
   }
 
   /** After a broken connection, another call continues. */
@@ -115,7 +115,7 @@ class Extraction {
     return { to, point: point.report.point, state_at: point.report.at, ...this.#tally.totals };
   }
 
-  async #download(point: OpenPoint): Promise<Outgoing> {
+  async #download(point: OpenPoint): Promise<OutgoingTransfer> {
     const { path, included } = await spelledChoice(this.options.paths, (names) => point.download(names));
     const download = await point.download(path, included);
     const carried = parseDefinitions(download.definitions?.toString());
@@ -127,23 +127,23 @@ class Extraction {
     return download.outgoing;
   }
 
-  async #openTarget(identity: string): Promise<Target> {
+  async #openTarget(identity: string): Promise<ExtractionTarget> {
     this.#identity = identity;
-    this.#target = await Target.open(this.options.to, this.#tally);
+    this.#target = await ExtractionTarget.open(this.options.to, this.#tally);
     const totals = await this.#target.prepare(identity);
     if (totals !== undefined) this.#tally.resume(totals);
     this.#isStaged = totals !== undefined;
     return this.#target;
   }
 
-  async #readTop(outgoing: Outgoing): Promise<void> {
+  async #readTop(outgoing: OutgoingTransfer): Promise<void> {
     for await (const changes of outgoing.changes()) {
       this.#topReader.add(changes);
       if (this.#topReader.isComplete) return;
     }
   }
 
-  async #write(target: Target, changes: readonly Change[]): Promise<void> {
+  async #write(target: ExtractionTarget, changes: readonly Change[]): Promise<void> {
     if (changes.length === 0) return;
     this.#topReader.add(changes);
     // A refusal does not wait for the data.
@@ -164,7 +164,7 @@ class Extraction {
     await this.work.clock.yield();
   }
 
-  async #guard(target: Target): Promise<void> {
+  async #guard(target: ExtractionTarget): Promise<void> {
     if (this.#isGuarded) return;
     const { attributes, xattrs } = this.#topReader.top;
     const isTopPrivate = !isOpenMode(attributes.mode) || xattrs?.has(ACCESS_ACL) === true;
@@ -172,9 +172,9 @@ class Extraction {
     this.#isGuarded = true;
   }
 
-  #noteDamage({ notes, lacking }: OpenPoint, { missing }: Outgoing): void {
+  #noteDamage({ notes, lacking }: OpenPoint, { missing }: OutgoingTransfer): void {
     for (const note of notes) this.#tally.note(note);
-    const { count = 0, paths = [] } = incompleteOf([], [missing], lacking).incomplete ?? {};
+    const { count = 0, paths = [] } = describeIncomplete([], [missing], lacking).incomplete ?? {};
     for (const path of paths) this.#tally.problem(path, 'the backup lacks its attributes, or some of its entries');
     this.#tally.unnamedProblems(count - paths.length);
   }
@@ -195,7 +195,7 @@ class Extraction {
   }
 }
 
-export async function extract(reader: BackupReader, options: ExtractOptions, work: Work): Promise<ExtractResult> {
+export async function extract(reader: BackupReader, options: ExtractOptions, work: BackupWork): Promise<ExtractResult> {
   const extraction = new Extraction(reader, options, work);
   const attempt = (): Promise<ExtractResult> => extraction.attempt();
   try {

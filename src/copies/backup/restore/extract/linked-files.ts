@@ -10,9 +10,9 @@ import { refuse } from '../../../../base/errors.js';
 import { MiB } from '../../../../base/limits.js';
 import { nativeIo } from '../../../../base/native/native-io.js';
 import type { NodeId } from '../../../../engine/namespace/api/tree-changes.js';
-import { type Entry, openDirectory, succeeded, writeAll } from './entries.js';
+import { type DescriptorEntry, openDirectory, succeeded, writeToDescriptor } from './entries.js';
 import type { FileAttributes } from './file-creation.js';
-import type { Target } from './target.js';
+import type { ExtractionTarget } from './target.js';
 
 const { O_CREAT, O_EXCL, O_RDONLY, O_RDWR } = constants;
 const RECORDS = 'records';
@@ -35,10 +35,10 @@ export class LinkedFiles {
   #records: number | undefined;
   #endOffset = 0;
 
-  constructor(private readonly target: Pick<Target, 'files' | 'links'>) {}
+  constructor(private readonly target: Pick<ExtractionTarget, 'files' | 'links'>) {}
 
   /** Returns the file's entry among the links. */
-  entryOf(id: NodeId): Entry {
+  entryOf(id: NodeId): DescriptorEntry {
     return { fd: this.target.links, name: String(id) };
   }
 
@@ -47,7 +47,7 @@ export class LinkedFiles {
     this.#records ??= succeeded(nativeIo().openEntry(this.target.links, RECORDS, O_RDWR | O_CREAT | O_EXCL));
     const record = Buffer.concat([Buffer.alloc(LENGTH_BYTES), serialize(file)]);
     record.writeUInt32LE(record.length - LENGTH_BYTES);
-    writeAll(this.#records, record, this.#endOffset);
+    writeToDescriptor(this.#records, record, this.#endOffset);
     this.#offsets.set(id, this.#endOffset);
     this.#endOffset += record.length;
   }
@@ -103,7 +103,7 @@ export class LinkedFiles {
   }
 }
 
-const openFile = ({ fd, name }: Entry): number => succeeded(nativeIo().openEntry(fd, name, O_RDONLY));
+const openFile = ({ fd, name }: DescriptorEntry): number => succeeded(nativeIo().openEntry(fd, name, O_RDONLY));
 
 function readExactly(fd: number, offset: number, bytes: number): Buffer {
   const content = Buffer.alloc(bytes);

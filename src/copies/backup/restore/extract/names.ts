@@ -7,7 +7,15 @@ import { closeSync } from 'node:fs';
 import { asOperatingError } from '../../../../base/errors.js';
 import { checksum } from '../../../../base/native/checksums.js';
 import { nameFromStored, storedName } from '../../../../base/printable.js';
-import { type Entry, failsWith, lacksRoom, namesIn, removeTree, succeeded, tryToCreateFile } from './entries.js';
+import {
+  type DescriptorEntry,
+  hasErrno,
+  lacksRoom,
+  readDirectoryNames,
+  removeTree,
+  succeeded,
+  tryToCreateFile,
+} from './entries.js';
 
 /** The first substitute keeps the letters of all scripts. The others are ASCII, and differ in their mark. */
 const SUBSTITUTES_MAX = 4;
@@ -29,10 +37,10 @@ const ALTERABLE: readonly { readonly probe: string; readonly matches: NameTest }
 ];
 
 /** Creates an entry, and fails if the name exists. Returns the result of the native call. */
-type Create = (entry: Entry) => number;
+type Create = (entry: DescriptorEntry) => number;
 
-export interface Created {
-  readonly entry: Entry;
+export interface CreatedEntry {
+  readonly entry: DescriptorEntry;
   readonly result: number;
   /** Why the entry has another name than the wanted one. */
   readonly reason: string | undefined;
@@ -40,10 +48,10 @@ export interface Created {
 
 /** Returns undefined unless another name may help. */
 function refusalOf(status: number): string | undefined {
-  if (failsWith(status, 'EEXIST')) return 'the file system takes its name for that of another entry';
-  if (failsWith(status, 'ENAMETOOLONG')) return 'its name is too long for the file system';
+  if (hasErrno(status, 'EEXIST')) return 'the file system takes its name for that of another entry';
+  if (hasErrno(status, 'ENAMETOOLONG')) return 'its name is too long for the file system';
   // The FUSE driver of exFAT answers ENOENT.
-  if (failsWith(status, 'EINVAL', 'EILSEQ', 'ENOENT')) return 'the file system does not allow its name';
+  if (hasErrno(status, 'EINVAL', 'EILSEQ', 'ENOENT')) return 'the file system does not allow its name';
   return undefined;
 }
 
@@ -70,7 +78,7 @@ async function alters(fd: number, probe: string): Promise<boolean> {
   if (file < 0) return false;
   closeSync(file);
   let isListed = false;
-  for await (const name of namesIn(fd)) isListed ||= name === probe;
+  for await (const name of readDirectoryNames(fd)) isListed ||= name === probe;
   await removeTree(fd, probe);
   return !isListed;
 }
@@ -88,7 +96,7 @@ export class Names {
   }
 
   /** Creates an entry under the wanted name, or else under a substitute. @throws OperatingError */
-  create(wanted: Entry, create: Create): Created {
+  create(wanted: DescriptorEntry, create: Create): CreatedEntry {
     if (this.altered.some((matches) => matches(wanted.name))) {
       return createSubstitute(wanted, create, 'the file system would change its name');
     }
@@ -99,7 +107,7 @@ export class Names {
   }
 
   /** Returns undefined if the file system cannot make this kind of entry. @throws OperatingError if it is full */
-  createIfAble(wanted: Entry, create: Create): Created | undefined {
+  createIfAble(wanted: DescriptorEntry, create: Create): CreatedEntry | undefined {
     try {
       return this.create(wanted, create);
     } catch (thrown) {
@@ -109,7 +117,7 @@ export class Names {
   }
 }
 
-function createSubstitute({ fd, name }: Entry, create: Create, reason: string): Created {
+function createSubstitute({ fd, name }: DescriptorEntry, create: Create, reason: string): CreatedEntry {
   for (let attempt = 0; ; attempt++) {
     const entry = { fd, name: substitute(name, attempt) };
     const status = create(entry);

@@ -7,14 +7,14 @@ import { plural } from '../../../../base/plural.js';
 const LISTED_MAX = 1000;
 
 const problemSchema = v.object({ path: text, reason: text });
-export type Problem = Infer<typeof problemSchema>;
+export type ExtractionProblem = Infer<typeof problemSchema>;
 
 const renamingSchema = v.object({ path: text, to: text, reason: text });
 export type Renaming = Infer<typeof renamingSchema>;
 
 export interface Listeners {
   /** Gets each item that is left out or incomplete, as soon as that is known. */
-  readonly onProblem: (problem: Problem) => void;
+  readonly onProblem: (problem: ExtractionProblem) => void;
   /** Gets each item that is complete, but has another name than in the backup. */
   readonly onRenaming: (renaming: Renaming) => void;
 }
@@ -32,12 +32,12 @@ export const totalsSchema = v.object({
 export type Totals = Infer<typeof totalsSchema>;
 
 /** Paths are text, and lead from the top of the extraction. */
-export class Tally {
+export class ExtractionTally {
   files = 0;
   directories = 0;
   bytes = 0;
   #problemCount = 0;
-  readonly #problems = new Map<string, Problem>();
+  readonly #problems = new Map<string, ExtractionProblem>();
   #renamingCount = 0;
   readonly #renamings: Renaming[] = [];
   readonly #notes = new Set<string>();

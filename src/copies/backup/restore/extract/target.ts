@@ -16,21 +16,21 @@ import { asOperatingError, ignoreFailure, refuse } from '../../../../base/errors
 import { ignoreCodes } from '../../../../base/expected-errors.js';
 import { nativeIo } from '../../../../base/native/native-io.js';
 import { isDirectory, S_IFDIR } from '../../../../engine/namespace/api/modes.js';
-import { AttributeWriter, type Described, OTHERS_BITS, removeAcls, shownPath } from './attributes.js';
+import { AttributeWriter, type Described, OTHERS_BITS, removeAcls, formatExtractedPath } from './attributes.js';
 import {
   createFile,
   describeStatus,
-  exists,
-  failsWith,
-  makeDirectory,
-  namesIn,
+  entryExists,
+  hasErrno,
+  makeDirectoryEntry,
+  readDirectoryNames,
   openDirectory,
-  pathOf,
+  descriptorPath,
   PRIVATE_MODE,
   removeTree,
   succeeded,
 } from './entries.js';
-import { type Tally, type Totals, totalsSchema } from './tally.js';
+import { type ExtractionTally, type Totals, totalsSchema } from './tally.js';
 
 export const STAGING = '.ostraka-extract';
 export const TAKEN = 'the directory already has this name, and nothing is replaced';
@@ -44,7 +44,7 @@ interface PrivateOwners {
   readonly above: readonly number[];
 }
 
-export class Target {
+export class ExtractionTarget {
   /** The descriptors of the two directories, after `prepare`. */
   files = -1;
   links = -1;
@@ -56,16 +56,16 @@ export class Target {
     private readonly path: string,
     private readonly handle: FileHandle,
     private isMade: boolean,
-    private readonly tally: Tally,
+    private readonly tally: ExtractionTally,
   ) {}
 
   /** The parent must exist, because a missing one is often a disk that is not mounted. */
-  static async open(path: string, tally: Tally): Promise<Target> {
-    let target: Target | undefined;
+  static async open(path: string, tally: ExtractionTally): Promise<ExtractionTarget> {
+    let target: ExtractionTarget | undefined;
     try {
       const isMade = await mkdir(path, PRIVATE_MODE).then(() => true, ignoreCodes('EEXIST'));
       const handle = await open(path, constants.O_DIRECTORY | (isMade === true ? constants.O_NOFOLLOW : 0));
-      target = new Target(path, handle, isMade === true, tally);
+      target = new ExtractionTarget(path, handle, isMade === true, tally);
       await target.#claim();
       return target;
     } catch (thrown) {
@@ -84,9 +84,9 @@ export class Target {
     const { fd } = this.handle;
     const io = nativeIo();
     const locked = io.lockDescriptor(fd);
-    if (failsWith(locked, 'EAGAIN')) refuse('EBUSY', 'another extraction is writing there', 'Wait until it has ended.');
+    if (hasErrno(locked, 'EAGAIN')) refuse('EBUSY', 'another extraction is writing there', 'Wait until it has ended.');
     const made = io.makeEntry(fd, STAGING, S_IFDIR, 0, '');
-    if (!failsWith(made, 'EEXIST')) succeeded(made);
+    if (!hasErrno(made, 'EEXIST')) succeeded(made);
     this.#staging = io.openEntry(fd, STAGING, constants.O_DIRECTORY);
     const isOwn = this.#staging >= 0 && (await this.#ownsStaging());
     if (!isOwn) {
@@ -100,7 +100,7 @@ export class Target {
       this.tally.note('This file system keeps no permissions, so its mount decides who can read the files.');
     }
     if (this.isMade) closeSync(createFile(this.#staging, 'made'));
-    this.isMade = exists(this.#staging, 'made');
+    this.isMade = entryExists(this.#staging, 'made');
   }
 
   /** FAT and NFS may show another owner for all that this user makes. */
@@ -117,7 +117,7 @@ export class Target {
 
   /** Returns the totals if the same extraction was interrupted after its last file. Other leftovers are removed. */
   async prepare(identity: string): Promise<Totals | undefined> {
-    const record = await readFile(`${pathOf(this.#staging)}/ready`, 'utf8').catch(ignoreFailure);
+    const record = await readFile(`${descriptorPath(this.#staging)}/ready`, 'utf8').catch(ignoreFailure);
     const ready = v.safeParse(readySchema, record);
     const totals = ready.success && ready.output.identity === identity ? ready.output.totals : undefined;
     if (totals === undefined) await this.#clear();
@@ -127,7 +127,7 @@ export class Target {
   }
 
   #subdirectory(name: string): number {
-    if (!exists(this.#staging, name)) makeDirectory(this.#staging, name);
+    if (!entryExists(this.#staging, name)) makeDirectoryEntry(this.#staging, name);
     return openDirectory(this.#staging, name);
   }
 
@@ -137,7 +137,7 @@ export class Target {
   }
 
   has(name: string): boolean {
-    return exists(this.handle.fd, name);
+    return entryExists(this.handle.fd, name);
   }
 
   /**
@@ -171,7 +171,7 @@ export class Target {
   /** Whether the target or a directory above it admits only this user, or the one owner of the private originals. */
   async #isPrivate(owners: readonly number[]): Promise<boolean> {
     const own = fstatSync(this.#staging).uid;
-    for (let path = await realpath(pathOf(this.handle.fd)); path !== '/'; path = dirname(path)) {
+    for (let path = await realpath(descriptorPath(this.handle.fd)); path !== '/'; path = dirname(path)) {
       const { uid, mode } = await stat(path);
       const hadAccess = uid === own || owners.every((owner) => owner === uid);
       if (hadAccess && (mode & OTHERS_BITS) === 0) return true;
@@ -180,7 +180,7 @@ export class Target {
   }
 
   async #isEmpty(): Promise<boolean> {
-    for await (const name of namesIn(this.handle.fd)) {
+    for await (const name of readDirectoryNames(this.handle.fd)) {
       if (name !== STAGING) return false;
     }
     return true;
@@ -196,15 +196,18 @@ export class Target {
   /** Follows `sync`. The files are worth having also if the disk has no room for this record. */
   async markReady(identity: string): Promise<void> {
     const record = JSON.stringify({ identity, totals: this.tally.totals });
-    await writeFile(`${pathOf(this.#staging)}/ready`, record, { flag: 'wx' }).catch(ignoreFailure);
+    await writeFile(`${descriptorPath(this.#staging)}/ready`, record, { flag: 'wx' }).catch(ignoreFailure);
   }
 
   async publish(top: Described): Promise<void> {
     await removeTree(this.#staging, 'links');
-    for await (const name of namesIn(this.files)) {
+    for await (const name of readDirectoryNames(this.files)) {
       const status = this.#move(name);
       if (status === 0) continue;
-      this.tally.problem(shownPath({ path: `/${name}` }), failsWith(status, 'EEXIST') ? TAKEN : describeStatus(status));
+      this.tally.problem(
+        formatExtractedPath({ path: `/${name}` }),
+        hasErrno(status, 'EEXIST') ? TAKEN : describeStatus(status),
+      );
     }
     await this.#removeStaging();
     if (!this.isMade || this.#isGuarded) return;
@@ -217,7 +220,7 @@ export class Target {
     const io = nativeIo();
     const move = (): number => io.moveEntry(this.files, name, this.handle.fd, name);
     const status = move();
-    if (!failsWith(status, 'EACCES')) return status;
+    if (!hasErrno(status, 'EACCES')) return status;
     const mode = succeeded(io.entryMode(this.files, name));
     if (!isDirectory(mode) || (mode & OWNER_WRITE) !== 0) return status;
 

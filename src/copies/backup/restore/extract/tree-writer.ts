@@ -23,14 +23,21 @@ import type {
 import { hasCustomerKey } from '../../../../metadata/index/schema/object-rows.js';
 import { isValidName } from '../browse/listing.js';
 import { OpenDirectories, outOfOrder } from '../browse/open-directories.js';
-import { AttributeWriter, type Described, shownPath } from './attributes.js';
-import { type Entry, lacksRoom, openDirectory, succeeded, writeAll, writeAllOnThread } from './entries.js';
+import { AttributeWriter, type Described, formatExtractedPath } from './attributes.js';
+import {
+  type DescriptorEntry,
+  lacksRoom,
+  openDirectory,
+  succeeded,
+  writeToDescriptor,
+  writeAllOnThread,
+} from './entries.js';
 import { createAnyFile, type CreatedFile, type FileAttributes, SYMLINK_TEXT_MODE } from './file-creation.js';
 import { type LinkedFile, LinkedFiles } from './linked-files.js';
-import type { Created, Names } from './names.js';
-import type { Tally } from './tally.js';
-import { TAKEN, type Target } from './target.js';
-import { WriteBack } from './write-back.js';
+import type { CreatedEntry, Names } from './names.js';
+import type { ExtractionTally } from './tally.js';
+import { TAKEN, type ExtractionTarget } from './target.js';
+import { BackgroundSync } from './write-back.js';
 
 const DAMAGED_SUFFIX = '.ostraka-damaged';
 /** A write of this size takes longer than handing it to a thread, and the reads ahead go on meanwhile. */
@@ -40,7 +47,7 @@ type NodeChange = Extract<Change, { kind: 'node' }>;
 
 interface Directory extends Described {
   /** The top has none, and neither has a directory that is left out. */
-  entry?: Entry | undefined;
+  entry?: DescriptorEntry | undefined;
   fd?: number | undefined;
   /** The path with the names that the file system has. The top has none. */
   storedPath?: string;
@@ -50,7 +57,7 @@ interface Directory extends Described {
 interface Location {
   readonly path: string;
   /** There is none if the name cannot be used. */
-  readonly wanted: Entry | undefined;
+  readonly wanted: DescriptorEntry | undefined;
   /** The `storedPath` of its directory. */
   readonly storedParent: string;
 }
@@ -69,7 +76,7 @@ function newFile(location: Location, created: CreatedFile, attributes: FileAttri
   return { path: location.path, attributes, location, created, linkedId, writtenEnd: 0, lostBytes: 0 };
 }
 
-const storedPathOf = ({ storedParent }: Location, { entry }: Created): string => `${storedParent}/${entry.name}`;
+const storedPathOf = ({ storedParent }: Location, { entry }: CreatedEntry): string => `${storedParent}/${entry.name}`;
 
 /** The other attributes are views that would keep a whole batch in memory. */
 export function keptAttributes({ mode, uid, gid, size, atime, mtime }: NodeAttributes): Described['attributes'] {
@@ -81,7 +88,7 @@ export class TreeWriter {
   readonly #directories: OpenDirectories<Directory>;
   readonly #attributes: AttributeWriter;
   readonly #linked: LinkedFiles;
-  readonly #writeBack = new WriteBack();
+  readonly #writeBack = new BackgroundSync();
   #hasTop = false;
   #file: File | undefined;
   /** The most recent entry, which gets the extended attributes that follow. */
@@ -89,10 +96,10 @@ export class TreeWriter {
 
   /** @param top the caller has read its attributes, and applies them */
   constructor(
-    private readonly target: Target,
+    private readonly target: ExtractionTarget,
     private readonly names: Names,
     private readonly top: Directory,
-    private readonly tally: Tally,
+    private readonly tally: ExtractionTally,
     private readonly signal: AbortSignal,
     revisits: (id: NodeId) => boolean,
   ) {
@@ -153,16 +160,20 @@ export class TreeWriter {
     const error = asOperatingError(thrown);
     // No later extraction could complete a tree that has got its name.
     if (lacksRoom(error)) {
-      refuse(error.code, `there is no room for ${shownPath({ path })}`, 'Make room, or choose less with --path.');
+      refuse(
+        error.code,
+        `there is no room for ${formatExtractedPath({ path })}`,
+        'Make room, or choose less with --path.',
+      );
     }
-    this.tally.problem(shownPath({ path }), error.message);
+    this.tally.problem(formatExtractedPath({ path }), error.message);
   }
 
-  #reportRenaming(location: Location, created: Created): void {
+  #reportRenaming(location: Location, created: CreatedEntry): void {
     const { reason } = created;
     if (reason === undefined) return;
-    const to = shownPath({ path: storedPathOf(location, created) });
-    this.tally.renaming({ path: shownPath(location), to, reason });
+    const to = formatExtractedPath({ path: storedPathOf(location, created) });
+    this.tally.renaming({ path: formatExtractedPath(location), to, reason });
   }
 
   #descriptorOf(directory: Directory): number | undefined {
@@ -262,7 +273,7 @@ export class TreeWriter {
 
   async #write(file: File, data: Buffer, offset: number): Promise<void> {
     const fd = file.created.fd ?? outOfOrder();
-    if (data.length < THREAD_BYTES_MIN) writeAll(fd, data, offset);
+    if (data.length < THREAD_BYTES_MIN) writeToDescriptor(fd, data, offset);
     else await writeAllOnThread(fd, data, offset);
     file.writtenEnd = offset + data.length;
     this.#writeBack.wrote(file.created.entry, data.length);
@@ -278,7 +289,7 @@ export class TreeWriter {
   }
 
   /** A file that lacks data must not stay under its name, so a failure ends the extraction. */
-  #remove({ fd, name }: Entry): void {
+  #remove({ fd, name }: DescriptorEntry): void {
     succeeded(this.#io.removeEntry(fd, name, false));
   }
 
@@ -316,16 +327,16 @@ export class TreeWriter {
   #setAside(file: File): void {
     const { location, created, writtenEnd, lostBytes } = file;
     const { fd, name } = created.entry;
-    const move = (to: Entry): number => this.#io.moveEntry(fd, name, to.fd, to.name);
+    const move = (to: DescriptorEntry): number => this.#io.moveEntry(fd, name, to.fd, to.name);
     const isWorthKeeping = location.wanted !== undefined && writtenEnd > 0;
-    let kept: Created | undefined;
+    let kept: CreatedEntry | undefined;
     try {
       if (isWorthKeeping) kept = this.names.createIfAble({ fd, name: name + DAMAGED_SUFFIX }, move);
     } finally {
       if (kept === undefined) this.#remove(created.entry);
     }
     const rest = kept === undefined ? '' : `, and the rest is in ${nameFromStored(kept.entry.name)}`;
-    this.tally.problem(shownPath(file), `the backup lacks ${plural(lostBytes, 'byte')} of it${rest}`);
+    this.tally.problem(formatExtractedPath(file), `the backup lacks ${plural(lostBytes, 'byte')} of it${rest}`);
   }
 
   #keepForLinks(id: NodeId, { attributes, xattrs, location, created }: File): void {
@@ -347,7 +358,7 @@ export class TreeWriter {
     try {
       const original = this.#linked.get(id);
       const { fd, name } = this.#linked.entryOf(id);
-      const link = (to: Entry): number => this.#io.linkEntry(fd, name, to.fd, to.name);
+      const link = (to: DescriptorEntry): number => this.#io.linkEntry(fd, name, to.fd, to.name);
       // A link also fails if the file has as many as the file system allows.
       const created = original.storedPath === undefined ? this.names.createIfAble(wanted, link) : undefined;
       if (created === undefined) return await this.#copy(id, original, location, wanted);
@@ -361,7 +372,7 @@ export class TreeWriter {
   }
 
   /** The copy is ended like any other file, by the next change. */
-  async #copy(id: NodeId, original: LinkedFile, location: Location, wanted: Entry): Promise<void> {
+  async #copy(id: NodeId, original: LinkedFile, location: Location, wanted: DescriptorEntry): Promise<void> {
     const { attributes, xattrs } = original;
     const file = newFile(location, createAnyFile(this.names, wanted, attributes), attributes);
     this.#file = file;
@@ -372,7 +383,9 @@ export class TreeWriter {
         await this.#write(file, data, offset);
       }
     }
-    this.tally.omit('A hard link could not be made, so the name has a copy of its own', () => shownPath(file));
+    this.tally.omit('A hard link could not be made, so the name has a copy of its own', () =>
+      formatExtractedPath(file),
+    );
   }
 }
 

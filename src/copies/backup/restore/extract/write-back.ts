@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { asOperatingError, type OperatingError, refuse } from '../../../../base/errors.js';
 import { MiB } from '../../../../base/limits.js';
 import { nativeIo } from '../../../../base/native/native-io.js';
-import type { Entry } from './entries.js';
+import type { DescriptorEntry } from './entries.js';
 
 /** A disk writes this much in far more time than the sync itself costs. */
 const STEP_BYTES = 16 * MiB;
@@ -16,13 +16,13 @@ const syncAsync = promisify(fdatasync);
 const closeAsync = promisify(close);
 
 /** Syncs a large file in the background while it is written. It runs one sync at a time, and no write waits for it. */
-export class WriteBack {
-  #entry: Entry | undefined;
+export class BackgroundSync {
+  #entry: DescriptorEntry | undefined;
   #unsyncedBytes = 0;
   #running: Promise<void> | undefined;
   #failure: OperatingError | undefined;
 
-  wrote(entry: Entry, bytes: number): void {
+  wrote(entry: DescriptorEntry, bytes: number): void {
     if (entry !== this.#entry) this.#unsyncedBytes = 0;
     this.#entry = entry;
     this.#unsyncedBytes += bytes;

@@ -8,18 +8,18 @@ import { isErrno, refuse } from '../../../../base/errors.js';
 import { ignoreAbsent } from '../../../../base/expected-errors.js';
 import { formatMoment } from '../../../../base/values/moment.js';
 import { type Carried, parseDefinitions } from '../../common/carried-definitions.js';
-import { listFor, pickPoint, type PointChoice, vetPoint, withDamage } from '../points/choose-point.js';
+import { listPointCandidates, pickPoint, type PointChoice, vetPoint, withDamage } from '../points/choose-point.js';
 import type { PointList } from '../points/list-points.js';
 import { clusterHistory } from './cluster-history.js';
-import type { Destination } from '../../destinations/destination.js';
+import type { BackupDestination } from '../../destinations/destination.js';
 import type { PointReport } from '../../common/results.js';
-import { commonSpans, type PartRecord, spanText } from '../../common/part-record.js';
+import { commonSpans, type PartRecord, formatKeySpan } from '../../common/part-record.js';
 import { PARTITIONS_MAX } from '../../../../pool/config/limits.js';
 
 /** Connects to the backup of a partition. A connection serves one download. */
-export type OpenPart = (partition: number) => Promise<Destination>;
+export type OpenPart = (partition: number) => Promise<BackupDestination>;
 
-export interface Source {
+export interface PartitionPoint {
   readonly partition: number;
   readonly point: PointReport;
   readonly carried: Carried;
@@ -29,7 +29,7 @@ export interface Source {
 /** The keys of a bucket that one point supplies. */
 export interface Share {
   readonly bucket: string;
-  readonly source: Source;
+  readonly source: PartitionPoint;
   /** The path of the bucket's directory in the point. */
   readonly path: readonly string[];
   readonly spans: readonly KeySpan[];
@@ -39,7 +39,7 @@ export interface Parts {
   /** The point of the partition to which the choice refers. */
   readonly point: PointReport;
   /** One for each partition, in their order. */
-  readonly newest: readonly Source[];
+  readonly newest: readonly PartitionPoint[];
   /** By the names of the buckets. The shares of a bucket do not overlap. */
   readonly shares: ReadonlyMap<string, readonly Share[]>;
   readonly notes: readonly string[];
@@ -56,7 +56,7 @@ const ABSENT = ['ENOENT', 'ENXIO'] as const;
 export async function withPart<T>(
   open: OpenPart,
   partition: number,
-  use: (destination: Destination) => Promise<T>,
+  use: (destination: BackupDestination) => Promise<T>,
 ): Promise<T> {
   const destination = await open(partition);
   return use(destination).finally(() => destination.close());
@@ -74,7 +74,7 @@ export function pointsOfPart(open: OpenPart, partition: number): Promise<PointRe
 }
 
 function listOfPart(open: OpenPart, partition: number, choice: PointChoice): Promise<PointList> {
-  const listing = withPart(open, partition, (destination) => listFor(destination, choice));
+  const listing = withPart(open, partition, (destination) => listPointCandidates(destination, choice));
   return listing.catch(ifAbsent({ points: [], unreadable: [], isMirror: false }));
 }
 
@@ -90,7 +90,7 @@ export async function holdsCluster(open: OpenPart): Promise<boolean> {
   return parseDefinitions(download?.definitions?.toString())?.cluster !== undefined;
 }
 
-async function sourceOf(open: OpenPart, partition: number, point: PointReport): Promise<Source> {
+async function sourceOf(open: OpenPart, partition: number, point: PointReport): Promise<PartitionPoint> {
   const { definitions } = await withPart(open, partition, (destination) => destination.download(point, [], false));
   const carried = parseDefinitions(definitions?.toString());
   if (carried?.cluster === undefined) {
@@ -110,8 +110,8 @@ async function matchingSource(
   partition: number,
   list: PointList,
   { at = Infinity, point }: PointChoice,
-  anchor: Source,
-): Promise<Source | undefined> {
+  anchor: PartitionPoint,
+): Promise<PartitionPoint | undefined> {
   if (partition === anchor.partition) return anchor;
   const distance = (each: PointReport): number => Math.abs(each.at - anchor.point.at);
   // A run reaches the partitions in their order, which decides between two points that are equally near.
@@ -130,8 +130,11 @@ async function matchingSource(
   return undefined;
 }
 
-const namesOf = ({ record }: Source): string[] => [...record.buckets.map(({ name }) => name), ...record.elsewhere];
-const newestFirst = (a: Source, b: Source): number => b.point.at - a.point.at;
+const namesOf = ({ record }: PartitionPoint): string[] => [
+  ...record.buckets.map(({ name }) => name),
+  ...record.elsewhere,
+];
+const newestFirst = (a: PartitionPoint, b: PartitionPoint): number => b.point.at - a.point.at;
 
 class Shares {
   readonly all = new Map<string, Share[]>();
@@ -142,7 +145,7 @@ class Shares {
   }
 
   /** Gives a point the keys that no earlier call has assigned. */
-  take(source: Source, isWanted: (bucket: string) => boolean): Share[] {
+  take(source: PartitionPoint, isWanted: (bucket: string) => boolean): Share[] {
     return source.record.buckets.flatMap(({ name: bucket, path, spans: owned = [ALL_KEYS] }) => {
       const share = { bucket, source, path, spans: isWanted(bucket) ? commonSpans(owned, this.gaps(bucket)) : [] };
       if (share.spans.length === 0) return [];
@@ -158,7 +161,7 @@ class Shares {
  */
 async function earlierPoints(
   open: OpenPart,
-  newest: readonly Source[],
+  newest: readonly PartitionPoint[],
 ): Promise<{ partition: number; point: PointReport }[]> {
   const since = Math.min(...newest.map(({ point }) => point.at));
   const found = [];
@@ -176,10 +179,10 @@ async function earlierPoints(
 
 /** @param own the partition to whose points `choice` refers */
 export async function chooseParts(open: OpenPart, own: number, choice: PointChoice): Promise<Parts> {
-  const ownList = await withPart(open, own, (destination) => listFor(destination, choice));
+  const ownList = await withPart(open, own, (destination) => listPointCandidates(destination, choice));
   const { point: chosen, history } = pickPoint(ownList, choice);
   const first = await sourceOf(open, own, chosen);
-  const newest = new Array<Source>();
+  const newest = new Array<PartitionPoint>();
   const notes = new Array<string>();
   const lacking = new Array<string>();
   const shares = new Shares();
@@ -228,7 +231,7 @@ export async function chooseParts(open: OpenPart, own: number, choice: PointChoi
     const source = await sourceOf(open, partition, point);
     const taken = shares.take(source, (name) => wanted.has(name));
     for (const { bucket, spans } of taken) {
-      const keys = spans.map(spanText).join(' and ');
+      const keys = spans.map(formatKeySpan).join(' and ');
       const moment = formatMoment(point.at * 1000);
       notes.push(`The bucket "${bucket}" moved during the backup, so ${keys} have the state of ${moment}.`);
     }
@@ -237,7 +240,7 @@ export async function chooseParts(open: OpenPart, own: number, choice: PointChoi
   const known = new Set(namesOf(oldest));
   for (const bucket of incomplete()) {
     if (shares.all.has(bucket) || known.has(bucket)) {
-      lacking.push(...shares.gaps(bucket).map((gap) => `(${spanText(gap)} of the bucket "${bucket}")`));
+      lacking.push(...shares.gaps(bucket).map((gap) => `(${formatKeySpan(gap)} of the bucket "${bucket}")`));
     } else {
       notes.push(`The bucket "${bucket}" is left out, because it is newer than the point of its partition.`);
     }

@@ -10,29 +10,37 @@ import { isUuid } from '../../../../base/data/ids.js';
 import { refuse } from '../../../../base/errors.js';
 import { checksum } from '../../../../base/native/checksums.js';
 import { nameFromStored } from '../../../../base/printable.js';
-import type { Transfer } from '../../../../metadata/index/schema/mirror-rows.js';
-import type { BrowseScope, Outgoing } from '../../../../engine/namespace/api/mirrors.js';
+import type { TreeTransfer } from '../../../../metadata/index/schema/mirror-rows.js';
+import type { BrowseScope, OutgoingTransfer } from '../../../../engine/namespace/api/mirrors.js';
 import type { MissingFiles } from '../../../../engine/namespace/api/missing-files.js';
 import {
   type Change,
   isContent,
   type NodeId,
-  type Position,
+  type ChangePosition,
   Resumption,
 } from '../../../../engine/namespace/api/tree-changes.js';
 import type { Carried } from '../../common/carried-definitions.js';
-import type { Download } from '../../destinations/destination.js';
+import type { PointDownload } from '../../destinations/destination.js';
 import { shown } from '../../common/site.js';
-import { type OpenPart, type Parts, type Share, type Source, withPart } from './choose-parts.js';
-import { descend, JoinedTree, keyIn, keysBelow, type Piece, type PieceBucket, supplies } from './joined-tree.js';
-import { kindAt, type PathKind } from '../points/point-paths.js';
+import { type OpenPart, type Parts, type Share, type PartitionPoint, withPart } from './choose-parts.js';
+import {
+  descendInBucket,
+  JoinedTree,
+  joinedObjectKey,
+  keysBelow,
+  type JoinedTreePiece,
+  type PieceBucket,
+  supplies,
+} from './joined-tree.js';
+import { findPathKind, type PathKind } from '../points/point-paths.js';
 
 /** Paths in this file have one character for each byte. */
 type Path = readonly string[];
 type Batches = AsyncGenerator<readonly Change[], void, undefined>;
 
-interface Fetch extends Piece {
-  readonly source: Source;
+interface Fetch extends JoinedTreePiece {
+  readonly source: PartitionPoint;
   readonly path: Path;
 }
 
@@ -68,7 +76,7 @@ class Plan {
   }
 
   /** Returns the place in the joined tree of a path in a point. */
-  placeOf(source: Source, path: Path): Path | undefined {
+  placeOf(source: PartitionPoint, path: Path): Path | undefined {
     const bucket = source.record.buckets.find((each) => beginsWith(path, each.path));
     if (bucket === undefined) return source.partition === 0 ? path : [asideName(source.partition), ...path];
     return this.parts.shares.has(bucket.name)
@@ -76,8 +84,8 @@ class Plan {
       : undefined;
   }
 
-  kindAt({ partition, point }: Source, path: Path): Promise<PathKind | undefined> {
-    return withPart(this.open, partition, (destination) => kindAt(destination, point, path.map(nameFromStored)));
+  kindAt({ partition, point }: PartitionPoint, path: Path): Promise<PathKind | undefined> {
+    return withPart(this.open, partition, (destination) => findPathKind(destination, point, path.map(nameFromStored)));
   }
 
   async isDirectoryElsewhere(own: Share, key: string): Promise<boolean> {
@@ -89,7 +97,7 @@ class Plan {
     return false;
   }
 
-  #base(source: Source, path: Path, isAll: boolean): Fetch {
+  #base(source: PartitionPoint, path: Path, isAll: boolean): Fetch {
     const buckets = source.record.buckets.flatMap(({ name, path: own }): PieceBucket | [] => {
       const share = this.#sharesOf(name).find((each) => each.source === source);
       const goesToTop = isAll && share !== undefined && this.#goesToTop(share);
@@ -114,10 +122,10 @@ class Plan {
       const path = [...share.path, ...rest];
       const top = { share, prefix: '', isEscaped: false };
       const kind = await this.kindAt(source, path);
-      if (kind === 'directory') fetches.push({ source, path, buckets: [], inside: rest.reduce(descend, top) });
+      if (kind === 'directory') fetches.push({ source, path, buckets: [], inside: rest.reduce(descendInBucket, top) });
       if (kind !== 'file') continue;
-      const parent = rest.slice(0, -1).reduce(descend, top);
-      const key = keyIn(parent, rest.at(-1) ?? '');
+      const parent = rest.slice(0, -1).reduce(descendInBucket, top);
+      const key = joinedObjectKey(parent, rest.at(-1) ?? '');
       if (supplies(share, key)) files.push({ source, path, buckets: [] });
     }
     return fetches.length > 0 ? fetches : files;
@@ -148,7 +156,7 @@ class Plan {
   definitions(): Carried {
     const { newest } = this.parts;
     const { carried } = must(newest[0], 'partition 0 has a point');
-    const moved = <T>(of: (source: Source) => readonly (readonly [string, T])[]): [string, T][] => {
+    const moved = <T>(of: (source: PartitionPoint) => readonly (readonly [string, T])[]): [string, T][] => {
       const found = new Map<string, T>();
       for (const source of newest) {
         for (const [path, value] of of(source)) {
@@ -189,12 +197,12 @@ function lacking(resumption: Resumption, change: Change): Change[] {
   return [change.kind === 'share' ? { ...change, ...rest, from: change.from + skipped } : { ...change, ...rest }];
 }
 
-class JoinedOutgoing implements Outgoing {
+class JoinedOutgoing implements OutgoingTransfer {
   readonly #missing: MissingFiles[] = [];
   #tree: JoinedTree | undefined;
 
   constructor(
-    readonly transfer: Transfer,
+    readonly transfer: TreeTransfer,
     private readonly open: OpenPart,
     private readonly plan: Plan,
     private readonly fetches: readonly Fetch[],
@@ -212,7 +220,7 @@ class JoinedOutgoing implements Outgoing {
    * A piece cannot tell where a position of the joined tree lies, so a resumed transfer reads the earlier changes
    * again.
    */
-  changes(from?: Position, _mayReuse?: boolean, mayShare = false): Batches {
+  changes(from?: ChangePosition, _mayReuse?: boolean, mayShare = false): Batches {
     return this.#joined(from, mayShare);
   }
 
@@ -224,7 +232,7 @@ class JoinedOutgoing implements Outgoing {
     return this.#tree?.mergedIds.has(id) === true;
   }
 
-  async *#joined(from: Position | undefined, mayShare: boolean, scope?: BrowseScope): Batches {
+  async *#joined(from: ChangePosition | undefined, mayShare: boolean, scope?: BrowseScope): Batches {
     const { plan, fetches } = this;
     const topBuckets = fetches.flatMap(({ buckets }) => buckets).filter(({ goesToTop }) => goesToTop);
     const names = new Set(topBuckets.map(({ name }) => name));
@@ -274,8 +282,8 @@ class JoinedOutgoing implements Outgoing {
   }
 }
 
-/** Works like `kindAt`, for the joined tree. */
-export async function joinedKindAt(open: OpenPart, parts: Parts, path: Path): Promise<PathKind | undefined> {
+/** Works like `findPathKind`, for the joined tree. */
+export async function findJoinedPathKind(open: OpenPart, parts: Parts, path: Path): Promise<PathKind | undefined> {
   const plan = new Plan(open, parts);
   const [head] = await plan.fetches(path);
   return head && plan.kindAt(head.source, head.path);
@@ -288,7 +296,7 @@ export async function joinedDownload(
   path: Path,
   withAccounts: boolean,
   notes: string[],
-): Promise<Download> {
+): Promise<PointDownload> {
   const plan = new Plan(open, parts);
   const fetches = await plan.fetches(path);
   const head =

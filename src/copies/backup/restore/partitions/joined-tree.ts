@@ -4,7 +4,7 @@
  * a boundary are remembered.
  */
 import { Buffer } from 'node:buffer';
-import { covers, holds, KEYS_END, overlaps } from '../../../../base/data/bucket-layout.js';
+import { coversSpan, holds, KEYS_END, overlaps } from '../../../../base/data/bucket-layout.js';
 import { IdSet } from '../../../../base/data/id-set.js';
 import { INODE_IMPLICIT } from '../../../../metadata/index/schema/inode-row.js';
 import { MissingList } from '../../../../engine/namespace/api/missing-files.js';
@@ -14,9 +14,9 @@ import type {
   NamePlace,
   NodeAttributes,
   NodeId,
-  Place,
+  NodeLink,
 } from '../../../../engine/namespace/api/tree-changes.js';
-import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapedPathOf, unescapeKey } from '../../../../engine/objects/keys.js';
+import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapedKeyPath, unescapeKey } from '../../../../engine/objects/keys.js';
 import { isMetadata } from '../../../../engine/objects/metadata.js';
 import type { Share } from './choose-parts.js';
 
@@ -69,7 +69,7 @@ export interface PieceBucket {
 }
 
 /** One download. */
-export interface Piece {
+export interface JoinedTreePiece {
   /** A name in the top of the joined tree that its top gets. Without it, it is the top. */
   readonly name?: string;
   readonly buckets: readonly PieceBucket[];
@@ -77,7 +77,7 @@ export interface Piece {
   readonly inside?: InBucket;
 }
 
-export function descend({ share, prefix, isEscaped }: InBucket, name: string): InBucket {
+export function descendInBucket({ share, prefix, isEscaped }: InBucket, name: string): InBucket {
   if (isEscaped) {
     return { share, isEscaped, prefix: prefix + (name.endsWith(CONTINUED) ? name.slice(0, -1) : `${name}/`) };
   }
@@ -86,7 +86,7 @@ export function descend({ share, prefix, isEscaped }: InBucket, name: string): I
     : { share, isEscaped, prefix: `${prefix}${name}/` };
 }
 
-export const keyIn = ({ prefix, isEscaped }: InBucket, name: string): string =>
+export const joinedObjectKey = ({ prefix, isEscaped }: InBucket, name: string): string =>
   isEscaped ? unescapeKey(prefix + name) : prefix + name;
 export const supplies = ({ spans }: Share, key: string): boolean => spans.some((span) => holds(span, key));
 export const keysBelow = (prefix: string): { start: string; end: string } => ({
@@ -124,7 +124,7 @@ export class JoinedTree {
   #out: Change[] = [];
   #madeIds = ID_RANGE / 2;
   #pieces = 0;
-  #piece: Piece = { buckets: [] };
+  #piece: JoinedTreePiece = { buckets: [] };
   #directories = new Map<NodeId, Directory>();
   #dropped = new IdSet();
   /** Gets the extended attributes and the content of the last node. It is undefined if they are dropped. */
@@ -142,7 +142,7 @@ export class JoinedTree {
     private readonly note: (text: string) => void,
   ) {}
 
-  begin(piece: Piece): void {
+  begin(piece: JoinedTreePiece): void {
     this.#piece = piece;
     this.#directories = new Map<NodeId, Directory>();
     this.#dropped = new IdSet();
@@ -191,7 +191,7 @@ export class JoinedTree {
     const { merged, parent, waiting } = directory;
     if (merged.id !== undefined) return merged.id;
     const [node, ...xattrs] = waiting as [NodeChange, ...Change[]];
-    const place: Place = parent === undefined ? { kind: 'top' } : this.#freePlace(parent, directory.name);
+    const place: NodeLink = parent === undefined ? { kind: 'top' } : this.#freePlace(parent, directory.name);
     this.#out.push({ ...node, place }, ...xattrs);
     merged.attributes = node.attributes;
     merged.id = node.id;
@@ -227,11 +227,11 @@ export class JoinedTree {
     const parent = this.#directories.get(place.parent);
     if (parent === undefined) return this.#pass(node);
     if (!('share' in parent.place)) return this.#outside(node, parent, place.name, [...parent.place, place.name]);
-    const within = descend(parent.place, place.name);
+    const within = descendInBucket(parent.place, place.name);
     const { spans } = within.share;
     const keys = keysBelow(within.prefix);
     if (!within.isEscaped && !spans.some((span) => overlaps(span, keys))) return this.#drop(id);
-    if (!within.isEscaped && spans.some((span) => covers(span, keys))) {
+    if (!within.isEscaped && spans.some((span) => coversSpan(span, keys))) {
       return this.#pass(node, this.#freePlace(parent, place.name));
     }
     this.#inBucket(node, {
@@ -305,7 +305,7 @@ export class JoinedTree {
   }
 
   /** @param place the default is the one that the change has, in a directory that is kept whole */
-  #pass(change: Extract<Change, { place: Place }>, place = change.place): void {
+  #pass(change: Extract<Change, { place: NodeLink }>, place = change.place): void {
     const id = 'id' in change ? change.id : 0;
     if (place === change.place && place.kind !== 'top') {
       const parent = place.kind === 'name' ? place.parent : place.bucket;
@@ -333,7 +333,7 @@ export class JoinedTree {
     if (parent === undefined) return this.#pass(change);
 
     const within = 'share' in parent.place ? parent.place : undefined;
-    const key = place.kind === 'version' ? place.key : within && keyIn(within, place.name);
+    const key = place.kind === 'version' ? place.key : within && joinedObjectKey(within, place.name);
     if (within !== undefined && key !== undefined && !supplies(within.share, key)) {
       if (change.kind === 'node') this.#drop(change.id);
       return;
@@ -341,14 +341,14 @@ export class JoinedTree {
     if (place.kind === 'version') return this.#pass(change, { ...place, bucket: this.#keep(parent) });
 
     const mayCollide =
-      within?.isEscaped === false && !within.share.spans.some((span) => covers(span, keysBelow(`${key}/`)));
+      within?.isEscaped === false && !within.share.spans.some((span) => coversSpan(span, keysBelow(`${key}/`)));
     const collides = mayCollide && key !== undefined && (await this.isDirectoryElsewhere(within.share, key));
     this.#pass(change, collides ? this.#escapedPlace(parent.top ?? parent, key) : this.#freePlace(parent, place.name));
   }
 
   /** A pool keeps a key in `.s3-keys` if a directory has its path. */
   #escapedPlace(top: Directory, key: string): NamePlace {
-    const names = escapedPathOf(key);
+    const names = escapedKeyPath(key);
     let merged = top.merged;
     let parent = this.#keep(top);
     for (const name of names.slice(0, -1)) {

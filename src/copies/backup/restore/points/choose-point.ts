@@ -16,7 +16,7 @@ import { plural } from '../../../../base/plural.js';
 import { formatMoment } from '../../../../base/values/moment.js';
 import { formatBytes } from '../../../../base/values/size.js';
 import type { PointReport } from '../../common/results.js';
-import type { Destination } from '../../destinations/destination.js';
+import type { BackupDestination } from '../../destinations/destination.js';
 import { FAR_SMALLER } from '../../limits.js';
 import { listPoints, type PointList } from './list-points.js';
 
@@ -71,7 +71,7 @@ export const isEmpty = ({ files }: PointReport): boolean => typeof files === 'nu
 const isMarked = ({ unconfirmed_since: since }: PointReport): boolean => since !== undefined;
 
 /** Gives the size, as far as it is known, and the time. */
-export function pointText(point: PointReport): string {
+export function formatRestorePoint(point: PointReport): string {
   const { at, files, bytes } = point;
   const moment = formatMoment(at * 1000);
   if (isEmpty(point)) return `empty on ${moment}`;
@@ -99,7 +99,7 @@ function newestOfEach({ points, identities }: PointList): PointReport[] {
 
 function askForSource(list: PointList, what: string): never {
   const newest = newestOfEach(list).slice(-POOLS_SHOWN);
-  const choices = newest.map((point) => `--source ${shortId(point.pool ?? '')} (${pointText(point)})`);
+  const choices = newest.map((point) => `--source ${shortId(point.pool ?? '')} (${formatRestorePoint(point)})`);
   return refuse('EINVAL', `the backup has ${what}`, `Choose with ${choices.join(' or ')}.`);
 }
 
@@ -251,7 +251,7 @@ export function vetPoint(history: readonly PointReport[], choice: PointChoice): 
   const candidates = candidatesIn(history, doubt);
   const options = candidates.map((each) => {
     const whose = typeof each.pool === 'string' && each.pool !== point.pool ? `, of pool ${shortId(each.pool)}` : '';
-    return `--point ${each.point} (${pointText(each)}${whose})`;
+    return `--point ${each.point} (${formatRestorePoint(each)}${whose})`;
   });
   const flaw = DOUBT_TEXTS[doubt.kind];
   if (candidates.length === 0) return [`Point ${point.point} ${flaw}, and the backup has no better one before it.`];
@@ -260,7 +260,7 @@ export function vetPoint(history: readonly PointReport[], choice: PointChoice): 
   return refuse(
     'EINVAL',
     `the newest point, ${point.point}, ${flaw}`,
-    `${earlier} For the newest (${pointText(point)}), give --at latest.`,
+    `${earlier} For the newest (${formatRestorePoint(point)}), give --at latest.`,
   );
 }
 
@@ -270,16 +270,16 @@ export function withDamage(points: readonly PointReport[], damaged: readonly str
 }
 
 /** Lists as much as a choice needs. A point that is named needs no examination. */
-export function listFor(destination: Destination, { at, point }: PointChoice): Promise<PointList> {
+export function listPointCandidates(destination: BackupDestination, { at, point }: PointChoice): Promise<PointList> {
   return listPoints(destination, point === undefined ? at : -Infinity);
 }
 
 export async function choosePoint(
-  destination: Destination,
+  destination: BackupDestination,
   choice: PointChoice,
 ): Promise<{ point: PointReport; notes: string[] }> {
   const { own, source } = choice;
-  const list = await listFor(destination, choice);
+  const list = await listPointCandidates(destination, choice);
   const { point, history } = pickPoint(list, choice);
   const notes = vetPoint(withDamage(history, choice.damaged), choice);
   if (point === list.points.at(-1) && (await destination.isWritable?.()) === true) {

@@ -4,7 +4,7 @@ import { chosenPaths } from '../../../../engine/namespace/api/included-paths.js'
 import { parseDefinitions } from '../../common/carried-definitions.js';
 import type { PointReport } from '../../common/results.js';
 import { shown } from '../../common/site.js';
-import type { Destination } from '../../destinations/destination.js';
+import type { BackupDestination } from '../../destinations/destination.js';
 import { MIRROR_POINTS_EXAMINED } from '../../limits.js';
 
 export interface PointList {
@@ -23,7 +23,7 @@ export interface PointList {
 
 /** A mirror lists only names and times. It tells the rest when a point is opened, which sends no file. */
 async function examined(
-  destination: Destination,
+  destination: BackupDestination,
   point: PointReport,
 ): Promise<{ point: PointReport; identity: string }> {
   const download = await destination.download(point, [], false).catch(ignoreAbsent);
@@ -56,7 +56,7 @@ function withEarlierMarks(points: readonly PointReport[]): PointReport[] {
  * neither empty nor marked.
  * @param until later points are not examined
  */
-export async function listPoints(destination: Destination, until = Infinity): Promise<PointList> {
+export async function listPoints(destination: BackupDestination, until = Infinity): Promise<PointList> {
   const points = await destination.points();
   const unreadable = (await destination.unreadablePoints?.()) ?? [];
   const isMirror = points.some(({ pool }) => pool === null);

@@ -8,10 +8,10 @@ import {
   type Included,
   type PathChoice,
 } from '../../../../engine/namespace/api/included-paths.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 import type { Barriers } from '../../../../engine/namespace/api/restore-plan.js';
 import type { Carried } from '../../common/carried-definitions.js';
-import type { Destination, Download } from '../../destinations/destination.js';
+import type { BackupDestination, PointDownload } from '../../destinations/destination.js';
 import type { PointReport } from '../../common/results.js';
 import { shown } from '../../common/site.js';
 
@@ -21,7 +21,11 @@ const UNKNOWN: Barriers = [''];
 export type PathKind = 'directory' | 'file';
 
 /** Returns undefined if the point lacks the path. */
-export async function kindAt(destination: Destination, point: PointReport, path: Path): Promise<PathKind | undefined> {
+export async function findPathKind(
+  destination: BackupDestination,
+  point: PointReport,
+  path: PoolPath,
+): Promise<PathKind | undefined> {
   if (path.length === 0) return 'directory';
   const download = await destination.download(point, path, false).catch(ignoreAbsent);
   if (download === undefined) return undefined;
@@ -37,10 +41,10 @@ export async function kindAt(destination: Destination, point: PointReport, path:
 
 /** Gives the paths the spellings that they have in the point. One that lies inside another must exist too. */
 export async function spelledChoice(
-  typed: readonly Path[],
-  open: (path: Path) => Promise<Download>,
+  typed: readonly PoolPath[],
+  open: (path: PoolPath) => Promise<PointDownload>,
 ): Promise<PathChoice> {
-  const exists = async (path: Path): Promise<boolean> => {
+  const exists = async (path: PoolPath): Promise<boolean> => {
     const download = await open(path).catch(ignoreAbsent);
     return download !== undefined;
   };
@@ -64,14 +68,14 @@ export function refuseSeveralPaths(included: Included): void {
 }
 
 /** Returns the path that a downloaded directory or file had in its pool. */
-export function originOf({ outgoing }: Download, carried: Carried | undefined, path: Path): Path {
+export function originalPath({ outgoing }: PointDownload, carried: Carried | undefined, path: PoolPath): PoolPath {
   if (carried !== undefined) return [...carried.path, ...path];
   return outgoing.transfer.path.split('/').filter((name) => name !== '');
 }
 
 /** Returns the directories that kept users from a downloaded path when the point was made. */
-export function barriersInBackup(download: Download, carried: Carried | undefined, path: Path): Barriers {
-  const pointDepth = originOf(download, carried, path).length - path.length;
+export function barriersInBackup(download: PointDownload, carried: Carried | undefined, path: PoolPath): Barriers {
+  const pointDepth = originalPath(download, carried, path).length - path.length;
   const abovePoint = carried?.barriers ?? (pointDepth > 1 ? UNKNOWN : []);
   const withinPoint = download.barriers ?? (path.length > 0 ? UNKNOWN : []);
   return [...abovePoint, ...withinPoint];

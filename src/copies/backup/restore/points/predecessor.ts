@@ -4,17 +4,17 @@
  */
 import { OperatingError, refuse } from '../../../../base/errors.js';
 import { ignoreCodes } from '../../../../base/expected-errors.js';
-import { shellWord } from '../../../../base/printable.js';
+import { shellWordForMessage } from '../../../../base/printable.js';
 import { SUBCODES } from '../../../../base/subcodes.js';
 import { choosePaths, chosenPaths, type PathChoice } from '../../../../engine/namespace/api/included-paths.js';
-import type { Path } from '../../../../engine/namespace/api/path-store.js';
-import { rowAt } from '../../../../engine/history/mirrors/tree-states.js';
-import { stateAt } from '../../common/carried-definitions.js';
+import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
+import { findPathRow } from '../../../../engine/history/mirrors/tree-states.js';
+import { openSavedState } from '../../common/carried-definitions.js';
 import type { Backup } from '../../common/definitions.js';
 import type { PointReport } from '../../common/results.js';
-import { type Site, stored } from '../../common/site.js';
-import type { Destination } from '../../destinations/destination.js';
-import { isEmpty, pointText, shortId, withDoubts } from './choose-point.js';
+import { type BackupContext, stored } from '../../common/site.js';
+import type { BackupDestination } from '../../destinations/destination.js';
+import { isEmpty, formatRestorePoint, shortId, withDoubts } from './choose-point.js';
 import { listPoints } from './list-points.js';
 
 export interface Predecessor {
@@ -43,7 +43,11 @@ export function predecessorAmong(points: readonly PointReport[], own?: string): 
 }
 
 /** A full restore keeps the state of its point in a snapshot, and so does a mirror that was promoted. */
-async function hasReceived(site: Site, directories: readonly Path[], points: readonly PointReport[]): Promise<boolean> {
+async function hasReceived(
+  site: BackupContext,
+  directories: readonly PoolPath[],
+  points: readonly PointReport[],
+): Promise<boolean> {
   const ids = new Set(points.map(({ state }) => state));
   for (const directory of directories) {
     const states = await site.states(directory).catch(ignoreCodes('ENOENT', 'ENOTDIR'));
@@ -54,8 +58,8 @@ async function hasReceived(site: Site, directories: readonly Path[], points: rea
 
 /** @param copied what this pool's backup copies */
 export async function findPredecessor(
-  site: Site,
-  destination: Destination,
+  site: BackupContext,
+  destination: BackupDestination,
   copied: PathChoice,
 ): Promise<Predecessor | undefined> {
   const { points } = await listPoints(destination);
@@ -63,21 +67,21 @@ export async function findPredecessor(
 }
 
 /** Returns a note if the destination has files of another pool that this one has not restored. */
-export async function unrestoredNotes(site: Site, destination: Destination): Promise<string[]> {
+export async function unrestoredNotes(site: BackupContext, destination: BackupDestination): Promise<string[]> {
   const { points } = await listPoints(destination);
   const foreign = points.filter(({ pool }) => pool !== site.id);
   const found = await unlessRestored(site, predecessorAmong(foreign), foreign, []);
   if (found === undefined) return [];
   return [
-    `The backup also has the files of another pool (${pointText(found.point)}). For those, add --source ${found.source}.`,
+    `The backup also has the files of another pool (${formatRestorePoint(found.point)}). For those, add --source ${found.source}.`,
   ];
 }
 
 async function unlessRestored(
-  site: Site,
+  site: BackupContext,
   found: Predecessor | undefined,
   points: readonly PointReport[],
-  further: readonly Path[],
+  further: readonly PoolPath[],
 ): Promise<Predecessor | undefined> {
   if (found === undefined) return undefined;
   const directories = [...further, found.choice.path, ...chosenPaths(found.choice)];
@@ -97,13 +101,13 @@ export function restoreWords(
 }
 
 export function predecessorText({ source, point }: Predecessor): string {
-  return `the destination holds the files of another pool, ${source} (${pointText(point)})`;
+  return `the destination holds the files of another pool, ${source} (${formatRestorePoint(point)})`;
 }
 
 /** @param from the backup's name, or its address */
 export function restoreAdvice(predecessor: Predecessor, pool: string, from: string): string {
   const words = ['ostraka', 'backup', 'restore', pool, '--from', from, ...restoreWords(predecessor)];
-  return `If this pool replaces that one, restore first: ${words.map(shellWord).join(' ')}`;
+  return `If this pool replaces that one, restore first: ${words.map(shellWordForMessage).join(' ')}`;
 }
 
 /** @throws OperatingError EEXIST */
@@ -111,9 +115,9 @@ export function refuseBeforeRestore(predecessor: Predecessor, hint: string): nev
   throw new OperatingError('EEXIST', predecessorText(predecessor), { hint, subcode: SUBCODES.notRestored });
 }
 
-async function hasFiles(site: Site, copied: PathChoice): Promise<boolean> {
+async function hasFiles(site: BackupContext, copied: PathChoice): Promise<boolean> {
   for (const path of chosenPaths(copied)) {
-    const row = await rowAt(stateAt(site), stored(path)).catch(ignoreCodes('ENOTDIR'));
+    const row = await findPathRow(openSavedState(site), stored(path)).catch(ignoreCodes('ENOTDIR'));
     if (row?.size !== 0) return true;
   }
   return false;
@@ -124,7 +128,11 @@ async function hasFiles(site: Site, copied: PathChoice): Promise<boolean> {
  * again, so the backup begins by itself once the pool has files.
  * @throws OperatingError EEXIST
  */
-export async function refuseEmptyRun(site: Site, backup: Backup, destination: Destination): Promise<void> {
+export async function refuseEmptyRun(
+  site: BackupContext,
+  backup: Backup,
+  destination: BackupDestination,
+): Promise<void> {
   // A cluster is restored into partition 0, and the others may well stay empty.
   const isFurtherPart = backup.whole !== undefined && site.cluster?.partition !== 0;
   if (isFurtherPart || (await hasFiles(site, backup))) return;

@@ -1,16 +1,16 @@
 /** Sums up the losses since earlier states of a backup, and decides which of those states are remembered. */
 import type { Ino } from '../../../../engine/namespace/api/namespace.js';
-import type { Amount, Baseline, GuardRecord, Loss } from '../../common/guard-record.js';
+import type { LostAmount, Baseline, GuardRecord, FolderLoss } from '../../common/guard-record.js';
 import * as limits from './limits.js';
-import type { LostFile } from './lost-files.js';
+import type { GuardedFileLoss } from './lost-files.js';
 
-export const plus = (a: Amount, b: Amount): Amount => [a[0] + b[0], a[1] + b[1]];
+export const plus = (a: LostAmount, b: LostAmount): LostAmount => [a[0] + b[0], a[1] + b[1]];
 
-export function noLoss(folder: Ino): Loss {
+export function noLoss(folder: Ino): FolderLoss {
   return { folder, gone: [0, 0], moved: [0, 0], old: [0, 0], rewritten: 0, deleted: [0, 0] };
 }
 
-export function sumOf(a: Loss, b: Loss): Loss {
+export function addLosses(a: FolderLoss, b: FolderLoss): FolderLoss {
   return {
     folder: a.folder,
     gone: plus(a.gone, b.gone),
@@ -21,11 +21,11 @@ export function sumOf(a: Loss, b: Loss): Loss {
   };
 }
 
-export const lostFilesOf = ({ old, rewritten, deleted }: Loss): number => old[0] + rewritten + deleted[0];
+export const countLostFiles = ({ old, rewritten, deleted }: FolderLoss): number => old[0] + rewritten + deleted[0];
 
 /** The losses since one baseline, to which a run adds. */
-export class Ledger {
-  readonly losses: Map<Ino, Loss>;
+export class LossLedger {
+  readonly losses: Map<Ino, FolderLoss>;
 
   /**
    * @param top the backup's directory, which also stands for the folders that are too many to name
@@ -39,16 +39,16 @@ export class Ledger {
     this.losses = new Map(baseline.losses.map((loss) => [loss.folder, loss]));
   }
 
-  add(file: LostFile, nowMs: number): void {
+  add(file: GuardedFileLoss, nowMs: number): void {
     if (file.ino > this.baseline.snapshot) return;
     const hasRoom = this.losses.has(file.folder) || this.losses.size < limits.COMPARED_FOLDERS_MAX;
     const folder = hasRoom ? file.folder : this.top;
     const before = this.losses.get(folder) ?? noLoss(folder);
-    this.losses.set(folder, sumOf(before, { ...noLoss(folder), ...this.#countsOf(file, nowMs) }));
+    this.losses.set(folder, addLosses(before, { ...noLoss(folder), ...this.#countsOf(file, nowMs) }));
   }
 
-  #countsOf({ fate, bytes, writtenMs, agedFromMs }: LostFile, nowMs: number): Partial<Loss> {
-    const one: Amount = [1, bytes];
+  #countsOf({ fate, bytes, writtenMs, agedFromMs }: GuardedFileLoss, nowMs: number): Partial<FolderLoss> {
+    const one: LostAmount = [1, bytes];
     if (fate === 'moved') return { moved: one };
     const absence = fate === 'changed' ? {} : { gone: one };
     // A file that was written since the baseline has counted then.
@@ -60,9 +60,9 @@ export class Ledger {
   /** Returns the baseline to store. The smallest losses count only for the whole backup from then on. */
   toBaseline(): Baseline {
     const named = [...this.losses.values()].filter(({ folder }) => folder !== this.top);
-    named.sort((a, b) => lostFilesOf(b) + b.moved[0] - lostFilesOf(a) - a.moved[0]);
-    const others = named.slice(limits.FOLDERS_MAX).reduce(sumOf, this.losses.get(this.top) ?? noLoss(this.top));
-    const hasOthers = lostFilesOf(others) + others.gone[0] > 0;
+    named.sort((a, b) => countLostFiles(b) + b.moved[0] - countLostFiles(a) - a.moved[0]);
+    const others = named.slice(limits.FOLDERS_MAX).reduce(addLosses, this.losses.get(this.top) ?? noLoss(this.top));
+    const hasOthers = countLostFiles(others) + others.gone[0] > 0;
     return { ...this.baseline, losses: [...named.slice(0, limits.FOLDERS_MAX), ...(hasOthers ? [others] : [])] };
   }
 }

@@ -8,20 +8,20 @@ import { IdSet } from '../../../../base/data/id-set.js';
 import { ignoreCodes } from '../../../../base/expected-errors.js';
 import { nameFromStored } from '../../../../base/printable.js';
 import { SavedTree } from '../../../../engine/history/mirrors/saved-tree.js';
-import { rowAt } from '../../../../engine/history/mirrors/tree-states.js';
+import { findPathRow } from '../../../../engine/history/mirrors/tree-states.js';
 import type { Ino } from '../../../../engine/namespace/api/namespace.js';
 import type { Snapshot } from '../../../../engine/namespace/api/snapshots.js';
 import type { MassChange } from '../../common/backup-report.js';
-import { parseDefinitions, stateAt } from '../../common/carried-definitions.js';
+import { parseDefinitions, openSavedState } from '../../common/carried-definitions.js';
 import { allChanges } from '../../common/damage-text.js';
-import { type BackupRecord, exclusionsOf } from '../../common/definitions.js';
+import { type BackupRecord, backupExclusions } from '../../common/definitions.js';
 import type { GuardRecord } from '../../common/guard-record.js';
-import { shown, type Site, stored } from '../../common/site.js';
-import type { Destination } from '../../destinations/destination.js';
-import { Ledger, nextBaselines } from './baselines.js';
+import { shown, type BackupContext, stored } from '../../common/site.js';
+import type { BackupDestination } from '../../destinations/destination.js';
+import { LossLedger, nextBaselines } from './baselines.js';
 import { hasShrunk, Judgement, type MassLoss } from './judgement.js';
 import * as limits from './limits.js';
-import { isNamedFile, LostFiles, millisecondsOf, writtenMsOf } from './lost-files.js';
+import { isNamedFile, LostFiles, timeToMs, lastWrittenMs } from './lost-files.js';
 
 type Change = Omit<MassChange, 'at' | 'further'>;
 
@@ -43,9 +43,9 @@ interface CountedState {
 
 export class ChangeGuard {
   constructor(
-    private readonly site: Site,
+    private readonly site: BackupContext,
     private readonly record: BackupRecord,
-    private readonly destination: Pick<Destination, 'points' | 'download'>,
+    private readonly destination: Pick<BackupDestination, 'points' | 'download'>,
     private readonly signal: AbortSignal,
   ) {}
 
@@ -73,7 +73,7 @@ export class ChangeGuard {
   }
 
   #firstRecord({ id, created }: Snapshot, files: number): GuardRecord {
-    const last = { snapshot: id, atMs: millisecondsOf(created), files };
+    const last = { snapshot: id, atMs: timeToMs(created), files };
     return { last, baselines: nextBaselines([], last), busyFolders: this.record.backup.guard?.busyFolders ?? [] };
   }
 
@@ -84,14 +84,10 @@ export class ChangeGuard {
     if (before.top !== after.top || !isDeepStrictEqual(before.limited, after.limited)) return undefined;
 
     const { guard } = this.record.backup;
-    const nowMs = millisecondsOf(snapshot.created);
+    const nowMs = timeToMs(snapshot.created);
     const baselines = guard?.baselines ?? [];
-    const ledgers = baselines.map((baseline) => new Ledger(baseline, after.top, baseline.snapshot === last.id));
-    const sinceLast = new Ledger(
-      { snapshot: last.id, atMs: millisecondsOf(last.created), losses: [] },
-      after.top,
-      true,
-    );
+    const ledgers = baselines.map((baseline) => new LossLedger(baseline, after.top, baseline.snapshot === last.id));
+    const sinceLast = new LossLedger({ snapshot: last.id, atMs: timeToMs(last.created), losses: [] }, after.top, true);
     const compared = baselines.at(-1)?.snapshot === last.id ? ledgers : [...ledgers, sinceLast];
     const lost = new LostFiles(before, after, (file) => {
       for (const ledger of compared) ledger.add(file, nowMs);
@@ -144,7 +140,7 @@ export class ChangeGuard {
     const files = await this.#countFiles(tree, async (ino, isFile) => {
       if (before === undefined) return;
       if (!isFile) otherNodes += Number(before.hasAllTypes);
-      else if (ino < before.snapshot && writtenMsOf(await tree.row(ino)) < before.atMs) left++;
+      else if (ino < before.snapshot && lastWrittenMs(await tree.row(ino)) < before.atMs) left++;
     });
     const next = this.#firstRecord(snapshot, files);
     if (before === undefined) return { next, changes: [] };
@@ -208,8 +204,8 @@ export class ChangeGuard {
   async #treeOf(snapshot: Snapshot): Promise<SavedTree> {
     const { site } = this;
     const { path, included } = this.record.backup;
-    const top = await rowAt(stateAt(site, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
-    const exclusions = exclusionsOf(this.record.backup);
+    const top = await findPathRow(openSavedState(site, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
+    const exclusions = backupExclusions(this.record.backup);
     // A tag counts by its name, so that the guard reads no data.
     const filter = exclusions && { exclusions, hasSignature: async () => true };
     return SavedTree.open(site.pool.index, site.clock, snapshot, top?.ino ?? 0, {
@@ -220,7 +216,7 @@ export class ChangeGuard {
 }
 
 /** Returns the folders in which many recent files were rewritten since some baseline. */
-function rewrittenFolders(ledgers: readonly Ledger[]): Ino[] {
+function rewrittenFolders(ledgers: readonly LossLedger[]): Ino[] {
   const losses = ledgers.flatMap((ledger) => [...ledger.losses.values()]);
   const many = losses.filter(({ rewritten }) => rewritten >= limits.LOST_FILES_MIN);
   return [...new Set(many.map(({ folder }) => folder))];

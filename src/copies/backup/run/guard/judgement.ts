@@ -2,23 +2,23 @@
 import { IdSet } from '../../../../base/data/id-set.js';
 import type { SavedTree } from '../../../../engine/history/mirrors/saved-tree.js';
 import type { Ino } from '../../../../engine/namespace/api/namespace.js';
-import type { Amount, Loss } from '../../common/guard-record.js';
-import { type Ledger, noLoss, plus, sumOf } from './baselines.js';
+import type { LostAmount, FolderLoss } from '../../common/guard-record.js';
+import { type LossLedger, noLoss, plus, addLosses } from './baselines.js';
 import * as limits from './limits.js';
 import { isNamedFile } from './lost-files.js';
 
 /** The losses of one folder since one baseline, and what a walk of the folder has found so far. */
 interface Suspicion {
-  readonly ledger: Ledger;
-  readonly loss: Loss;
+  readonly ledger: LossLedger;
+  readonly loss: FolderLoss;
   readonly isWhole: boolean;
   /** The files that the baseline had too, and the newer ones. */
-  left: Amount;
-  added: Amount;
+  left: LostAmount;
+  added: LostAmount;
 }
 
 export interface MassLoss {
-  readonly ledger: Ledger;
+  readonly ledger: LossLedger;
   /** The folder that has lost the files. Undefined for the whole backup. */
   readonly folder: Ino | undefined;
   /** The number of files at the baseline, and the share of them or of their bytes that is lost. */
@@ -60,7 +60,7 @@ export function hasShrunk(filesBefore: number, filesAfter: number, goneBytes: nu
 export class Judgement {
   constructor(
     private readonly tree: SavedTree,
-    private readonly ledgers: readonly Ledger[],
+    private readonly ledgers: readonly LossLedger[],
     private readonly busyFolders: ReadonlySet<Ino>,
     private readonly signal: AbortSignal,
   ) {}
@@ -78,12 +78,12 @@ export class Judgement {
     return losses;
   }
 
-  #suspicion(ledger: Ledger, folder: Ino): Suspicion {
+  #suspicion(ledger: LossLedger, folder: Ino): Suspicion {
     const isWhole = folder === this.tree.top;
     const all = isWhole ? [...ledger.losses.values()] : [ledger.losses.get(folder) ?? noLoss(folder)];
-    const isUsual = (loss: Loss): boolean => this.busyFolders.has(loss.folder) && !(isWhole && ledger.isLast);
+    const isUsual = (loss: FolderLoss): boolean => this.busyFolders.has(loss.folder) && !(isWhole && ledger.isLast);
     const counted = all.map((loss) => (isUsual(loss) ? { ...loss, rewritten: 0 } : loss));
-    return { ledger, loss: counted.reduce(sumOf, noLoss(folder)), isWhole, left: [0, 0], added: [0, 0] };
+    return { ledger, loss: counted.reduce(addLosses, noLoss(folder)), isWhole, left: [0, 0], added: [0, 0] };
   }
 
   async #examine(folder: Ino): Promise<MassLoss[]> {

@@ -3,17 +3,22 @@ import { LRUCache } from 'lru-cache';
 import type { Time } from '../../../../base/async/clock.js';
 import { IdSet } from '../../../../base/data/id-set.js';
 import { mayDiffer } from '../../../../engine/history/mirrors/content-pieces.js';
-import { directoryOf, type Link, linkOfRow, type SavedTree } from '../../../../engine/history/mirrors/saved-tree.js';
+import {
+  linkDirectory,
+  type SavedLink,
+  linkOfRow,
+  type SavedTree,
+} from '../../../../engine/history/mirrors/saved-tree.js';
 import { type DiffDependencies, TreeDiff } from '../../../../engine/history/mirrors/tree-diff.js';
 import { sameTime } from '../../../../engine/namespace/api/file-clock.js';
 import { isDirectory, isRegular, S_IFREG } from '../../../../engine/namespace/api/modes.js';
 import type { Ino } from '../../../../engine/namespace/api/namespace.js';
-import type { NamePlace, Place, StructureChange } from '../../../../engine/namespace/api/tree-changes.js';
+import type { NamePlace, NodeLink, StructureChange } from '../../../../engine/namespace/api/tree-changes.js';
 import { hasName, type InodeRow } from '../../../../metadata/index/schema/inode-row.js';
 import { direntKey } from '../../../../metadata/index/schema/tables.js';
 import { CACHED_DIRECTORIES_MAX } from './limits.js';
 
-export interface LostFile {
+export interface GuardedFileLoss {
   /** A file that is `moved` keeps its content, but leaves its top folder. One that is `changed` keeps its inode. */
   readonly fate: 'deleted' | 'replaced' | 'changed' | 'moved';
   readonly folder: Ino;
@@ -26,13 +31,12 @@ export interface LostFile {
 }
 
 /** The guard counts only these, and no older versions. */
-export const isNamedFile = ({ type, place }: Link): boolean => type === S_IFREG && place.kind === 'name';
+export const isNamedFile = ({ type, place }: SavedLink): boolean => type === S_IFREG && place.kind === 'name';
 
-export const millisecondsOf = ({ seconds, nanoseconds }: Time): number => 1000 * seconds + nanoseconds / 1e6;
+export const timeToMs = ({ seconds, nanoseconds }: Time): number => 1000 * seconds + nanoseconds / 1e6;
 
 /** A rename or a new link advances only the change time, and a program can set the other to the future. */
-export const writtenMsOf = ({ mtime, ctime }: InodeRow): number =>
-  Math.min(millisecondsOf(mtime), millisecondsOf(ctime));
+export const lastWrittenMs = ({ mtime, ctime }: InodeRow): number => Math.min(timeToMs(mtime), timeToMs(ctime));
 
 /** Finds the top folder in which a directory of a tree lies. That of the tree's own directory is itself. */
 class TopFolders {
@@ -62,7 +66,7 @@ export class LostFiles {
   constructor(
     private readonly before: SavedTree,
     private readonly after: SavedTree,
-    private readonly onLost: (file: LostFile) => void,
+    private readonly onLost: (file: GuardedFileLoss) => void,
   ) {
     this.#foldersBefore = new TopFolders(before);
     this.#foldersAfter = new TopFolders(after);
@@ -80,12 +84,18 @@ export class LostFiles {
     await new TreeDiff(dependencies, this.before, this.after, { add, content: () => undefined }).changes();
   }
 
-  #report(fate: LostFile['fate'], folder: Ino, row: InodeRow, writtenMs = writtenMsOf(row), createdMs = 0): void {
+  #report(
+    fate: GuardedFileLoss['fate'],
+    folder: Ino,
+    row: InodeRow,
+    writtenMs = lastWrittenMs(row),
+    createdMs = 0,
+  ): void {
     const agedFromMs = Math.max(createdMs, writtenMs);
     this.onLost({ fate, folder, ino: row.ino, bytes: row.allocatedBytes, writtenMs, agedFromMs });
   }
 
-  async #written(ino: Ino, place: Place): Promise<void> {
+  async #written(ino: Ino, place: NodeLink): Promise<void> {
     const { before, after } = this;
     const old = await before.member(ino);
     if (place.kind !== 'name') return;
@@ -96,11 +106,11 @@ export class LostFiles {
     const row = await after.row(ino);
     if (!(await mayDiffer({ state: before.state, row: old }, { state: after.state, row }))) return;
     // Of a file that keeps its modification time through a write, only the change time tells the last one.
-    const writtenMs = sameTime(old.mtime, row.mtime) ? millisecondsOf(old.ctime) : writtenMsOf(old);
+    const writtenMs = sameTime(old.mtime, row.mtime) ? timeToMs(old.ctime) : lastWrittenMs(old);
     this.#report('changed', await this.#foldersAfter.of(place.parent), old, writtenMs);
   }
 
-  async #gone(row: InodeRow, place: Place): Promise<void> {
+  async #gone(row: InodeRow, place: NodeLink): Promise<void> {
     // An older version has counted when it lost its name.
     if (!isRegular(row.mode) || place.kind !== 'name' || this.#counted.has(row.ino)) return;
     if (row.links > 1) this.#counted.add(row.ino);
@@ -108,8 +118,8 @@ export class LostFiles {
     const fate = (await this.#hasSuccessor(place)) ? 'replaced' : 'deleted';
     const folder = await this.#foldersBefore.of(place.parent);
     const hasDirectory = await this.after.contains(place.parent);
-    const createdMs = !hasDirectory && row.btime !== undefined ? millisecondsOf(row.btime) : 0;
-    this.#report(fate, folder, row, writtenMsOf(row), createdMs);
+    const createdMs = !hasDirectory && row.btime !== undefined ? timeToMs(row.btime) : 0;
+    this.#report(fate, folder, row, lastWrittenMs(row), createdMs);
   }
 
   /** Returns true if a new file has the name, or the same with a further or another extension. */
@@ -135,7 +145,7 @@ export class LostFiles {
     const place = isDirectory(row.mode) ? await after.placeOfDirectory(row.ino) : await after.placeOf(row);
     if (place === undefined || place.kind === 'top') return;
     const folder = await this.#foldersBefore.of(oldPlace.parent);
-    if (folder === before.top || folder === (await this.#foldersAfter.of(directoryOf(place)))) return;
+    if (folder === before.top || folder === (await this.#foldersAfter.of(linkDirectory(place)))) return;
     if (!isDirectory(old.mode)) return this.#report('moved', folder, old);
     await before.walk(async (link) => {
       if (isNamedFile(link)) this.#report('moved', folder, await before.row(link.ino));

@@ -4,8 +4,8 @@ import t from 'tap';
 import { directoryPage } from '../../../../../src/copies/backup/restore/browse/directory-page.js';
 import { findVersions, type Search } from '../../../../../src/copies/backup/restore/browse/find.js';
 import { OpenDirectories } from '../../../../../src/copies/backup/restore/browse/open-directories.js';
-import { Pattern } from '../../../../../src/copies/backup/restore/browse/pattern.js';
-import { Selection } from '../../../../../src/copies/backup/restore/browse/selection.js';
+import { PathPattern } from '../../../../../src/copies/backup/restore/browse/pattern.js';
+import { ArchiveSelection } from '../../../../../src/copies/backup/restore/browse/selection.js';
 import { data, file, node, noise, save, type TestBackup, top, TOP } from '../../repository/support.js';
 import { backupOf, hardLink, pathsIn, readerOf, withAttributes } from './support.js';
 
@@ -64,7 +64,8 @@ t.test('the pages of a directory have each name once', async (t) => {
 
 t.test('patterns', async (t) => {
   const backup = await backupOf(TREE);
-  const matching = (text: string, ignoresCase = false) => found(backup, { pattern: new Pattern(text, ignoresCase) });
+  const matching = (text: string, ignoresCase = false) =>
+    found(backup, { pattern: new PathPattern(text, ignoresCase) });
   t.same(await matching('s*e'), ['/docs/same 0-0', '/docs/sparse 0-0']);
   t.same(await matching('/s*e'), []);
   t.same(await matching('./docs/sa?e'), ['/docs/same 0-0']);
@@ -73,9 +74,9 @@ t.test('patterns', async (t) => {
   t.same(await matching('#*.txt', true), ['/#Plan.TXT 0-0']);
   t.same(await matching('caf*'), ['/caf\udce9 0-0']);
   t.equal((await matching('/docs/')).length, 4);
-  t.ok(new Pattern('Report [final].*', false).matches('/a/Report [final].ods', false));
+  t.ok(new PathPattern('Report [final].*', false).matches('/a/Report [final].ods', false));
   for (const odd of ['[', '[z-a]', '(', 'a\\', '\\\\(', '../x']) t.same(await matching(odd), [], odd);
-  t.throws(() => new Pattern(' ', false), { code: 'EINVAL' });
+  t.throws(() => new PathPattern(' ', false), { code: 'EINVAL' });
 });
 
 t.test('the versions of a file, of which a damaged point hides only its own', async (t) => {
@@ -109,7 +110,7 @@ t.test('a search goes on to the successor of a point that expires meanwhile', as
 
 t.test('a download has the content of links and holes, and fails at a lost range', async (t) => {
   const backup = await backupOf([...TREE, node(7, 'lost', 9), { kind: 'lost', offset: 0, bytes: 9 }]);
-  const selection = new Selection(await readerOf(backup).open({}), [['docs'], ['lost']], async () => undefined);
+  const selection = new ArchiveSelection(await readerOf(backup).open({}), [['docs'], ['lost']], async () => undefined);
   for (const name of ['docs', 'same']) t.ok(BIG.equals(await buffer(selection.read(['docs', name], BIG.length))));
   const sparse = await buffer(selection.read(['docs', 'sparse'], 1_000_000));
   t.ok(sparse.equals(Buffer.alloc(1_000_000).fill('x', 500_000, 500_001)));

@@ -5,14 +5,14 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { systemClock, systemRandom } from '../../../../../src/base/async/clock.js';
 import { BackupReader, type OpenPoint } from '../../../../../src/copies/backup/restore/browse/backup-reader.js';
-import { Listing } from '../../../../../src/copies/backup/restore/browse/listing.js';
+import { PointListing } from '../../../../../src/copies/backup/restore/browse/listing.js';
 import type { DestinationOptions } from '../../../../../src/copies/backup/destinations/destination.js';
 import {
   extract,
   type ExtractOptions,
   type ExtractResult,
 } from '../../../../../src/copies/backup/restore/extract/extraction.js';
-import { Meter } from '../../../../../src/copies/backup/common/meter.js';
+import { TransferMeter } from '../../../../../src/copies/backup/common/meter.js';
 import { RepositoryDestination } from '../../../../../src/copies/backup/destinations/repository-destination.js';
 import type { Change, NodeAttributes } from '../../../../../src/engine/namespace/api/tree-changes.js';
 import { node, save, TestBackup } from '../../repository/support.js';
@@ -20,7 +20,7 @@ import { node, save, TestBackup } from '../../repository/support.js';
 export const newWork = (clock = systemClock): DestinationOptions => ({
   clock,
   random: systemRandom,
-  gauge: new Meter(clock),
+  gauge: new TransferMeter(clock),
   signal: new AbortController().signal,
 });
 
@@ -52,7 +52,7 @@ export const hardLink = (id: number, name: string, parent: number): Change => ({
 });
 
 export async function pathsIn(point: OpenPoint, path: readonly string[] = [], depth?: number): Promise<string[]> {
-  const listing = await Listing.open(point, path);
+  const listing = await PointListing.open(point, path);
   const paths: string[] = [];
   for await (const entry of listing.entries({ depth })) paths.push(entry.path);
   return paths.sort();

@@ -5,11 +5,11 @@ import t from 'tap';
 import { OperatingError } from '../../../../../src/base/errors.js';
 import { BackupReader } from '../../../../../src/copies/backup/restore/browse/backup-reader.js';
 import type { ExtractResult } from '../../../../../src/copies/backup/restore/extract/extraction.js';
-import { Tally } from '../../../../../src/copies/backup/restore/extract/tally.js';
-import { STAGING, Target } from '../../../../../src/copies/backup/restore/extract/target.js';
+import { ExtractionTally } from '../../../../../src/copies/backup/restore/extract/tally.js';
+import { STAGING, ExtractionTarget } from '../../../../../src/copies/backup/restore/extract/target.js';
 import { parseSshAddress } from '../../../../../src/copies/backup/ssh/address.js';
 import { SshDestination } from '../../../../../src/copies/backup/destinations/ssh-destination.js';
-import { ACCESS_ACL, encodeAcl } from '../../../../../src/engine/namespace/api/acl.js';
+import { ACCESS_ACL, encodePosixAcl } from '../../../../../src/engine/namespace/api/acl.js';
 import type { Change } from '../../../../../src/engine/namespace/api/tree-changes.js';
 import { run } from '../../../../support/run.js';
 import {
@@ -31,7 +31,7 @@ const asRoot = { skip: process.getuid?.() !== 0 && 'it needs root' };
 const NOBODY = 65534;
 const TEXT = Buffer.from('text');
 /** The user 7 may read, and the group may not. */
-const ACL = encodeAcl([
+const ACL = encodePosixAcl([
   { tag: 1, permissions: 6, id: 0 },
   { tag: 2, permissions: 4, id: 7 },
   { tag: 4, permissions: 0, id: 0 },
@@ -254,7 +254,10 @@ t.test('an extraction that did not fit can be repeated', asRoot, async (t) => {
 
 t.test('one extraction at a time', async (t) => {
   const to = await scratch(t);
-  const other = await Target.open(to, new Tally({ onProblem: () => undefined, onRenaming: () => undefined }));
+  const other = await ExtractionTarget.open(
+    to,
+    new ExtractionTally({ onProblem: () => undefined, onRenaming: () => undefined }),
+  );
   await t.rejects(extracted(readerOf(await backupOf([top()])), to), { code: 'EBUSY' });
   await other.close();
 });

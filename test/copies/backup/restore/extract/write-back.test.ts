@@ -3,14 +3,14 @@ import { open, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../../../src/base/limits.js';
-import { WriteBack } from '../../../../../src/copies/backup/restore/extract/write-back.js';
+import { BackgroundSync } from '../../../../../src/copies/backup/restore/extract/write-back.js';
 import { lacking } from '../../../../support/place.js';
 import { run } from '../../../../support/run.js';
 import { scratch } from '../browse/support.js';
 
 async function writeLargeFile(directory: string): Promise<void> {
   const content = Buffer.alloc(16 * MiB, 1);
-  const writeBack = new WriteBack();
+  const writeBack = new BackgroundSync();
   await writeFile(join(directory, 'large'), content);
   const handle = await open(directory);
   writeBack.wrote({ fd: handle.fd, name: 'large' }, content.length);
