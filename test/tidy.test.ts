@@ -1,6 +1,6 @@
 /**
  * Checks the style rules that the linter does not: the length of files and functions, calls that belong in one place,
- * headers, and how doc comments begin.
+ * headers, exported names, and how doc comments begin.
  */
 import t from 'tap';
 import ts from 'typescript';
@@ -185,6 +185,26 @@ function openingPronouns({ path, text }: Source): string[] {
   });
 }
 
+/** Matches the name of an exported type, class or function. */
+const EXPORTED_NAME =
+  /^export (?:(?:abstract )?class|interface|type|(?:async )?function\*?|const(?= \w+ = (?:async )?(?:<.*>)?\())\s+(\w+)/gm;
+const FINAL_PREPOSITION = /^[a-z].*[a-z](Of|For|In|At|On|From|To|With|By|Into)$/;
+
+/** Returns the exported names that a search would find in several files, or that end in a preposition. */
+function unclearNames(sources: readonly Source[]): string[] {
+  const firstFiles = new Map<string, string>();
+  const unclear: string[] = [];
+  for (const { path, text } of sources) {
+    for (const [, name = ''] of text.matchAll(EXPORTED_NAME)) {
+      const first = firstFiles.get(name) ?? path;
+      firstFiles.set(name, first);
+      if (first !== path) unclear.push(`${path}: ${name} is also in ${first}`);
+      if (FINAL_PREPOSITION.test(name)) unclear.push(`${path}: ${name} ends in a preposition`);
+    }
+  }
+  return unclear;
+}
+
 t.test('src/', async (t) => {
   const sources = await readSources('src', ['.ts', '.tsx']);
   t.ok(sources.length > 50, `${sources.length} files`);
@@ -210,6 +230,7 @@ t.test('src/', async (t) => {
     [],
     'each file begins with what it is',
   );
+  t.same(unclearNames(sources), [], 'each exported type and function has a name of its own');
   t.same(sources.flatMap(openingPronouns), [], 'no doc comment begins with It, They or Those');
 });
 
@@ -263,6 +284,8 @@ t.test('the checks find what they are for', async (t) => {
     }),
   );
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: '// Buffer.alloc(1)\nlet b: Buffer;' }));
+  const twins = ['export interface Place {}', 'export type Place = 1;', 'export const keyOf = (a) => a;'];
+  t.equal(unclearNames(twins.map((text, at) => ({ path: `src/${at}.ts`, text }))).length, 2);
   for (const text of ['/** It is empty. */', '/**\n   * They are sorted.\n   */', '/** Those of the user. */']) {
     t.equal(openingPronouns({ path: 'src/a.ts', text }).length, 1, text);
   }

@@ -97,7 +97,7 @@ export interface Operations {
       mountpoint: string | null;
       /** While the pool is not mounted: the verb of the command that has it open, or null. */
       work: string | null;
-      /** It is present until the daemon has started all its services. */
+      /** Present until the daemon has started all its services, to show that it is still starting. */
       starting?: boolean;
       disks: ReadonlyArray<{
         path: string;
@@ -130,7 +130,7 @@ export interface Operations {
         size_bytes: number;
         used_bytes: number;
         free_bytes: number;
-        /** It is a store that reports no size, so its size and its free space are nominal. */
+        /** True if the disk is a store that reports no size, so its size and its free space are nominal. */
         size_unknown?: boolean;
         /** Null if the number is unknown, or the file system has no fixed number of inodes. */
         free_inodes: number | null;
@@ -148,7 +148,7 @@ export interface Operations {
         errors: number;
         /** Null unless the disk lies on one known device. */
         hardware?: {
-          /** Such as /dev/sda. */
+          /** The path of the device, such as /dev/sda. */
           device: string;
           model: string | null;
           serial: string | null;
@@ -200,7 +200,7 @@ export interface Operations {
         /** True while recent changes are not measured yet. More space may then be reclaimable than is shown. */
         measuring: boolean;
       } | null;
-      /** It is present while the growth of its use will soon fill the pool. */
+      /** The forecast of when the pool will be full. Present while the growth of its use will soon fill the pool. */
       filling?: {
         growth_bytes_per_day: number;
         /** The whole days until no space is free, if the growth goes on. */
@@ -210,7 +210,7 @@ export interface Operations {
       compression?: {
         /** The pool's setting. A storage class may have another. */
         setting: string;
-        /** This field and the following ones are null until the blobs have been counted. */
+        /** The number of compressed blobs. This field and the following ones are null until the blobs have been counted. */
         compressed_blobs: number | null;
         /** The content of all blobs, compressed or not. */
         content_bytes: number | null;
@@ -465,7 +465,7 @@ export interface Operations {
           nearly_full: boolean;
         }>;
       };
-      /** This field and the next are null while the pool is closed, and if they cannot be read. */
+      /** The pool's backups. This field and the next are null while the pool is closed, and if they cannot be read. */
       backups?: ReadonlyArray<{
         name: string;
         /** The address of the backup of the whole cluster, if this is a part of one. */
@@ -480,9 +480,9 @@ export interface Operations {
         exclude?: ReadonlyArray<string>;
         /** The contents of directories with a CACHEDIR.TAG are left out. */
         exclude_caches?: boolean;
-        /** It is null for a backup that runs only on request. */
+        /** The interval between runs. Null for a backup that runs only on request. */
         every_seconds: number | null;
-        /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+        /** Which points in time are kept, such as "hourly=24,daily=30". Null if every point in time is kept. */
         keep: string | null;
         limit_bytes_per_second: number | null;
         created_at: number;
@@ -496,7 +496,7 @@ export interface Operations {
           /** False for an incremental copy. */
           is_full: boolean;
         } | null;
-        /** It is null unless the last run or check failed. */
+        /** The last failure. Null unless the last run or check failed. */
         last_failure: {
           at: number;
           code: string;
@@ -508,7 +508,7 @@ export interface Operations {
           step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
           /** The file data that was transferred or checked. */
           done_bytes: number;
-          /** It is null until the work has been measured. */
+          /** The file data to transfer or check. Null until the work has been measured. */
           total_bytes: number | null;
           /** The part of this step that is done, from 0 to 1. */
           fraction: number | null;
@@ -540,7 +540,7 @@ export interface Operations {
         verified_at?: number | null;
         /** The period in which the runs read it all, or null. */
         verify_every_seconds?: number | null;
-        /** It is null for the default. */
+        /** The parity of new packs, in percent. Null for the default. */
         parity_percent?: number | null;
         accounts?: boolean;
         expire_others?: boolean;
@@ -549,7 +549,7 @@ export interface Operations {
         time_zone?: string;
         /** The disk is meant to be away, and its copy may get this old. */
         away_seconds?: number;
-        /** Such a disk is not there now. */
+        /** True if a disk that is meant to be away is not there now. */
         is_away?: boolean;
         change_guard?: boolean;
         /** Nothing from before it expires until `backup-confirm`. */
@@ -588,7 +588,7 @@ export interface Operations {
           at: number;
           count: number;
         };
-        /** That of the destination. A bucket does not tell it. */
+        /** The free space of the destination. A bucket does not tell it. */
         free_space?: {
           bytes: number;
           /** When it was measured. */
@@ -627,7 +627,7 @@ export interface Operations {
         name: string;
         arn: string;
         kind: "webhook" | "nats" | "s3";
-        /** It holds no secret, so it leaves out the path of a webhook. */
+        /** The target's address. It holds no secret, so it leaves out the path of a webhook. */
         address: string;
         /** The buckets that may use the target. An empty list allows all. */
         buckets: ReadonlyArray<string>;
@@ -650,7 +650,7 @@ export interface Operations {
         lacks?: ReadonlyArray<string>;
         /** The bucket is being searched for versions that lack a copy. */
         scanning: boolean;
-        /** It is null unless the last delivery failed. */
+        /** Since when and why deliveries fail. Null unless the last delivery failed. */
         failure: {
           since: number;
           message: string;
@@ -711,9 +711,9 @@ export interface Operations {
         leaving: boolean;
         /** K+M of the host's store. */
         code: string;
-        /** That of the host's store, or unknown. */
+        /** The health of the host's store, or unknown. */
         health: string;
-        /** Their state is unknown while the host or its store is down. */
+        /** The host's disks. Their state is unknown while the host or its store is down. */
         disks: ReadonlyArray<{
           path: string;
           state: string;
@@ -727,7 +727,7 @@ export interface Operations {
         zone: string | null;
         address: string;
         online: boolean;
-        /** This field and the next two are null while the node is offline. */
+        /** The id of the node's process. This field and the next two are null while the node is offline. */
         pid: number | null;
         version: string | null;
         /** The URL of the node's S3 server. */
@@ -1032,7 +1032,7 @@ export interface Operations {
   'stop-progress': {
     request: Record<string, never>;
     answer: {
-      /** It is `serving` unless a stop was requested. */
+      /** How far the daemon is in stopping. It is `serving` unless a stop was requested. */
       step: "serving" | "unmounting" | "closing";
       /** Dirty data in the daemon that is not stored yet. The amount in the kernel's cache is unknown. */
       dirty_bytes: number;
@@ -1063,7 +1063,7 @@ export interface Operations {
       };
     };
     answer: {
-      /** It is null if only a link or a provider signs the operator in. */
+      /** The operator's name. Null if only a link or a provider signs the operator in. */
       name: string | null;
     };
   };
@@ -1167,7 +1167,7 @@ export interface Operations {
         id: number;
         /** Seconds since 1970. */
         time: number;
-        /** Such as "disk-offline". Later versions may add kinds. */
+        /** The kind of event, such as "disk-offline". Later versions may add kinds. */
         kind: string;
         severity: "info" | "warning" | "critical";
         /** One or more whole sentences. */
@@ -1187,7 +1187,7 @@ export interface Operations {
   'status-stamp': {
     request: Record<string, never>;
     answer: {
-      /** It is null if that is unknown. */
+      /** A text that changes whenever the status is likely to have changed. Null if that is unknown. */
       stamp: string | null;
     };
   };
@@ -1313,7 +1313,7 @@ export interface Operations {
     request: Record<string, never>;
     answer: {
       points: ReadonlyArray<{
-        /** Such as "snapshots" or "backup:usb". Later versions may add points. */
+        /** The id of the point, such as "snapshots" or "backup:usb". Later versions may add points. */
         id: string;
         threat: "disk" | "deletion" | "ransomware" | "fire" | "key" | "silence";
         /** A point that cannot be examined is open. */
@@ -1342,7 +1342,7 @@ export interface Operations {
     };
     answer: {
       points: ReadonlyArray<{
-        /** Such as "snapshots" or "backup:usb". Later versions may add points. */
+        /** The id of the point, such as "snapshots" or "backup:usb". Later versions may add points. */
         id: string;
         threat: "disk" | "deletion" | "ransomware" | "fire" | "key" | "silence";
         /** A point that cannot be examined is open. */
@@ -1414,9 +1414,9 @@ export interface Operations {
       done: boolean;
       /** The partitions that have answered. */
       covered: ReadonlyArray<number>;
-      /** Those that do not have what the request names. */
+      /** The partitions that do not have what the request names. */
       absent: ReadonlyArray<number>;
-      /** Those that have failed. The request is complete only if this and `gaps` are empty. */
+      /** The partitions that have failed. The request is complete only if this and `gaps` are empty. */
       missing: ReadonlyArray<number>;
       /** Why the result may be incomplete although no partition has failed. */
       gaps: ReadonlyArray<string>;
@@ -1431,7 +1431,7 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Each of these makes the health at least `degraded`. */
       offline_nodes: ReadonlyArray<string>;
-      /** Their system disks are full or read-only. Each makes the health at least `degraded`. */
+      /** The nodes whose system disks are full or read-only. Each makes the health at least `degraded`. */
       full_nodes: ReadonlyArray<string>;
       /** What is wrong with the hosts that `cluster create` and `cluster join` have set up. Each makes the health at least `degraded`. */
       host_problems?: ReadonlyArray<{
@@ -1447,10 +1447,10 @@ export interface Operations {
         health: "degraded" | "endangered" | "failing";
         message: string;
       }>;
-      /** It is null unless all partitions have answered. */
+      /** The space of the whole cluster. Null unless all partitions have answered. */
       space?: {
         used_bytes: number;
-        /** This field and the next are null if a store reports no size. */
+        /** The usable space. This field and the next are null if a store reports no size. */
         usable_bytes: number | null;
         /** How much more users can store, in the standard class. */
         free_bytes: number | null;
@@ -1468,9 +1468,9 @@ export interface Operations {
         leaving: boolean;
         /** K+M of the host's store. */
         code: string;
-        /** That of the host's store, or unknown. */
+        /** The health of the host's store, or unknown. */
         health: string;
-        /** Their state is unknown while the host or its store is down. */
+        /** The host's disks. Their state is unknown while the host or its store is down. */
         disks: ReadonlyArray<{
           path: string;
           state: string;
@@ -1498,7 +1498,7 @@ export interface Operations {
         /** How many more stores can fail without loss of data. */
         disks_may_fail?: number | null;
         used_bytes: number | null;
-        /** It is also null if the partition was never deduplicated. */
+        /** The space that deduplication has saved. Also null if the partition was never deduplicated. */
         dedup_saved_bytes: number | null;
         objects: number | null;
         snapshots: number | null;
@@ -1526,7 +1526,7 @@ export interface Operations {
         id: number;
         /** Seconds since 1970. */
         time: number;
-        /** Such as "disk-offline". Later versions may add kinds. */
+        /** The kind of event, such as "disk-offline". Later versions may add kinds. */
         kind: string;
         severity: "info" | "warning" | "critical";
         /** One or more whole sentences. */
@@ -1651,7 +1651,7 @@ export interface Operations {
       level?: "info" | "warning" | "critical";
       /** Null selects sendmail. */
       smtp?: {
-        /** Its `security` counts only if the host or the port is new. A new port never turns TLS off. */
+        /** The mail server. Its `security` counts only if the host or the port is new. A new port never turns TLS off. */
         server?: {
           host: string;
           port: number;
@@ -1932,7 +1932,7 @@ export interface Operations {
       };
       type: string;
       hardware: {
-        /** Such as /dev/sda. */
+        /** The path of the device, such as /dev/sda. */
         device: string;
         model: string | null;
         serial: string | null;
@@ -2194,7 +2194,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -2203,7 +2203,7 @@ export interface Operations {
         retrying?: string;
       };
       done: boolean;
-      /** It is null until the work is done, and then has the field of its kind. */
+      /** The result of the work. It is null until the work is done, and then has the field of its kind. */
       outcome: {
         sent?: {
           snapshot: string;
@@ -2214,7 +2214,7 @@ export interface Operations {
           excluded?: ReadonlyArray<string>;
           /** The paths that were purged from the snapshot, beginning at the sent directory. */
           purged?: ReadonlyArray<string>;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -2228,7 +2228,7 @@ export interface Operations {
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -2248,7 +2248,7 @@ export interface Operations {
           bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -2263,13 +2263,13 @@ export interface Operations {
           /** The number of points that were checked. */
           points: number;
           read_bytes: number;
-          /** It is empty if they all restore. */
+          /** The problems that were found. Empty if all checked points restore. */
           problems: ReadonlyArray<string>;
           repaired_objects?: number;
           /** The newest few name their files. */
           damaged_points?: ReadonlyArray<{
             point: string;
-            /** It is absent if no file lacks anything. */
+            /** The files that are incomplete. Absent if no file lacks anything. */
             incomplete?: {
               count: number;
               /** A long list is cut off. */
@@ -2286,7 +2286,7 @@ export interface Operations {
           /** The files that are whole again. */
           files: number;
           bytes: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -2630,7 +2630,7 @@ export interface Operations {
       refusal?: string;
       /** The entries in the directories that were reached. */
       found: number;
-      /** It is empty after the last step. */
+      /** Where the next step continues. Empty after the last step. */
       cursor: ReadonlyArray<ReadonlyArray<number>>;
     };
   };
@@ -2657,7 +2657,7 @@ export interface Operations {
       refusal?: string;
       /** The entries in the directories that were reached. */
       found: number;
-      /** It is empty after the last step. */
+      /** Where the next step continues. Empty after the last step. */
       cursor: ReadonlyArray<ReadonlyArray<number>>;
     };
   };
@@ -2718,7 +2718,7 @@ export interface Operations {
         class?: string;
         /** The number of the file's bytes in this blob. */
         file_bytes: number;
-        /** This field and the next two describe the entire blob, which may hold other files too. */
+        /** Whether the blob is compressed. This and the next two describe the entire blob, which may hold other files too. */
         compressed?: boolean;
         content_bytes?: number;
         /** Without parity. */
@@ -3084,7 +3084,7 @@ export interface Operations {
         is_excluded: boolean;
         /** The present files, without directories. */
         files: number;
-        /** Their data, before redundancy. */
+        /** The data of the present files, before redundancy. */
         live_bytes: number;
         /** The sum of the next two. */
         history_bytes: number;
@@ -3103,7 +3103,7 @@ export interface Operations {
           total: {
             /** The present files, without directories. */
             files: number;
-            /** Their data, before redundancy. */
+            /** The data of the present files, before redundancy. */
             live_bytes: number;
             /** The sum of the next two. */
             history_bytes: number;
@@ -3117,7 +3117,7 @@ export interface Operations {
             entries: number;
             /** The present files, without directories. */
             files: number;
-            /** Their data, before redundancy. */
+            /** The data of the present files, before redundancy. */
             live_bytes: number;
             /** The sum of the next two. */
             history_bytes: number;
@@ -3130,7 +3130,7 @@ export interface Operations {
           unnamed: {
             /** The present files, without directories. */
             files: number;
-            /** Their data, before redundancy. */
+            /** The data of the present files, before redundancy. */
             live_bytes: number;
             /** The sum of the next two. */
             history_bytes: number;
@@ -3289,7 +3289,7 @@ export interface Operations {
             kind: "repository" | "mirror";
             /** Whether its last copy has the path. "perhaps" means that a pattern may exclude it, or that only older copies may. */
             has_path: "yes" | "perhaps";
-            /** Its base is changed, so its next run reads all files again. */
+            /** True if the backup's base is changed, so its next run reads all files again. */
             starts_over: boolean;
           }>;
           /** A snapshot from which "ostraka send" continues is changed. */
@@ -3346,7 +3346,7 @@ export interface Operations {
             kind: "repository" | "mirror";
             /** Whether its last copy has the path. "perhaps" means that a pattern may exclude it, or that only older copies may. */
             has_path: "yes" | "perhaps";
-            /** Its base is changed, so its next run reads all files again. */
+            /** True if the backup's base is changed, so its next run reads all files again. */
             starts_over: boolean;
           }>;
           /** A snapshot from which "ostraka send" continues is changed. */
@@ -3375,9 +3375,9 @@ export interface Operations {
         exclude?: ReadonlyArray<string>;
         /** The contents of directories with a CACHEDIR.TAG are left out. */
         exclude_caches?: boolean;
-        /** It is null for a backup that runs only on request. */
+        /** The interval between runs. Null for a backup that runs only on request. */
         every_seconds: number | null;
-        /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+        /** Which points in time are kept, such as "hourly=24,daily=30". Null if every point in time is kept. */
         keep: string | null;
         limit_bytes_per_second: number | null;
         created_at: number;
@@ -3391,7 +3391,7 @@ export interface Operations {
           /** False for an incremental copy. */
           is_full: boolean;
         } | null;
-        /** It is null unless the last run or check failed. */
+        /** The last failure. Null unless the last run or check failed. */
         last_failure: {
           at: number;
           code: string;
@@ -3403,7 +3403,7 @@ export interface Operations {
           step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
           /** The file data that was transferred or checked. */
           done_bytes: number;
-          /** It is null until the work has been measured. */
+          /** The file data to transfer or check. Null until the work has been measured. */
           total_bytes: number | null;
           /** The part of this step that is done, from 0 to 1. */
           fraction: number | null;
@@ -3435,7 +3435,7 @@ export interface Operations {
         verified_at?: number | null;
         /** The period in which the runs read it all, or null. */
         verify_every_seconds?: number | null;
-        /** It is null for the default. */
+        /** The parity of new packs, in percent. Null for the default. */
         parity_percent?: number | null;
         accounts?: boolean;
         expire_others?: boolean;
@@ -3444,7 +3444,7 @@ export interface Operations {
         time_zone?: string;
         /** The disk is meant to be away, and its copy may get this old. */
         away_seconds?: number;
-        /** Such a disk is not there now. */
+        /** True if a disk that is meant to be away is not there now. */
         is_away?: boolean;
         change_guard?: boolean;
         /** Nothing from before it expires until `backup-confirm`. */
@@ -3483,7 +3483,7 @@ export interface Operations {
           at: number;
           count: number;
         };
-        /** That of the destination. A bucket does not tell it. */
+        /** The free space of the destination. A bucket does not tell it. */
         free_space?: {
           bytes: number;
           /** When it was measured. */
@@ -3532,7 +3532,7 @@ export interface Operations {
       };
     };
     answer: {
-      /** It is null if the place is empty, or is a directory that does not exist yet. */
+      /** The header of the repository. Null if the place is empty, or is a directory that does not exist yet. */
       header: {
         format: "ostraka-backup";
         version: number;
@@ -3668,9 +3668,9 @@ export interface Operations {
       exclude?: ReadonlyArray<string>;
       /** The contents of directories with a CACHEDIR.TAG are left out. */
       exclude_caches?: boolean;
-      /** It is null for a backup that runs only on request. */
+      /** The interval between runs. Null for a backup that runs only on request. */
       every_seconds: number | null;
-      /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+      /** Which points in time are kept, such as "hourly=24,daily=30". Null if every point in time is kept. */
       keep: string | null;
       limit_bytes_per_second: number | null;
       created_at: number;
@@ -3684,7 +3684,7 @@ export interface Operations {
         /** False for an incremental copy. */
         is_full: boolean;
       } | null;
-      /** It is null unless the last run or check failed. */
+      /** The last failure. Null unless the last run or check failed. */
       last_failure: {
         at: number;
         code: string;
@@ -3696,7 +3696,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -3728,7 +3728,7 @@ export interface Operations {
       verified_at?: number | null;
       /** The period in which the runs read it all, or null. */
       verify_every_seconds?: number | null;
-      /** It is null for the default. */
+      /** The parity of new packs, in percent. Null for the default. */
       parity_percent?: number | null;
       accounts?: boolean;
       expire_others?: boolean;
@@ -3737,7 +3737,7 @@ export interface Operations {
       time_zone?: string;
       /** The disk is meant to be away, and its copy may get this old. */
       away_seconds?: number;
-      /** Such a disk is not there now. */
+      /** True if a disk that is meant to be away is not there now. */
       is_away?: boolean;
       change_guard?: boolean;
       /** Nothing from before it expires until `backup-confirm`. */
@@ -3776,7 +3776,7 @@ export interface Operations {
         at: number;
         count: number;
       };
-      /** That of the destination. A bucket does not tell it. */
+      /** The free space of the destination. A bucket does not tell it. */
       free_space?: {
         bytes: number;
         /** When it was measured. */
@@ -3802,7 +3802,7 @@ export interface Operations {
         top?: string;
         /** What the backup leaves out, in words. */
         excluded?: string;
-        /** It is null if the backup has no key. */
+        /** The fingerprint of the backup's key. Null if the backup has no key. */
         key_fingerprint: string | null;
         accounts: boolean;
         pool_is_encrypted: boolean;
@@ -3885,9 +3885,9 @@ export interface Operations {
       exclude?: ReadonlyArray<string>;
       /** The contents of directories with a CACHEDIR.TAG are left out. */
       exclude_caches?: boolean;
-      /** It is null for a backup that runs only on request. */
+      /** The interval between runs. Null for a backup that runs only on request. */
       every_seconds: number | null;
-      /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+      /** Which points in time are kept, such as "hourly=24,daily=30". Null if every point in time is kept. */
       keep: string | null;
       limit_bytes_per_second: number | null;
       created_at: number;
@@ -3901,7 +3901,7 @@ export interface Operations {
         /** False for an incremental copy. */
         is_full: boolean;
       } | null;
-      /** It is null unless the last run or check failed. */
+      /** The last failure. Null unless the last run or check failed. */
       last_failure: {
         at: number;
         code: string;
@@ -3913,7 +3913,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -3945,7 +3945,7 @@ export interface Operations {
       verified_at?: number | null;
       /** The period in which the runs read it all, or null. */
       verify_every_seconds?: number | null;
-      /** It is null for the default. */
+      /** The parity of new packs, in percent. Null for the default. */
       parity_percent?: number | null;
       accounts?: boolean;
       expire_others?: boolean;
@@ -3954,7 +3954,7 @@ export interface Operations {
       time_zone?: string;
       /** The disk is meant to be away, and its copy may get this old. */
       away_seconds?: number;
-      /** Such a disk is not there now. */
+      /** True if a disk that is meant to be away is not there now. */
       is_away?: boolean;
       change_guard?: boolean;
       /** Nothing from before it expires until `backup-confirm`. */
@@ -3993,7 +3993,7 @@ export interface Operations {
         at: number;
         count: number;
       };
-      /** That of the destination. A bucket does not tell it. */
+      /** The free space of the destination. A bucket does not tell it. */
       free_space?: {
         bytes: number;
         /** When it was measured. */
@@ -4036,7 +4036,7 @@ export interface Operations {
       top?: string;
       /** What the backup leaves out, in words. */
       excluded?: string;
-      /** It is null if the backup has no key. */
+      /** The fingerprint of the backup's key. Null if the backup has no key. */
       key_fingerprint: string | null;
       accounts: boolean;
       pool_is_encrypted: boolean;
@@ -4077,7 +4077,7 @@ export interface Operations {
         top?: string;
         /** What the backup leaves out, in words. */
         excluded?: string;
-        /** It is null if the backup has no key. */
+        /** The fingerprint of the backup's key. Null if the backup has no key. */
         key_fingerprint: string | null;
         accounts: boolean;
         pool_is_encrypted: boolean;
@@ -4104,7 +4104,7 @@ export interface Operations {
     };
     answer: {
       point: {
-        /** Its number in a repository, or the name of its snapshot in the other machine's pool. */
+        /** The point's number in a repository, or the name of its snapshot in the other machine's pool. */
         point: string;
         /** The id of the state of the tree, which is the same wherever that is kept. */
         state: string;
@@ -4133,14 +4133,14 @@ export interface Operations {
         /** From the top of what was copied. A byte B that is not UTF-8 is the code unit 0xdc00 + B. */
         path: string;
         type: "file" | "directory" | "symlink" | "special";
-        /** It is 0 for a directory. */
+        /** The size in bytes, or 0 for a directory. */
         size: number;
         /** The permissions, in octal. */
         mode: string;
         uid: number;
         gid: number;
         modified_at: number;
-        /** That of a symbolic link. */
+        /** The target of a symbolic link. */
         target?: string;
       }>;
       /** The `after` of the next page. */
@@ -4164,7 +4164,7 @@ export interface Operations {
     };
     answer: {
       name: string;
-      /** Those that were kept, or cannot be deleted now. */
+      /** The snapshots that were kept, or cannot be deleted now. */
       snapshots_left: ReadonlyArray<string>;
     };
   };
@@ -4218,7 +4218,7 @@ export interface Operations {
     };
     answer: {
       items: ReadonlyArray<{
-        /** Its number in a repository, or the name of its snapshot in the other machine's pool. */
+        /** The point's number in a repository, or the name of its snapshot in the other machine's pool. */
         point: string;
         /** The id of the state of the tree, which is the same wherever that is kept. */
         state: string;
@@ -4259,7 +4259,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -4268,7 +4268,7 @@ export interface Operations {
         retrying?: string;
       };
       done: boolean;
-      /** It is null until the work is done, and then has the field of its kind. */
+      /** The result of the work. It is null until the work is done, and then has the field of its kind. */
       outcome: {
         sent?: {
           snapshot: string;
@@ -4279,7 +4279,7 @@ export interface Operations {
           excluded?: ReadonlyArray<string>;
           /** The paths that were purged from the snapshot, beginning at the sent directory. */
           purged?: ReadonlyArray<string>;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4293,7 +4293,7 @@ export interface Operations {
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4313,7 +4313,7 @@ export interface Operations {
           bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4328,13 +4328,13 @@ export interface Operations {
           /** The number of points that were checked. */
           points: number;
           read_bytes: number;
-          /** It is empty if they all restore. */
+          /** The problems that were found. Empty if all checked points restore. */
           problems: ReadonlyArray<string>;
           repaired_objects?: number;
           /** The newest few name their files. */
           damaged_points?: ReadonlyArray<{
             point: string;
-            /** It is absent if no file lacks anything. */
+            /** The files that are incomplete. Absent if no file lacks anything. */
             incomplete?: {
               count: number;
               /** A long list is cut off. */
@@ -4351,7 +4351,7 @@ export interface Operations {
           /** The files that are whole again. */
           files: number;
           bytes: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4383,7 +4383,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -4392,7 +4392,7 @@ export interface Operations {
         retrying?: string;
       };
       done: boolean;
-      /** It is null until the work is done, and then has the field of its kind. */
+      /** The result of the work. It is null until the work is done, and then has the field of its kind. */
       outcome: {
         sent?: {
           snapshot: string;
@@ -4403,7 +4403,7 @@ export interface Operations {
           excluded?: ReadonlyArray<string>;
           /** The paths that were purged from the snapshot, beginning at the sent directory. */
           purged?: ReadonlyArray<string>;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4417,7 +4417,7 @@ export interface Operations {
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4437,7 +4437,7 @@ export interface Operations {
           bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4452,13 +4452,13 @@ export interface Operations {
           /** The number of points that were checked. */
           points: number;
           read_bytes: number;
-          /** It is empty if they all restore. */
+          /** The problems that were found. Empty if all checked points restore. */
           problems: ReadonlyArray<string>;
           repaired_objects?: number;
           /** The newest few name their files. */
           damaged_points?: ReadonlyArray<{
             point: string;
-            /** It is absent if no file lacks anything. */
+            /** The files that are incomplete. Absent if no file lacks anything. */
             incomplete?: {
               count: number;
               /** A long list is cut off. */
@@ -4475,7 +4475,7 @@ export interface Operations {
           /** The files that are whole again. */
           files: number;
           bytes: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4497,7 +4497,7 @@ export interface Operations {
   'backup-forget': {
     request: {
       name: string;
-      /** Their numbers, or `damaged` for those that do not restore completely. */
+      /** The numbers of the points to remove, or `damaged` for those that do not restore completely. */
       points: ReadonlyArray<string> | "damaged";
       /** Also removes the points that may hold the last copy of some files. */
       lastCopy?: boolean;
@@ -4507,7 +4507,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -4516,7 +4516,7 @@ export interface Operations {
         retrying?: string;
       };
       done: boolean;
-      /** It is null until the work is done, and then has the field of its kind. */
+      /** The result of the work. It is null until the work is done, and then has the field of its kind. */
       outcome: {
         sent?: {
           snapshot: string;
@@ -4527,7 +4527,7 @@ export interface Operations {
           excluded?: ReadonlyArray<string>;
           /** The paths that were purged from the snapshot, beginning at the sent directory. */
           purged?: ReadonlyArray<string>;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4541,7 +4541,7 @@ export interface Operations {
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4561,7 +4561,7 @@ export interface Operations {
           bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4576,13 +4576,13 @@ export interface Operations {
           /** The number of points that were checked. */
           points: number;
           read_bytes: number;
-          /** It is empty if they all restore. */
+          /** The problems that were found. Empty if all checked points restore. */
           problems: ReadonlyArray<string>;
           repaired_objects?: number;
           /** The newest few name their files. */
           damaged_points?: ReadonlyArray<{
             point: string;
-            /** It is absent if no file lacks anything. */
+            /** The files that are incomplete. Absent if no file lacks anything. */
             incomplete?: {
               count: number;
               /** A long list is cut off. */
@@ -4599,7 +4599,7 @@ export interface Operations {
           /** The files that are whole again. */
           files: number;
           bytes: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4671,7 +4671,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -4680,7 +4680,7 @@ export interface Operations {
         retrying?: string;
       };
       done: boolean;
-      /** It is null until the work is done, and then has the field of its kind. */
+      /** The result of the work. It is null until the work is done, and then has the field of its kind. */
       outcome: {
         sent?: {
           snapshot: string;
@@ -4691,7 +4691,7 @@ export interface Operations {
           excluded?: ReadonlyArray<string>;
           /** The paths that were purged from the snapshot, beginning at the sent directory. */
           purged?: ReadonlyArray<string>;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4705,7 +4705,7 @@ export interface Operations {
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4725,7 +4725,7 @@ export interface Operations {
           bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4740,13 +4740,13 @@ export interface Operations {
           /** The number of points that were checked. */
           points: number;
           read_bytes: number;
-          /** It is empty if they all restore. */
+          /** The problems that were found. Empty if all checked points restore. */
           problems: ReadonlyArray<string>;
           repaired_objects?: number;
           /** The newest few name their files. */
           damaged_points?: ReadonlyArray<{
             point: string;
-            /** It is absent if no file lacks anything. */
+            /** The files that are incomplete. Absent if no file lacks anything. */
             incomplete?: {
               count: number;
               /** A long list is cut off. */
@@ -4763,7 +4763,7 @@ export interface Operations {
           /** The files that are whole again. */
           files: number;
           bytes: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4792,7 +4792,7 @@ export interface Operations {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
         /** The file data that was transferred or checked. */
         done_bytes: number;
-        /** It is null until the work has been measured. */
+        /** The file data to transfer or check. Null until the work has been measured. */
         total_bytes: number | null;
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
@@ -4801,7 +4801,7 @@ export interface Operations {
         retrying?: string;
       };
       done: boolean;
-      /** It is null until the work is done, and then has the field of its kind. */
+      /** The result of the work. It is null until the work is done, and then has the field of its kind. */
       outcome: {
         sent?: {
           snapshot: string;
@@ -4812,7 +4812,7 @@ export interface Operations {
           excluded?: ReadonlyArray<string>;
           /** The paths that were purged from the snapshot, beginning at the sent directory. */
           purged?: ReadonlyArray<string>;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4826,7 +4826,7 @@ export interface Operations {
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4846,7 +4846,7 @@ export interface Operations {
           bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4861,13 +4861,13 @@ export interface Operations {
           /** The number of points that were checked. */
           points: number;
           read_bytes: number;
-          /** It is empty if they all restore. */
+          /** The problems that were found. Empty if all checked points restore. */
           problems: ReadonlyArray<string>;
           repaired_objects?: number;
           /** The newest few name their files. */
           damaged_points?: ReadonlyArray<{
             point: string;
-            /** It is absent if no file lacks anything. */
+            /** The files that are incomplete. Absent if no file lacks anything. */
             incomplete?: {
               count: number;
               /** A long list is cut off. */
@@ -4884,7 +4884,7 @@ export interface Operations {
           /** The files that are whole again. */
           files: number;
           bytes: number;
-          /** It is absent if no file lacks anything. */
+          /** The files that are incomplete. Absent if no file lacks anything. */
           incomplete?: {
             count: number;
             /** A long list is cut off. */
@@ -4940,9 +4940,9 @@ export interface Operations {
       name: string;
       /** Attaches or detaches the policy "admin". */
       admin?: boolean;
-      /** These are added to those that the user has. */
+      /** Policies to add to those that the user has. */
       policies?: ReadonlyArray<string>;
-      /** These are added to those that the user is in. */
+      /** Groups to add to those that the user is in. */
       groups?: ReadonlyArray<string>;
       /** The owner of the files that are stored through S3. */
       uid?: number;
@@ -5080,9 +5080,9 @@ export interface Operations {
       name: string;
       /** Attaches or detaches the policy "admin". */
       admin?: boolean;
-      /** These are added to those that the user has. */
+      /** Policies to add to those that the user has. */
       policies?: ReadonlyArray<string>;
-      /** These are added to those that the user is in. */
+      /** Groups to add to those that the user is in. */
       groups?: ReadonlyArray<string>;
       /** The owner of the files that are stored through S3. */
       uid?: number;
@@ -5268,7 +5268,7 @@ export interface Operations {
       policies: ReadonlyArray<string>;
       trusted_users: ReadonlyArray<string>;
       trusted_groups: ReadonlyArray<string>;
-      /** It is absent in a list and if the role has none, and empty if it was damaged. */
+      /** The role's trust policy. Absent in a list and if the role has none, and empty if it was damaged. */
       trust_policy?: string;
       max_session_seconds: number;
       created_at: number;
@@ -5289,7 +5289,7 @@ export interface Operations {
         policies: ReadonlyArray<string>;
         trusted_users: ReadonlyArray<string>;
         trusted_groups: ReadonlyArray<string>;
-        /** It is absent in a list and if the role has none, and empty if it was damaged. */
+        /** The role's trust policy. Absent in a list and if the role has none, and empty if it was damaged. */
         trust_policy?: string;
         max_session_seconds: number;
         created_at: number;
@@ -5311,7 +5311,7 @@ export interface Operations {
       policies: ReadonlyArray<string>;
       trusted_users: ReadonlyArray<string>;
       trusted_groups: ReadonlyArray<string>;
-      /** It is absent in a list and if the role has none, and empty if it was damaged. */
+      /** The role's trust policy. Absent in a list and if the role has none, and empty if it was damaged. */
       trust_policy?: string;
       max_session_seconds: number;
       created_at: number;
@@ -5338,7 +5338,7 @@ export interface Operations {
       policies: ReadonlyArray<string>;
       trusted_users: ReadonlyArray<string>;
       trusted_groups: ReadonlyArray<string>;
-      /** It is absent in a list and if the role has none, and empty if it was damaged. */
+      /** The role's trust policy. Absent in a list and if the role has none, and empty if it was damaged. */
       trust_policy?: string;
       max_session_seconds: number;
       created_at: number;
@@ -5357,7 +5357,7 @@ export interface Operations {
       policies: ReadonlyArray<string>;
       trusted_users: ReadonlyArray<string>;
       trusted_groups: ReadonlyArray<string>;
-      /** It is absent in a list and if the role has none, and empty if it was damaged. */
+      /** The role's trust policy. Absent in a list and if the role has none, and empty if it was damaged. */
       trust_policy?: string;
       max_session_seconds: number;
       created_at: number;
@@ -5368,7 +5368,7 @@ export interface Operations {
     request: {
       name: string;
       clientId?: string;
-      /** It is empty for a public client. */
+      /** The client secret. Empty for a public client. */
       clientSecret?: string;
       /** The provider's name on the sign-in button. */
       label?: string;
@@ -5463,7 +5463,7 @@ export interface Operations {
     request: {
       name: string;
       clientId?: string;
-      /** It is empty for a public client. */
+      /** The client secret. Empty for a public client. */
       clientSecret?: string;
       /** The provider's name on the sign-in button. */
       label?: string;
@@ -5523,7 +5523,7 @@ export interface Operations {
     request: {
       name: string;
       clientId?: string;
-      /** It is empty for a public client. */
+      /** The client secret. Empty for a public client. */
       clientSecret?: string;
       /** The provider's name on the sign-in button. */
       label?: string;
@@ -5750,9 +5750,9 @@ export interface Operations {
       user: string;
       /** Attaches or detaches the policy "admin". */
       admin?: boolean;
-      /** These are added to those that the user has. */
+      /** Policies to add to those that the user has. */
       policies?: ReadonlyArray<string>;
-      /** These are added to those that the user is in. */
+      /** Groups to add to those that the user is in. */
       groups?: ReadonlyArray<string>;
       /** The owner of the files that are stored through S3. */
       uid?: number;
@@ -5763,7 +5763,7 @@ export interface Operations {
       expires?: number;
       /** The id of the key. The default is a random one. */
       accessKey?: string;
-      /** Its secret. The default is a random one. */
+      /** The secret of the key. The default is a random one. */
       secretKey?: string;
     };
     answer: {
@@ -5780,7 +5780,7 @@ export interface Operations {
       /** The key has a policy of its own, which narrows its user's access. */
       restricted?: boolean;
       secret_key: string;
-      /** Those of the user. */
+      /** The policies of the key's user. */
       policies: ReadonlyArray<string>;
       groups: ReadonlyArray<string>;
     };
@@ -5870,7 +5870,7 @@ export interface Operations {
       /** The key has a policy of its own, which narrows its user's access. */
       restricted?: boolean;
       secret_key: string;
-      /** Those of the user. */
+      /** The policies of the key's user. */
       policies: ReadonlyArray<string>;
       groups: ReadonlyArray<string>;
       old_key: {
@@ -5968,7 +5968,7 @@ export interface Operations {
       store?: "add" | "replace";
     };
     answer: {
-      /** Those of the facts that were recorded before. */
+      /** The given facts that were recorded before. */
       known: ReadonlyArray<string>;
       /** The record could not be read. */
       lost: boolean;
@@ -6013,7 +6013,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is empty for the bucket's own directory. */
+      /** The object's key. Empty for the bucket's own directory. */
       key: string;
     };
   };
@@ -6040,7 +6040,7 @@ export interface Operations {
       /** An ARN. */
       resource: string;
       reason: string;
-      /** Such as "identity policy", "bucket policy", "object ACL" or "default". */
+      /** What decided the request, such as "identity policy", "bucket policy", "object ACL" or "default". */
       decided_by: string;
       /** The name of the identity policy that decided. */
       policy: string | null;
@@ -6077,7 +6077,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is present in a cluster. For a split bucket it is the primary partition. */
+      /** The partition that holds the bucket, present only in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -6111,7 +6111,7 @@ export interface Operations {
     answer: {
       items: ReadonlyArray<{
         bucket: string;
-        /** It is present in a cluster. For a split bucket it is the primary partition. */
+        /** The partition that holds the bucket, present only in a cluster. For a split bucket it is the primary partition. */
         partition?: number;
         /** The directory's path from the root of the pool, or null if the index is damaged. */
         path: string | null;
@@ -6170,7 +6170,7 @@ export interface Operations {
           message: string;
         } | null;
       } | null;
-      /** It is present in a cluster. For a split bucket it is the primary partition. */
+      /** The partition that holds the bucket, present only in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -6206,7 +6206,7 @@ export interface Operations {
       ownership: string | null;
       /** The Block Public Access settings that are on, for the bucket or for the server. */
       public_access_blocks: ReadonlyArray<string>;
-      /** Those of them that the bucket itself has. */
+      /** The Block Public Access settings that are on for the bucket itself. */
       own_public_access_blocks?: ReadonlyArray<string>;
       uploads?: {
         count: number;
@@ -6248,7 +6248,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is present in a cluster. For a split bucket it is the primary partition. */
+      /** The partition that holds the bucket, present only in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -6282,7 +6282,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is present in a cluster. For a split bucket it is the primary partition. */
+      /** The partition that holds the bucket, present only in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -6419,7 +6419,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is empty for the bucket's own directory. */
+      /** The object's key. Empty for the bucket's own directory. */
       key: string;
     };
   };
@@ -6569,7 +6569,7 @@ export interface Operations {
           DaysAfterInitiation?: number;
         };
       }>;
-      /** It is true while restored rules wait for `lifecycle-confirm`. */
+      /** True while restored rules wait for `lifecycle-confirm`. */
       held?: boolean;
       last_pass: {
         examined: number;
@@ -6642,7 +6642,7 @@ export interface Operations {
           DaysAfterInitiation?: number;
         };
       }>;
-      /** It is true while restored rules wait for `lifecycle-confirm`. */
+      /** True while restored rules wait for `lifecycle-confirm`. */
       held?: boolean;
       last_pass: {
         examined: number;
@@ -6710,7 +6710,7 @@ export interface Operations {
           DaysAfterInitiation?: number;
         };
       }>;
-      /** It is true while restored rules wait for `lifecycle-confirm`. */
+      /** True while restored rules wait for `lifecycle-confirm`. */
       held?: boolean;
       last_pass: {
         examined: number;
@@ -6911,7 +6911,7 @@ export interface Operations {
         name: string;
         arn: string;
         kind: "webhook" | "nats" | "s3";
-        /** It holds no secret, so it leaves out the path of a webhook. */
+        /** The target's address. It holds no secret, so it leaves out the path of a webhook. */
         address: string;
         /** The buckets that may use the target. An empty list allows all. */
         buckets: ReadonlyArray<string>;
@@ -6934,7 +6934,7 @@ export interface Operations {
         lacks?: ReadonlyArray<string>;
         /** The bucket is being searched for versions that lack a copy. */
         scanning: boolean;
-        /** It is null unless the last delivery failed. */
+        /** Since when and why deliveries fail. Null unless the last delivery failed. */
         failure: {
           since: number;
           message: string;
@@ -6976,7 +6976,7 @@ export interface Operations {
       name: string;
       arn: string;
       kind: "webhook" | "nats" | "s3";
-      /** It holds no secret, so it leaves out the path of a webhook. */
+      /** The target's address. It holds no secret, so it leaves out the path of a webhook. */
       address: string;
       /** The buckets that may use the target. An empty list allows all. */
       buckets: ReadonlyArray<string>;
@@ -6999,7 +6999,7 @@ export interface Operations {
       lacks?: ReadonlyArray<string>;
       /** The bucket is being searched for versions that lack a copy. */
       scanning: boolean;
-      /** It is null unless the last delivery failed. */
+      /** Since when and why deliveries fail. Null unless the last delivery failed. */
       failure: {
         since: number;
         message: string;
@@ -7031,7 +7031,7 @@ export interface Operations {
       name: string;
       arn: string;
       kind: "webhook" | "nats" | "s3";
-      /** It holds no secret, so it leaves out the path of a webhook. */
+      /** The target's address. It holds no secret, so it leaves out the path of a webhook. */
       address: string;
       /** The buckets that may use the target. An empty list allows all. */
       buckets: ReadonlyArray<string>;
@@ -7054,7 +7054,7 @@ export interface Operations {
       lacks?: ReadonlyArray<string>;
       /** The bucket is being searched for versions that lack a copy. */
       scanning: boolean;
-      /** It is null unless the last delivery failed. */
+      /** Since when and why deliveries fail. Null unless the last delivery failed. */
       failure: {
         since: number;
         message: string;
@@ -7077,7 +7077,7 @@ export interface Operations {
   'target-remove': {
     request: {
       name: string;
-      /** It is removed although rules name it, or changes wait for it. The default is false. */
+      /** Removes the target even if rules name it, or changes wait for it. The default is false. */
       force?: boolean;
     };
     answer: {
@@ -7134,7 +7134,7 @@ export interface Operations {
           prefix?: string;
           /** The default is "". */
           suffix?: string;
-          /** Such as "s3:ObjectCreated:*". */
+          /** The events that the rule selects, such as "s3:ObjectCreated:*". */
           events: ReadonlyArray<string>;
           /** The kind of XML element that the S3 API shows. */
           element?: "Queue" | "Topic" | "CloudFunction";
@@ -7184,7 +7184,7 @@ export interface Operations {
         prefix?: string;
         /** The default is "". */
         suffix?: string;
-        /** Such as "s3:ObjectCreated:*". */
+        /** The events that the rule selects, such as "s3:ObjectCreated:*". */
         events: ReadonlyArray<string>;
         /** The kind of XML element that the S3 API shows. */
         element?: "Queue" | "Topic" | "CloudFunction";
@@ -7204,7 +7204,7 @@ export interface Operations {
         prefix?: string;
         /** The default is "". */
         suffix?: string;
-        /** Such as "s3:ObjectCreated:*". */
+        /** The events that the rule selects, such as "s3:ObjectCreated:*". */
         events: ReadonlyArray<string>;
         /** The kind of XML element that the S3 API shows. */
         element?: "Queue" | "Topic" | "CloudFunction";
@@ -7284,7 +7284,7 @@ export interface Operations {
         prefix?: string;
         /** The default is "". */
         suffix?: string;
-        /** Such as "s3:ObjectCreated:*". */
+        /** The events that the rule selects, such as "s3:ObjectCreated:*". */
         events: ReadonlyArray<string>;
         /** The kind of XML element that the S3 API shows. */
         element?: "Queue" | "Topic" | "CloudFunction";
@@ -7438,13 +7438,13 @@ export interface Operations {
       /** The versions and delete markers of the source. It is null until they are counted. */
       total_versions: number | null;
       total_bytes: number | null;
-      /** Those that the run has dealt with. */
+      /** The versions that the run has dealt with. */
       done_versions: number;
       done_bytes: number;
       /** In a dry run, these figures show what a run would do. */
       copied_versions: number;
       copied_bytes: number;
-      /** Their tags or locks had changed. */
+      /** The versions whose tags or locks had changed. */
       updated_versions: number;
       removed_versions: number;
       changed_settings: number;
@@ -7479,13 +7479,13 @@ export interface Operations {
         /** The versions and delete markers of the source. It is null until they are counted. */
         total_versions: number | null;
         total_bytes: number | null;
-        /** Those that the run has dealt with. */
+        /** The versions that the run has dealt with. */
         done_versions: number;
         done_bytes: number;
         /** In a dry run, these figures show what a run would do. */
         copied_versions: number;
         copied_bytes: number;
-        /** Their tags or locks had changed. */
+        /** The versions whose tags or locks had changed. */
         updated_versions: number;
         removed_versions: number;
         changed_settings: number;
@@ -7507,9 +7507,9 @@ export interface Operations {
       skip?: number;
     };
     answer: {
-      /** It is empty after the last one, and once the daemon has restarted. */
+      /** The next items that were not copied. Empty after the last one, and once the daemon has restarted. */
       items: ReadonlyArray<{
-        /** It is null for a setting of the bucket. */
+        /** The key of the object. Null for a setting of the bucket. */
         key: string | null;
         /** The id of the version at the source. */
         version: string | null;
@@ -7554,7 +7554,7 @@ export interface Operations {
   /** Replace the key slots, with a proof that the caller has the master key. */
   'encryption-change': {
     request: {
-      /** It is for the audit log. */
+      /** The kind of change to the key slots, for the audit log. */
       action: "add-key" | "remove-key" | "change-passphrase" | "replace-recovery-key";
       base: string;
       lastNumber: number;
@@ -7598,7 +7598,7 @@ export interface Operations {
       /** Seconds since 1970. */
       created_at: number;
       expires_at: number | null;
-      /** It is not shown again. */
+      /** The token itself, which is not shown again. */
       token: string;
     };
   };
