@@ -5943,6 +5943,8 @@ export interface Operations {
         total: number;
         examined: number;
         unchanged: number;
+        /** The subjects of which the file asks something that the pool has not got. */
+        unapplied: number;
         /** A server must not serve the pool with this result. */
         stops_server: boolean;
       };

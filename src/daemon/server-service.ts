@@ -169,6 +169,11 @@ class Server implements ServerControl {
     return problems.map((problem) => `the old certificate stays in use: ${problem}`);
   }
 
+  reportUnusableFile(): void {
+    const message = 'The last reload could not use the file of the server at all. Its log says why';
+    this.dependencies.pool.managed.problem = { message };
+  }
+
   store(settings: Copy = {}): Promise<void> {
     return this.#storing
       .enqueue(() => this.#writeCopy(settings))

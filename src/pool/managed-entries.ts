@@ -16,8 +16,8 @@ import { decodeSetting, encodeSetting, managedEntriesKey } from '../metadata/ind
 import { MANAGED_ROWS, MANAGED_TOMBSTONES_MAX } from './limits.js';
 
 const entryFields = {
-  /** The name of the file that manages the entry. An entry without one is a tombstone, or belongs to another pool. */
-  file: v.optional(text),
+  /** The names of the files that manage the entry. An entry without any is a tombstone, or belongs to another pool. */
+  files: v.optional(texts),
   /** The value that a file has applied last. */
   applied: v.optional(text),
   /** The value in the server's file at its last start, or null if the entry has left that file. */
@@ -46,7 +46,7 @@ function rowNumber(id: string): number {
   return sha256Of(subject).readUInt8(0) % MANAGED_ROWS;
 }
 
-const isTombstone = ({ file, source, pending }: ManagedEntry): boolean => (file ?? source ?? pending) === undefined;
+const isTombstone = ({ files, source, pending }: ManagedEntry): boolean => (files ?? source ?? pending) === undefined;
 const isPoolWide = (id: string): boolean => /^(setting|snapshots)\//.test(id);
 
 /** A copy of the record in memory. Its changes reach the pool only through `save`. */
@@ -134,8 +134,8 @@ export class ManagedRecord {
 }
 
 export class ManagedEntries {
-  /** What the server's last start could not apply, as a sentence for the pool's health. */
-  problem: { readonly file: string; readonly message: string } | undefined;
+  /** What the server could not apply, as a sentence for the pool's health. A file that cannot be read has no name. */
+  problem: { readonly file?: string; readonly message: string } | undefined;
   readonly #editing = new Mutex();
 
   constructor(
@@ -173,7 +173,7 @@ export class ManagedEntries {
     return this.edit(async (record) => {
       const sentIds = new Set(sent.map(([id]) => id));
       const absent = record.entries().filter(([id]) => !sentIds.has(id));
-      const own = record.entries().filter(([id, { file }]) => file !== undefined && !isPoolWide(id));
+      const own = record.entries().filter(([id, { files }]) => files !== undefined && !isPoolWide(id));
       const takesOver = isRestore && (own.length === 0 || own.some(([id]) => sentIds.has(id)));
       for (const [id, entry] of absent) {
         if (entry.source === source) record.set(id);
@@ -182,7 +182,7 @@ export class ManagedEntries {
         const present = record.get(id);
         if (present !== undefined && present.source !== source) continue;
         if (takesOver) record.set(id, entry);
-        else if (!isPoolWide(id)) record.set(id, { ...entry, file: undefined, source });
+        else if (!isPoolWide(id)) record.set(id, { ...entry, files: undefined, source });
       }
       await record.save();
     });

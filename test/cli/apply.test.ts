@@ -18,6 +18,7 @@ const folder = t.testdir({
   'git-crypt': Buffer.from('\0GITCRYPT\0abcdefghijklmnopqrstuvwxyz'),
   sops: 'ENC[AES256_GCM,data:aGlkZGVu,iv:aXY=,tag:dGFn,type:str]',
   template: '{{ .Values.secret }}',
+  missing: '<no value>\n',
 });
 const file = join(folder, 'ostraka.yaml');
 let printed = '';
@@ -125,6 +126,7 @@ await t.test('each mistake is named by its line, and keeps its subject from bein
       five: { secret-file: git-crypt } #!
       six: { secret-file: sops } #!
       seven: { secret-file: template } #!
+      eight: { secret-file: missing } #!
 policies:
   admin: nowhere.json #!
   odd: { Statement: { Effect: Perhaps } } #!

@@ -107,6 +107,8 @@ export interface ServerControl {
   listen(): Promise<void>;
   /** Loads the certificates of S3, the websites and the console again. Resolves with warnings. */
   reloadCertificates(): Promise<string[]>;
+  /** Gives the health the problem `config`, until the next reload or start applies a file. */
+  reportUnusableFile(): void;
   /** Stores the server's settings on the pool's disks. It does nothing unless the pool is that of `ostraka server`. */
   store(): Promise<void>;
 }

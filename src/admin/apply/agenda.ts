@@ -50,7 +50,8 @@ export function recordedEntries(record: ManagedRecord, { partition }: ApplyMode)
 }
 
 export class Agenda implements PlanView {
-  /** False also if a mistake may be the reason why the file seems to lack something. */
+  /** False if a mistake, or a file that is empty by accident, may be the reason why an entry seems to be missing. */
+  readonly isFileWhole: boolean;
   readonly isPruning: boolean;
   readonly #items = new Map<string, AgendaItem>();
   readonly #mistaken: ReadonlySet<string>;
@@ -62,13 +63,14 @@ export class Agenda implements PlanView {
     readonly mode: ApplyMode,
   ) {
     this.#mistaken = new Set(file.mistakes.map(subjectId));
-    this.isPruning = mode.prune && file.mistakes.every(({ isInSecret }) => isInSecret);
+    this.isFileWhole = (file.entries.length > 0 || mode.prune) && file.mistakes.every(({ isInSecret }) => isInSecret);
+    this.isPruning = mode.prune && this.isFileWhole;
     const foreignKeys = new Set(file.entries.filter((entry) => this.#claimsForeignKey(entry)).map(subjectId));
     for (const entry of file.entries) {
       if (!foreignKeys.has(subjectId(entry)) || entry.field === 'user') this.#addFromFile(entry);
     }
     for (const entry of file.entries) this.#addSurplus(entry);
-    for (const [entry, managed] of recordedEntries(record, mode)) this.#addLeftOver(entry, managed);
+    for (const [entry] of recordedEntries(record, mode)) this.#addLeftOver(entry);
     for (const item of [...this.#items.values()]) {
       if (item.kind !== 'user' || item.field !== EXISTS) continue;
       if (item.origin === 'file') this.#addDefaultPolicy(item);
@@ -100,15 +102,15 @@ export class Agenda implements PlanView {
       const entry = sibling(list, field, item);
       if (field !== 'rule') {
         this.#add({ ...entry, origin: 'list', value: false, line: list.line });
-      } else if (this.history(entry).file === undefined && !this.hasMistake(list)) {
+      } else if (this.history(entry).files === undefined && !this.hasMistake(list)) {
         // Only pruning removes a rule that the file does not name.
         this.#add({ ...entry, origin: 'record', value: null });
       }
     }
   }
 
-  #addLeftOver(entry: ConfigEntryName, { file }: ManagedEntry): void {
-    if (file !== this.file.name || this.hasMistake(entry)) return;
+  #addLeftOver(entry: ConfigEntryName): void {
+    if (!this.manages(entry) || this.otherFiles(entry).length > 0 || this.hasMistake(entry)) return;
     this.#add({ ...entry, origin: 'record', value: getField(entry).initial(entry, this.pool) });
   }
 
@@ -127,12 +129,13 @@ export class Agenda implements PlanView {
     }
     if (wantedItems(user, 'groups', this).length > 0) return;
 
-    const hadAccess = this.record.entriesOfSubject(subjectId(user)).some(([id, { file }]) => {
+    const hadAccess = this.record.entriesOfSubject(subjectId(user)).some(([id, { files = [] }]) => {
       const field = parseEntryId(id)?.field ?? '';
-      return file === this.file.name && ['policies', 'groups', 'policy', 'group'].includes(field);
+      return files.includes(this.file.name) && ['policies', 'groups', 'policy', 'group'].includes(field);
     });
     this.#items.delete(entryId(entry));
-    if (isNew || (this.isPruning && !this.mode.atStart && hadAccess)) {
+    const isShared = isInPool(entry, this.pool) && this.otherFiles(entry).length > 0;
+    if (isNew || isShared || (this.isPruning && !this.mode.atStart && hadAccess)) {
       this.#add({ ...entry, origin: 'file', value: true, line: user.line });
     }
   }
@@ -154,9 +157,28 @@ export class Agenda implements PlanView {
     return this.record.get(entryId(entry)) ?? {};
   }
 
+  manages(entry: ConfigEntryName): boolean {
+    return this.history(entry).files?.includes(this.file.name) === true;
+  }
+
+  /** Returns the names of the other files that manage an entry. */
+  otherFiles(entry: ConfigEntryName): string[] {
+    return this.history(entry).files?.filter((name) => name !== this.file.name) ?? [];
+  }
+
   /** A start prunes what its own file has had. */
   prunes(entry: ConfigEntryName): boolean {
-    return this.isPruning && (!this.mode.atStart || this.history(entry).started !== undefined);
+    if (!this.isPruning || this.#awaitsSuccessor(entry)) return false;
+    return !this.mode.atStart || this.history(entry).started !== undefined;
+  }
+
+  /** Returns true for a key whose user is to get a new key that cannot be created. */
+  #awaitsSuccessor({ kind, name }: Subject): boolean {
+    if (kind !== 'key') return false;
+    const owner = keyOwner(name, this);
+    return this.file.mistakes.some(
+      (key) => !isInPool(sibling(key, EXISTS), this.pool) && this.get(sibling(key, 'user'))?.value === owner,
+    );
   }
 
   wanted(entry: ConfigEntryName): unknown {
@@ -171,7 +193,7 @@ export class Agenda implements PlanView {
   isSharedWithOtherFile(subject: Subject, keys: readonly string[]): boolean {
     const subjects = [subject, ...keys.map((name): Subject => ({ kind: 'key', name }))];
     const entries = subjects.flatMap((each) => this.record.entriesOfSubject(subjectId(each)));
-    return entries.some(([, { file = this.file.name }]) => file !== this.file.name);
+    return entries.some(([, { files = [] }]) => files.some((name) => name !== this.file.name));
   }
 
   hasMistake(subject: Subject): boolean {

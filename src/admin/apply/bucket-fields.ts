@@ -8,7 +8,7 @@ import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
 import type { VersioningRequest } from '../buckets/operations.js';
-import { EXISTS, parseDocument, sibling, type ConfigEntryName } from './entries.js';
+import { canonicalJson, EXISTS, parseDocument, sibling, type ConfigEntryName } from './entries.js';
 import { defineField, hasDeny, quotaField, switchField, type EntryChange, type PlanView } from './field.js';
 import { MIXED } from './pool-state.js';
 import type { ApplyRequest } from './requests.js';
@@ -20,6 +20,7 @@ const periodSchema = v.nullable(
 type RetentionPeriod = v.InferOutput<typeof periodSchema>;
 
 const NEEDS_LOCK = 'this needs "object-lock: true"';
+const NOT_AS_IN_FILE = 'the retention in the pool differs from the file, and nobody can undo a lock in compliance mode';
 
 const stored = (entry: ConfigEntryName, field: string, { pool }: PlanView): unknown =>
   pool.values.get(sibling(entry, field));
@@ -139,10 +140,11 @@ export const bucketFields = {
       const mode = sibling(entry, 'compliance');
       const isNew = (stored(entry, 'retention', view) ?? null) === null;
       const isCompliance = isNew ? view.wanted(mode) : view.pool.values.get(mode);
+      const isUnwanted = period !== null && isCompliance === true && view.wanted(mode) === false;
       return {
         ...changeRetention(entry, period, isCompliance === true),
         ...(isNew && { grants: false, covers: isCompliance === undefined ? [] : [mode] }),
-        refusal: !isLocked(entry, view) && NEEDS_LOCK,
+        refusal: isLocked(entry, view) ? isUnwanted && NOT_AS_IN_FILE : NEEDS_LOCK,
       };
     },
     effect: () => 'New objects are still locked.',
@@ -153,8 +155,10 @@ export const bucketFields = {
     rank: (_, isOn) => (isOn ? 0 : -2),
     change(entry, isOn, view) {
       const period = v.parse(periodSchema, stored(entry, 'retention', view) ?? null);
+      const wantedPeriod = view.wanted(sibling(entry, 'retention')) ?? period;
       return {
         ...changeRetention(entry, period, isOn),
+        refusal: isOn && canonicalJson(wantedPeriod) !== canonicalJson(period) && NOT_AS_IN_FILE,
         ...(period === null && { action: 'set the mode of the retention', refusal: 'the bucket has no retention' }),
         grants: !isOn,
       };
@@ -186,7 +190,7 @@ export const bucketFields = {
       return {
         action: document === null ? 'remove the policy' : `set a ${isOpen ? 'public ' : ''}policy`,
         requests: [{ verb: 'bucket-set', name, policy: document }],
-        grants: document !== null || hasDeny(before),
+        grants: document !== null || (hasDeny(before) && !isPublicPolicy(name, before)),
         restricts: hasDeny(document) || (before !== null && !isOpen),
         refusal: isOpen && isBlocked && 'the policy is public, and Block Public Access forbids that',
         warning: isOpen && privacy === MIXED && 'a part of Block Public Access is on, which may refuse the policy',

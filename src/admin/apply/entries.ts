@@ -87,6 +87,7 @@ export const applyProgressSchema = v.object({
   total: about('The entries of the file, and the left-overs.', count),
   examined: count,
   unchanged: count,
+  unapplied: about('The subjects of which the file asks something that the pool has not got.', count),
   stops_server: about('A server must not serve the pool with this result.', flag),
 });
 export type ApplyProgress = v.InferOutput<typeof applyProgressSchema>;

@@ -29,17 +29,33 @@ export class ApplyLedger {
   /** Returns the record of an entry once the pool has this value for it. */
   afterChange(item: AgendaItem, form: string): ManagedEntry {
     const { applied, past = [] } = this.agenda.history(item);
-    if (item.origin !== 'file') return this.#released(item, form);
+    if (item.origin !== 'file') return this.#released(item, this.#isDisabledByHand(item) ? undefined : form);
 
     const replacesSecret = item.kind === 'key' && isCredential(item) && applied !== initialForm(item, this.agenda.pool);
     const earlier = replacesSecret && applied !== undefined ? [...past, applied] : past;
     const kept = earlier.filter((each) => each !== form).slice(-PAST_SECRETS_MAX);
-    return { file: this.file, applied: form, started: this.#started(item), past: kept.length > 0 ? kept : undefined };
+    const files = this.#managers(item, form);
+    return { files, applied: form, started: this.#started(item), past: kept.length > 0 ? kept : undefined };
+  }
+
+  /** Files that agree share an entry. A file without a name has no share, because it may have got one since. */
+  #managers(item: AgendaItem, form: string): string[] {
+    const agreeing = this.agenda.history(item).applied === form ? this.agenda.otherFiles(item) : [];
+    return [...agreeing.filter((name) => name !== ''), this.file].sort();
+  }
+
+  /** Such a user or key counts as revoked even after pruning has deleted it. */
+  #isDisabledByHand(item: AgendaItem): boolean {
+    const entry = sibling(item, 'disabled');
+    if (!isCredential(item) || this.agenda.pool.values.get(entry) !== true) return false;
+    return this.agenda.history(entry).applied !== recordedForm(entry, true);
   }
 
   #started(item: AgendaItem): string | undefined {
-    if (!this.agenda.mode.atStart) return this.agenda.history(item).started ?? undefined;
-    return item.origin === 'file' ? recordedForm(item, item.value) : undefined;
+    const { mode, isFileWhole } = this.agenda;
+    if (mode.atStart && item.origin === 'file') return recordedForm(item, item.value);
+    const hasLeft = mode.atStart && (isFileWhole || item.origin === 'list');
+    return hasLeft ? undefined : (this.agenda.history(item).started ?? undefined);
   }
 
   /** A tombstone stays for a credential, and for an entry that the server's file still has. */
@@ -58,7 +74,10 @@ export class ApplyLedger {
   noteSkipped(item: AgendaItem): void {
     if (item.origin !== 'file') return;
     const { applied, past } = this.agenda.history(item);
-    this.record.set(entryId(item), { file: this.file, applied, past, started: this.#started(item) });
+    const form = recordedForm(item, item.value);
+    const others = this.agenda.otherFiles(item).filter((name) => name !== '');
+    const files = applied === form || others.length === 0 ? this.#managers(item, form) : others;
+    this.record.set(entryId(item), { files, applied, past, started: this.#started(item) });
   }
 
   /** Records that the file no longer manages an entry. */
@@ -75,12 +94,18 @@ export class ApplyLedger {
     }
   }
 
-  /** Records, at a start, which entries the server's file no longer has. */
+  /** Records which entries the file no longer has. One that another file still has is no left-over. */
   noteDropped(): void {
-    for (const [entry, managed] of recordedEntries(this.record, this.agenda.mode)) {
-      const isListed = this.agenda.get(entry)?.origin === 'file' || this.agenda.hasMistake(entry);
-      if (isListed || managed.started === undefined || managed.source !== undefined) continue;
-      this.record.set(entryId(entry), { ...managed, started: managed.file === undefined ? undefined : null });
+    const { agenda } = this;
+    if (!agenda.isFileWhole) return;
+    for (const [entry, managed] of recordedEntries(this.record, agenda.mode)) {
+      const isListed = agenda.get(entry)?.origin === 'file' || agenda.hasMistake(entry);
+      if (isListed || managed.source !== undefined) continue;
+      const others = agenda.otherFiles(entry);
+      const files = others.length > 0 ? others : managed.files;
+      const dropped = files === undefined ? undefined : null;
+      const started = agenda.mode.atStart && managed.started !== undefined ? dropped : managed.started;
+      this.record.set(entryId(entry), { ...managed, files, started });
     }
   }
 }

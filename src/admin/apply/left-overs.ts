@@ -15,12 +15,14 @@ export type LeftOverVerdict =
       readonly reason: string | undefined;
     };
 
-/** A start also prunes what a command has applied, if that deletes nothing and only takes access away. */
+/**
+ * A start grants nothing by pruning, because its file may be cut short. It also prunes what a command has applied, if
+ * that deletes nothing and only takes access away.
+ */
 function mayPrune(item: AgendaItem, change: EntryChange, agenda: Agenda): boolean {
-  const { file, applied } = agenda.history(item);
-  if (!agenda.isPruning || !agenda.mode.atStart) return agenda.isPruning;
-  if (!agenda.prunes(item)) return file !== undefined && item.field !== EXISTS && onlyRestricts(change);
-  return change.grants !== true || applied === storedForm(item, agenda.pool);
+  if (!agenda.isPruning || !agenda.mode.atStart) return agenda.prunes(item);
+  if (agenda.prunes(item)) return change.grants !== true;
+  return agenda.manages(item) && item.field !== EXISTS && onlyRestricts(change);
 }
 
 function reasonToKeep(item: AgendaItem, agenda: Agenda): string | false {
@@ -32,15 +34,15 @@ function reasonToKeep(item: AgendaItem, agenda: Agenda): string | false {
 
 /** @param parent the entry of the subject or rule to which this one belongs, and which the pool has */
 export function judgeLeftOver(item: AgendaItem, parent: ConfigEntryName | undefined, agenda: Agenda): LeftOverVerdict {
-  const { file, applied } = agenda.history(item);
+  const { applied } = agenda.history(item);
   const initial = initialForm(item, agenda.pool);
-  const hasLeftNothing = file !== undefined && (applied ?? initial) === initial;
+  const hasLeftNothing = agenda.manages(item) && (applied ?? initial) === initial;
   if (hasLeftNothing || storedForm(item, agenda.pool) === initial) return { outcome: 'gone' };
 
   const field = getField(item);
   const change = field.change(item, item.value, agenda);
   const isOrphan = parent !== undefined && agenda.get(parent)?.origin !== 'file';
-  const awaitsParent = isOrphan && agenda.history(parent).file !== undefined;
+  const awaitsParent = isOrphan && agenda.manages(parent);
   // A subject that has left the file keeps its protections for as long as it exists.
   if (isOrphan && change.restricts !== true) {
     return { outcome: agenda.prunes(item) && !awaitsParent ? 'gone' : 'unnoticed' };

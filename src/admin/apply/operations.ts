@@ -43,7 +43,7 @@ async function unpackContents(packed: string): Promise<FileContents> {
 async function startApplying(host: OperationContext, { caller }: Origin, packed: string, mode: ApplyMode) {
   const file = await unpackContents(packed);
   const { applyFile } = await import('./run.js');
-  const progress = { total: 0, examined: 0, unchanged: 0, stops_server: false };
+  const progress = { total: 0, examined: 0, unchanged: 0, unapplied: 0, stops_server: false };
   return new PagedTask<ApplyFinding, ApplyProgress>(host.clock, progress, async (task) => {
     let isCancelled = false;
     void task.cancelled.then(() => (isCancelled = true));

@@ -6,6 +6,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { ManagedEntry } from '../../pool/managed-entries.js';
 import { LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
+import { findConflict, findRival } from './conflicts.js';
 import {
   describeSubject,
   EXISTS,
@@ -47,6 +48,7 @@ export class Planner {
   /** The subjects with a failure that holds up other changes, each with whether it was to restrict access. */
   readonly #broken = new Map<string, boolean>();
   readonly #failedSubjects = new Set<string>();
+  /** The entries that need no decision of their own. */
   readonly #covered = new Set<AgendaItem>();
 
   constructor(
@@ -57,6 +59,21 @@ export class Planner {
   ) {
     for (const mistake of mistakes) {
       this.#noteFailure(mistake, mistake.restricts, !mistake.isIsolated);
+    }
+  }
+
+  /** Refuses the entries that contradict another file. This comes first, so that their subjects get no grants. */
+  refuseConflicts(items: readonly AgendaItem[]): void {
+    for (const item of items) {
+      const conflict = findConflict(item, this.agenda);
+      if (conflict === undefined) continue;
+      const { change, error } = conflict;
+      this.#noteFailure(item, change.restricts === true, true);
+      this.#tell('failed', { item, change, state: 'changed' }, { reason: describeError(error), code: error.code });
+      this.#covered.add(item);
+      const isOfList = (each: AgendaItem): boolean =>
+        each.field === LIST_ITEMS[item.field] && subjectId(each) === subjectId(item);
+      if (item.field in LIST_ITEMS) for (const each of items.filter(isOfList)) this.#covered.add(each);
     }
   }
 
@@ -136,11 +153,15 @@ export class Planner {
       const warning = 'it was revoked, and works again because the file has it';
       return { ...step, change: { ...change, warning } };
     }
-    if (!isRevoked && this.#mayChange(step, history, wanted)) return step;
+    if (!isRevoked && this.#mayChange(step, history, wanted)) {
+      const rival = findRival(item, agenda);
+      const warning = `the file "${rival}" has another value for this, and no longer manages it`;
+      return rival === undefined ? step : { ...step, change: { ...change, warning } };
+    }
 
     const cause = hasDrifted ? DRIFTED : OVERRIDDEN;
     this.#tell('skipped', { ...step, state: 'drifted' }, { reason: isRevoked ? REVOKED : cause });
-    if (!isRevoked && history.applied !== wanted) this.unapplied.add(describeSubject(item));
+    if (history.applied !== wanted) this.unapplied.add(describeSubject(item));
     ledger.noteSkipped(item);
     return undefined;
   }
@@ -172,8 +193,7 @@ export class Planner {
     const step = { item, change: verdict.change, state: 'left-over' } as const;
     if (verdict.outcome === 'pruned') return step;
     this.#tell(verdict.outcome === 'kept' ? 'kept' : 'left-over', step, { reason: verdict.reason });
-    const isManaged = agenda.history(item).file !== undefined;
-    if (agenda.mode.prune && isManaged) this.unapplied.add(describeSubject(item));
+    if (agenda.mode.prune && agenda.manages(item)) this.unapplied.add(describeSubject(item));
     return undefined;
   }
 

@@ -82,12 +82,13 @@ function changeRule(entry: ConfigEntryName, rule: Rule | null, view: PlanView): 
   const isDisabled = before === null ? view.wanted(status) : view.pool.values.get(status);
   const lost = lostRestraints(rule, before);
   const loss = `the rule would lose its ${lost}. If you mean that, set it to none and add another`;
+  // To an operator who prunes, a field that the file omits is a left-over. Nobody reads the warnings of a start.
+  const mayWiden = view.mode.prune && !view.mode.atStart;
   return {
     action: `set the lifecycle rule "${id}"`,
     requests: storeRule(entry, rule, isDisabled === true),
     ...(before !== null && onlyDelays(rule, before) ? { restricts: true } : { grants: true }),
-    // To an operator who prunes, a field that the file omits is a left-over.
-    refusal: refusalOfRule(entry, rule, view) ?? (lost !== '' && !view.mode.prune && loss),
+    refusal: refusalOfRule(entry, rule, view) ?? (lost !== '' && !mayWiden && loss),
     warning: lost !== '' && `the rule "${id}" loses its ${lost}, and so deletes more`,
     covers: before === null && isDisabled !== undefined ? [status] : [],
   };

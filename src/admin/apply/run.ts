@@ -51,7 +51,9 @@ class ApplyPass {
   async #readAgenda(record: ManagedRecord): Promise<Agenda> {
     const { host, file, mode } = this;
     await settlePending(host, this.#send, record);
-    const managed = recordedEntries(record, mode).flatMap(([entry, each]) => (each.file === file.name ? entry : []));
+    const managed = recordedEntries(record, mode).flatMap(([entry, { files }]) =>
+      files?.includes(file.name) ? entry : [],
+    );
     const buckets = (entries: typeof managed): string[] =>
       entries.flatMap(({ kind, name }) => (kind === 'bucket' ? name : []));
     const listed = new Set(buckets([...file.entries]));
@@ -85,7 +87,8 @@ class ApplyPass {
     const execute = mode.dryRun
       ? await rehearsingExecutor(host, this.origin)
       : poolExecutor(host, this.#send, record, mode);
-    if (mode.atStart) ledger.noteDropped();
+    ledger.noteDropped();
+    planner.refuseConflicts(items);
     Object.assign(observer.progress, { total: items.length, examined: 0 });
     try {
       for (const item of items) {
@@ -189,6 +192,7 @@ export async function applyFile(
   const pass = new ApplyPass(host, origin, file, mode, observer);
   const planner = mode.dryRun ? await pass.run(await managed.read()) : await managed.edit((record) => pass.run(record));
   const isComplete = planner.unapplied.size === 0;
+  observer.progress.unapplied = planner.unapplied.size;
   observer.progress.stops_server = planner.lacksRestriction || (isFirstStart && !isComplete);
   if (mode.dryRun) return;
   if (mode.atStart && !isComplete) managed.problem = { file: file.name, message: describeProblem(planner.unapplied) };

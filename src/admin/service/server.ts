@@ -40,9 +40,18 @@ export const serverOperations = [
     summary: 'Load the certificates of S3, the websites and the console again',
     access: 'socket',
     changes: true,
-    request: {},
+    request: {
+      hasUnusableFile: about(
+        'Adds to the health that the server cannot use its file, and loads nothing.',
+        v.optional(flag),
+      ),
+    },
     answer: v.object({ warnings: texts }),
-    run: async (service) => ({ warnings: await serverOf(service).reloadCertificates() }),
+    async run(service, { hasUnusableFile }) {
+      if (hasUnusableFile !== true) return { warnings: await serverOf(service).reloadCertificates() };
+      serverOf(service).reportUnusableFile();
+      return { warnings: [] };
+    },
   }),
   serviceOperation({
     name: 'server-store',

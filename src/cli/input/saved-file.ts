@@ -88,6 +88,7 @@ const STAND_INS: readonly (readonly [RegExp, string])[] = [
   [/^version https:\/\/git-lfs/, 'Git LFS'],
   [/^(op:\/\/|ref\+\w+:\/\/)/, 'a secret manager'],
   [/^(\$\{\w+\}|\$?\{\{.*\}\})\s*$/, 'a template'],
+  [/^(undefined|<(no value|sensitive|redacted|secret)>|\[object Object\]|\*{8,})\s*$/i, 'a program that lacks it'],
 ];
 
 /** @throws OperatingError EINVAL if the text is an encrypted secret, or a reference to one */

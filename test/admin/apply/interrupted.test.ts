@@ -22,7 +22,7 @@ async function managed(): Promise<OperationContext['pool']['managed']> {
   return must(seen, 'the operation has run').pool.managed;
 }
 
-const pending = { value: 'true', entry: { file: '', applied: 'true' } };
+const pending = { value: 'true', entry: { files: [''], applied: 'true' } };
 await rig.socket.request({ verb: 'user-create', name: 'made' });
 const before = await managed();
 await before.edit(async (record) => {

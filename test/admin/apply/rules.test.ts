@@ -88,11 +88,107 @@ await t.test('a file prunes only its own entries, and a start only those that it
     'left-over user "eve": delete',
     'changed user "eve": detach the policy "own-buckets"',
   ]);
-  t.same((await apply('users: { eve: {} }', { ...START, ...PRUNE })).sort(), [
-    'changed user "bob": delete',
-    'kept user "ann": delete with 1 other key',
-  ]);
+  t.same(await apply('users: { eve: {} }', { ...START, ...PRUNE }), ['changed user "bob": delete']);
 });
+
+await t.test('an entry of two files stays until both have dropped it, and so does a part of a user', async (t) => {
+  const { apply } = await scene();
+  const locked = 'buckets: { data: { object-lock: true, retention: 30d } }';
+  await apply(`name: first\n${locked}\nusers: { ann: { keys: { ann-key: { secret-env: S1 } } } }`);
+  await apply(`name: second\n${locked}\nusers: { ann: {} }`);
+  t.same(await apply('name: second\nbuckets: { data: {} }\nusers: { ann: {} }', PRUNE), []);
+  t.match(await apply('name: first\nbuckets: { data: { object-lock: true } }'), [
+    'left-over bucket "data": remove the retention',
+    'left-over key "ann-key": delete',
+  ]);
+  t.match(await apply('name: second\nbuckets: { data: {} }', PRUNE), ['kept user "ann": delete with 1 other key']);
+});
+
+await t.test('a file that contradicts another is refused, unless it only takes access away', async (t) => {
+  const { server, apply } = await scene();
+  const first = `name: first\nusers: { ann: { policies: [read-only] } }\nbuckets: { data: { owner: ann, policy: ${PUBLIC} } }`;
+  await apply(first, START);
+  const before = await describePool(server);
+  const claim =
+    'users: { ann: { policies: [admin] } }\nbuckets: { data: { owner: bob, lifecycle: { all: { expire: 1d } } } }';
+  t.same(await apply(`name: second\n${claim}`, PRUNE), [
+    'failed user "ann": set the policies',
+    'failed bucket "data": give it to the user "bob"',
+    'failed bucket "data": set the lifecycle rule "all"',
+  ]);
+  t.same(await describePool(server), before);
+
+  t.same(await apply('name: second\nbuckets: { data: { policy: none } }'), [
+    'changed bucket "data": remove the policy',
+    'warning bucket "data": remove the policy',
+  ]);
+  t.same(await apply(first, START), ['skipped bucket "data": set a public policy']);
+  t.same(await apply(first), ['failed bucket "data": set a public policy']);
+  await apply('name: second\nusers: {}', PRUNE);
+  t.same(await apply(first), ['changed bucket "data": set a public policy']);
+});
+
+await t.test('a file that is cut short or empty makes no start grant or delete anything', async (t) => {
+  const { server, apply } = await scene();
+  const mode = { ...START, ...PRUNE };
+  const whole = `${SHOP}\nbuckets: { data: { private: true, lifecycle: { old: { expire: 1d, prefix: tmp/ } } } }`;
+  await apply(whole, mode);
+  await server.request({ verb: 'user-set', name: 'shop', disabled: true });
+  t.same(await apply('buckets: { data: { lifecycle: { old: { expire: 1d } } } }', mode), [
+    'left-over bucket "data": switch Block Public Access off',
+    'failed bucket "data": set the lifecycle rule "old"',
+    'changed key "shop-key": delete',
+    'changed user "shop": delete',
+  ]);
+  t.same(await apply(whole, mode), [
+    'skipped user "shop": create with policy "read-write"',
+    'skipped key "shop-key": create for the user "shop"',
+  ]);
+
+  const open = `buckets: { data: { private: false, policy: ${PUBLIC} } }`;
+  await apply(open, START);
+  await apply('buckets: { data: { policy: none } }');
+  await apply('', START);
+  t.match(await apply(open, START), ['skipped bucket "data": set a public policy']);
+});
+
+await t.test('compliance mode comes only with the period of the file', async (t) => {
+  const { server, apply } = await scene();
+  const file = (more: string): string => `buckets: { data: { object-lock: true, ${more} } }`;
+  const setByHand = (mode: 'governance' | 'compliance') =>
+    server.request({
+      verb: 'bucket-set',
+      name: 'data',
+      versioning: { defaultRetention: { count: mode === 'governance' ? 9000 : 7, unit: 'days', mode } },
+    });
+  await apply(file('retention: 7d, compliance: false'), START);
+  await setByHand('compliance');
+  t.match(await apply(file('retention: 20y, compliance: false'), START), { 1: 'failed bucket "data": retain for 20' });
+
+  await apply(file('retention: 7d, compliance: false'));
+  await setByHand('governance');
+  t.match(await apply(file('retention: 7d, compliance: true'), START), { 1: 'failed bucket "data": retain for 9000' });
+  t.match(await apply(file('retention: 7d, compliance: true')), {
+    1: 'changed bucket "data": retain for 7 days, in c',
+  });
+});
+
+await t.test(
+  'a rotation that fails keeps the old key, and a secret that is left out shows in the health',
+  async (t) => {
+    const { server, apply } = await scene();
+    const mode = { ...START, ...PRUNE };
+    await server.request({ verb: 'bucket-create', name: 'data' });
+    await apply(SHOP, mode);
+    t.same((await apply(SHOP.replace('shop-key', 'next-key').replace('S0', 'UNSET'), mode)).sort(), [
+      'failed key "next-key": create for the user "shop"',
+      'left-over key "shop-key": delete',
+    ]);
+    await apply(SHOP.replace('S0', 'S1'), mode);
+    t.same(await apply(SHOP, mode), ['skipped key "shop-key": replace the secret']);
+    t.match(server.host.pool.managed.problem, { message: 'key "shop-key"' });
+  },
+);
 
 await t.test('a start with an unchanged file closes what another file has opened, and opens nothing', async (t) => {
   const { server, apply } = await scene();

@@ -90,7 +90,7 @@ export class SimulatedServer {
 
   async apply(file: FileContents, given: Partial<ApplyMode> = {}, kill?: Kill): Promise<Outcome> {
     const findings: ApplyFinding[] = [];
-    const progress = { total: 0, examined: 0, unchanged: 0, stops_server: false };
+    const progress = { total: 0, examined: 0, unchanged: 0, unapplied: 0, stops_server: false };
     const observer = {
       progress,
       report: (each: ApplyFinding) => void findings.push(each),

@@ -147,6 +147,19 @@ t.test('a reload with a refused entry applies the others, and does not claim suc
   await reload(server);
   t.match(server.stdout, 'The reload has failed');
   t.same(await bucketNames(server), ['data', 'more']);
+
+  const hasProblem = async (): Promise<boolean> => {
+    const { stdout } = await server.ostraka(['status', 'main', '--json']);
+    return (JSON.parse(stdout) as StatusReport).problems.some(({ code }) => code === 'config');
+  };
+  for (const unusable of ['buckets: { da', '']) {
+    await writeFile(file, 'buckets: { data: {}, more: {} }');
+    await reload(server);
+    t.notOk(await hasProblem());
+    await writeFile(file, unusable);
+    await reload(server);
+    t.ok(await hasProblem(), 'the health shows a file that cannot be used');
+  }
   t.equal(await server.stop(), 0);
 });
 

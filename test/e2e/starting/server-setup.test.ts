@@ -67,7 +67,7 @@ t.test('the server of the Kubernetes guide is ready only with its keys and bucke
   t.same(readinessProbe, { tcpSocket: { port: 9000 } }, 'the probe does not depend on the scheme');
   const isReady = (): Promise<boolean> => acceptsConnection(new URL(server.endpoint));
 
-  t.match(await server.ostraka(args), { code: 2, stderr: /ostraka.yaml:4: secret-file: .*does not exist/ });
+  t.match(await server.ostraka(args), { code: 2, stderr: /ostraka.yaml:5: secret-file: .*does not exist/ });
   t.notOk((await readdir(pod)).includes('data1'), 'a mistake leaves no pool');
   const shop = { accessKeyId: 'shop-key', secretAccessKey: '' };
   for (const secret of ['dummy-first', 'dummy-second']) {

@@ -30,10 +30,17 @@ export interface ApplyResult {
   readonly report: ApplyReport;
   /** The first mistake or failure. */
   readonly error: OperatingError | undefined;
+  /** False if the pool lacks something that the file asks for, apart from mere drift. */
+  readonly isComplete: boolean;
   readonly stopsServer: boolean;
 }
 
 const STATE_SUFFIXES = { created: '', changed: '', drifted: ' (drifted)', 'left-over': ' (left over)' } as const;
+
+/** Returns true if the file says nothing about the pool. */
+export function isBlankConfig({ sections, mistakes }: Config): boolean {
+  return mistakes.length === 0 && Object.keys(sections).every((field) => field === 'name' || field === 'prune');
+}
 
 function packContents(config: Config, partition: ApplyMode['partition']): string {
   const contents = fileContents(config, partitionItem(partition));
@@ -118,8 +125,7 @@ export async function applyConfig(
   const prune = options.prune ?? config.sections.prune?.value ?? false;
   const mode = { atStart, dryRun, prune, partition };
   // A failed download or a wrong redirection must not remove every account.
-  const hasSection = Object.keys(config.sections).some((field) => field !== 'name' && field !== 'prune');
-  if (prune && !hasSection && config.mistakes.length === 0) {
+  if (prune && isBlankConfig(config)) {
     refuse(
       'EINVAL',
       'the file has no section, so pruning would remove all that it has managed',
@@ -149,5 +155,6 @@ export async function applyConfig(
     mistakes,
     warnings: describeFindings(config, findings, mode),
   };
-  return { report, error: firstError(mistakes, findings), stopsServer: progress.stops_server };
+  const isComplete = progress.unapplied === 0;
+  return { report, error: firstError(mistakes, findings), isComplete, stopsServer: progress.stops_server };
 }

@@ -14,6 +14,14 @@ export async function readServerFile(output: Output, file: string, env: NodeJS.P
   return readConfig(output, file, env);
 }
 
+/** A new server starts only with its whole file, so a mistake need not leave a pool behind. */
+export async function refuseFileMistakes(output: Output, config: Config | undefined): Promise<void> {
+  if (config === undefined || config.mistakes.length === 0) return;
+  const { withPlace } = await import('../apply/config-file.js');
+  for (const mistake of config.mistakes) output.note(withPlace(config.file, mistake));
+  refuse('EINVAL', 'the file has a mistake, so no pool was created');
+}
+
 /** Returns warnings. @throws OperatingError if the server must not serve with what the pool has refused */
 export async function applyAtStart(output: Output, client: DaemonClient, config: Config): Promise<string[]> {
   const { applyConfig } = await import('../apply/apply-config.js');
@@ -25,6 +33,24 @@ export async function applyAtStart(output: Output, client: DaemonClient, config:
   return refuse(error.code, message, 'Remove the cause, or start with the previous file.');
 }
 
+/** @throws OperatingError EINVAL if the file cannot be read a second time */
+async function checkRereadable(file: string): Promise<void> {
+  const path = pathOfFile(file);
+  const found = path === undefined ? undefined : await stat(path).catch(ignoreAbsent);
+  // A pipe that was read to its end would look like an empty file.
+  if (path === undefined || found?.isFile() === false) {
+    refuse('EINVAL', 'the configuration is not a regular file, so it cannot be read again');
+  }
+}
+
+/** @throws OperatingError if the file as a whole cannot be used */
+async function readAgain(output: Output, file: string, env: NodeJS.ProcessEnv): Promise<Config> {
+  const config = await readServerFile(output, file, env);
+  const { isBlankConfig } = await import('../apply/apply-config.js');
+  if (isBlankConfig(config)) refuse('EINVAL', 'the file has no section');
+  return config;
+}
+
 /** Prints warnings. @throws OperatingError unless the pool has taken the whole file */
 export async function applyAgain(
   output: Output,
@@ -32,15 +58,14 @@ export async function applyAgain(
   file: string,
   env: NodeJS.ProcessEnv,
 ): Promise<void> {
-  const path = pathOfFile(file);
-  const found = path === undefined ? undefined : await stat(path).catch(ignoreAbsent);
-  // A pipe that was read to its end would look like an empty file.
-  if (path === undefined || found?.isFile() === false) {
-    refuse('EINVAL', 'the configuration is not a regular file, so it cannot be read again');
-  }
-  const config = await readServerFile(output, file, env);
+  await checkRereadable(file);
+  const config = await readAgain(output, file, env).catch(async (thrown: unknown) => {
+    await client.request({ verb: 'server-reload', hasUnusableFile: true });
+    throw thrown;
+  });
   const { applyConfig } = await import('../apply/apply-config.js');
-  const { report, error } = await applyConfig(output, client, config, { atStart: true });
+  const { report, error, isComplete } = await applyConfig(output, client, config, { atStart: true });
   output.warnings(report.warnings);
   if (error !== undefined) refuse(error.code, `${NOT_ALL_APPLIED}: ${error.message}`);
+  if (!isComplete) refuse('EBUSY', NOT_ALL_APPLIED);
 }

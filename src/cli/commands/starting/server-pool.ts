@@ -35,6 +35,8 @@ import type { CommandContext } from '../../shared/context.js';
 const DEFAULT_NAME = 'main';
 
 export interface WantedPool {
+  /** Throws to prevent a new pool. */
+  readonly beforeCreating: () => Promise<void>;
   readonly directories: readonly string[];
   readonly name?: string | undefined;
   readonly code?: Code | undefined;
@@ -131,7 +133,7 @@ async function encryptionOf(context: CommandContext, name: string): Promise<NewE
 
 async function create(
   context: CommandContext,
-  { directories, name = DEFAULT_NAME, code, witness = [] }: WantedPool,
+  { directories, name = DEFAULT_NAME, code, witness = [], beforeCreating }: WantedPool,
 ): Promise<PoolDefinition> {
   const { folders, output } = context;
   const all = [...directories, ...witness];
@@ -149,6 +151,7 @@ async function create(
     refuse('EEXIST', message, `${hint} A second pool needs --name.`);
   }
   await refuseBareDirectories(all);
+  await beforeCreating();
   const made: string[] = [];
   try {
     for (const directory of all) {

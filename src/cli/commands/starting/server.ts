@@ -35,7 +35,7 @@ import { waitInForeground } from '../mounting/foreground.js';
 import { checkMount } from '../mounting/mount.js';
 import { ignoredVariables } from './ignored-variables.js';
 import { Reloads } from './reloads.js';
-import { applyAgain, applyAtStart, readServerFile } from './server-file.js';
+import { applyAgain, applyAtStart, readServerFile, refuseFileMistakes } from './server-file.js';
 import { SERVER_FLAGS, parseServerOptions, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
 
@@ -233,6 +233,7 @@ Example:
     code: flags.code === undefined ? undefined : parseCode(flags.code),
     directories: expandDirectories(given.dir),
     witness: expandDirectories(flags.witness ?? []),
+    beforeCreating: () => refuseFileMistakes(session.output, wanted.config),
   });
   const { name: pool } = definition;
   const folders = await foldersOfPool(session.folders, pool);

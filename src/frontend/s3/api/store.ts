@@ -13,6 +13,9 @@ import type { OutboxRules, EventOutbox, TargetRow } from '../../../engine/namesp
 export interface Replaced {
   readonly etag: string;
   readonly modified?: Time;
+  readonly version?: number;
+  /** See `ObjectAge.sinceMs`. */
+  readonly sinceMs?: number;
 }
 
 /** What must hold for the object that a request replaces or deletes. An ETag of `*` matches any object. */
@@ -23,7 +26,7 @@ export interface Terms {
   readonly unmodifiedSinceSeconds?: number | undefined;
   readonly size?: number | undefined;
   readonly modifiedSeconds?: number | undefined;
-  /** The key must still hold this object, or none if it is null. */
+  /** The key must not hold a later object than this one, or any if it is null. */
   readonly replaces?: Replaced | null | undefined;
 }
 

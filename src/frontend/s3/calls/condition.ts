@@ -24,11 +24,13 @@ export function checkObjectUnchanged(terms: Omit<Terms, 'key'>, { etag, modified
   }
 }
 
-function isStill(expected: Replaced | null, current: ObjectSummary | undefined): boolean {
-  if (expected === null || current === undefined) return expected === null && current === undefined;
-  const { etag, modified = current.modified } = expected;
+/** The removal of the expected object is no write. It leaves the key empty, or uncovers an older version. */
+function wasWrittenSince(expected: Replaced | null, current: ObjectSummary | undefined): boolean {
+  if (expected === null || current === undefined) return current !== undefined;
+  const { etag, modified = current.modified, version = 0, sinceMs = 0 } = expected;
+  if (current.version < version && current.age.sinceMs <= sinceMs) return false;
   const { seconds, nanoseconds } = current.modified;
-  return etag === current.etag && modified.seconds === seconds && modified.nanoseconds === nanoseconds;
+  return etag !== current.etag || modified.seconds !== seconds || modified.nanoseconds !== nanoseconds;
 }
 
 export function createWriteCondition(terms: Terms): WriteCondition {
@@ -45,7 +47,7 @@ export function createWriteCondition(terms: Terms): WriteCondition {
   };
   const check = (current: ObjectSummary | undefined): void => {
     checkHeaders(current);
-    if (replaces !== undefined && !isStill(replaces, current)) {
+    if (replaces !== undefined && wasWrittenSince(replaces, current)) {
       throw new S3Error('ConditionalRequestConflict', 'A later request has changed the key.');
     }
   };

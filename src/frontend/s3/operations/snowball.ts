@@ -103,7 +103,9 @@ async function presentObjects(call: BucketCall, keys: readonly string[]): Promis
     checkClient(call.request);
     try {
       const object = key === '' ? undefined : await call.store.head(call.bucket, key);
-      if (object !== undefined) present.set(key, { etag: object.etag, modified: object.modified });
+      if (object === undefined) continue;
+      const { etag, modified, version, age } = object;
+      present.set(key, { etag, modified, version, sinceMs: age.sinceMs });
     } catch (thrown) {
       const error = asUploadError(thrown);
       if (error.status >= 500) throw error;

@@ -225,7 +225,24 @@ t.test('a write that comes after the archive stays', async (t) => {
   release.resolve();
   await upload;
   const expected = { first: 'packed', created: 'after', changed: 'after', repeated: 'before', untouched: 'packed' };
-  t.same(await stored('late'), expected);
+  t.same(await stored('late'), { ...expected, deleted: 'packed' }, 'the removal of the old object is no later write');
+});
+
+t.test('an entry is stored although the removal of a version has uncovered an older one', async (t) => {
+  const versioned = { Bucket: 'versioned' };
+  await admin.createBucket(versioned);
+  await admin.putBucketVersioning({ ...versioned, VersioningConfiguration: { Status: 'Enabled' } });
+  await admin.putObject({ ...versioned, Key: 'second', Body: 'oldest' });
+  const { VersionId } = await admin.putObject({ ...versioned, Key: 'second', Body: 'old' });
+  const { reached, release } = hold('uncovering');
+  const Body = await tarOf({ uncovering: 'packed', second: 'packed' });
+  const upload = admin.putObject({ ...versioned, Key: 'a.tar', Body, Metadata: { 'snowball-auto-extract': 'true' } });
+  await reached;
+  await admin.deleteObject({ ...versioned, Key: 'second', VersionId });
+  release.resolve();
+  await upload;
+  const object = await admin.getObject({ ...versioned, Key: 'second' });
+  t.equal(await object.Body?.transformToString(), 'packed');
 });
 
 t.test('uploads run in parallel', async (t) => {
