@@ -4949,6 +4949,8 @@ export interface Operations {
       gid?: number;
       /** Allows a deleted user's name, with the access that ACLs and policies give it. */
       reuseName?: boolean;
+      /** A user without a policy or group does not get own-buckets. */
+      noDefaultPolicy?: boolean;
     };
     answer: {
       missing_groups: ReadonlyArray<string>;
@@ -5926,8 +5928,8 @@ export interface Operations {
     };
     answer: {
       items: ReadonlyArray<{
-        /** `changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has refused it. `left-over`: pruning would do it. `kept`: pruning does not, and the file no longer manages the entry. `warning`: only `reason` matters. */
-        outcome: "changed" | "skipped" | "failed" | "left-over" | "kept" | "warning";
+        /** `changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has refused it. `left-over`: pruning would do it. `kept`: pruning does not, and the file no longer manages the entry. `shared`: another file has the same entry. `warning`: only `reason` matters. */
+        outcome: "changed" | "skipped" | "failed" | "left-over" | "kept" | "shared" | "warning";
         state?: "created" | "changed" | "drifted" | "left-over";
         /** The line of the file. A left-over has none. */
         line?: number;

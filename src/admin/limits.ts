@@ -58,8 +58,8 @@ export const FILE_ENTRIES_MAX = 10_000;
 /** The JSON of those entries, with their policies. Compressed, it must fit into one request. */
 export const FILE_CONTENTS_BYTES_MAX = 16 * 1024 * 1024;
 export const PACKED_CONTENTS_BYTES_MAX = 750 * 1024;
-/** The earlier secrets of a key that no file brings back. */
-export const PAST_SECRETS_MAX = 10;
+/** The earlier secrets of a key, and the earlier forms of a rule, that the record keeps. */
+export const PAST_VALUES_MAX = 10;
 /** The subjects that the pool's health names when a start has not applied its whole file. */
 export const UNAPPLIED_NAMES_MAX = 5;
 

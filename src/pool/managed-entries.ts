@@ -22,7 +22,7 @@ const entryFields = {
   applied: v.optional(text),
   /** The value in the server's file at its last start, or null if the entry has left that file. */
   started: v.nullish(text),
-  /** The earlier values of a credential. */
+  /** The earlier values of a key or a lifecycle rule. */
   past: v.optional(texts),
   /** The id of the pool from which the entry was imported. */
   source: v.optional(text),
@@ -165,26 +165,33 @@ export class ManagedEntries {
   /**
    * Adds the entries of another pool, so that this one knows what was revoked there. The pool's own entries stay.
    *
-   * A pool that is restored also takes over what the files managed, unless its own files have nothing in common with
-   * those. A file of this pool would then prune another pool's accounts (I17).
+   * A pool that is restored also takes over what each file managed, unless it has a file of that name which has
+   * nothing in common with it. That file would then prune another pool's accounts (I17).
    * @param source the id of the sending pool
+   * @returns the names of the files that a restore has not taken over
    */
-  import(sent: ExportedEntries, source: string, isRestore: boolean): Promise<void> {
+  import(sent: ExportedEntries, source: string, isRestore: boolean): Promise<string[]> {
     return this.edit(async (record) => {
       const sentIds = new Set(sent.map(([id]) => id));
       const absent = record.entries().filter(([id]) => !sentIds.has(id));
-      const own = record.entries().filter(([id, { files }]) => files !== undefined && !isPoolWide(id));
-      const takesOver = isRestore && (own.length === 0 || own.some(([id]) => sentIds.has(id)));
+      const isUnrelated = (name: string): boolean => {
+        const own = record.entries().filter(([id, { files }]) => files?.includes(name) === true && !isPoolWide(id));
+        return own.length > 0 && !own.some(([id]) => sentIds.has(id));
+      };
+      const names = new Set(sent.flatMap(([, { files = [] }]) => files));
+      const unrelated = [...names].filter(isUnrelated);
       for (const [id, entry] of absent) {
         if (entry.source === source) record.set(id);
       }
       for (const [id, entry] of sent) {
         const present = record.get(id);
         if (present !== undefined && present.source !== source) continue;
+        const takesOver = isRestore && !unrelated.some((name) => entry.files?.includes(name));
         if (takesOver) record.set(id, entry);
         else if (!isPoolWide(id)) record.set(id, { ...entry, files: undefined, source });
       }
       await record.save();
+      return isRestore ? unrelated : [];
     });
   }
 }

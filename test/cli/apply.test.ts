@@ -1,4 +1,5 @@
 /** Tests `ostraka apply`: its checks, what it changes and keeps, and `config export`. */
+import { S3 } from '@aws-sdk/client-s3';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -332,14 +333,24 @@ await t.test('the exported file has no secret, and changes nothing', async (t) =
     { ID: 'odd', Status: 'Enabled', Filter: { Tag: { Key: 'a=b', Value: 'c' } }, Expiration: { Days: 1 } },
   ];
   await socket.request({ verb: 'lifecycle-set', bucket: 'aged', document: JSON.stringify({ Rules }), merge: true });
+  const settings = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
+  const served = await socket.request({ verb: 's3', settings });
+  const key = await socket.request({ verb: 'key-create', user: 'publisher' });
+  const credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
+  const s3 = new S3({ region: 'us-east-1', forcePathStyle: true, endpoint: served?.endpoint ?? '', credentials });
+  await s3.createBucket({ Bucket: 'by-acl' });
+  await s3.putBucketAcl({ Bucket: 'by-acl', ACL: 'public-read' });
+  s3.destroy();
 
   const { stdout, stderr } = await rig.pool.ostraka(['config', 'export', rig.pool.name]);
   t.notMatch(stdout, 'dummy-');
-  t.match(stderr, /^warning: the file cannot describe the lifecycle rule "odd" of the bucket "aged"\.\n$/);
+  t.match(stderr, /^warning: the file cannot describe the lifecycle rule "odd" of the bucket "aged", so it has none/);
+  t.match(stderr, 'cannot describe the ACLs that give anyone access to the bucket "by-acl"');
   for (const part of ['read-only', 'compliance: true', 'prefix: größe/', 'scrub-interval', 'daily: ']) {
     t.match(stdout, part);
   }
   const { unchanged, ...rest } = await apply(stdout);
   t.match(rest, { error: undefined, changes: { length: 0 }, skipped: { length: 0 } }, JSON.stringify(rest));
+  t.notMatch(rest.warnings.join(), 'rule "odd"', 'the rule is no left-over');
   t.ok(unchanged > 100);
 });

@@ -51,7 +51,7 @@ export function defaultOwner(): FileOwner {
 export function changeUser(
   edit: AccountEdit,
   name: string,
-  change: UserChange & { reuseName?: boolean | undefined },
+  change: UserChange & { reuseName?: boolean | undefined; noDefaultPolicy?: boolean | undefined },
 ): User {
   const found = edit.user(name);
   const before = found ?? { ...defaultOwner(), policies: [], groups: [], disabled: false };
@@ -60,7 +60,8 @@ export function changeUser(
   if (admin === true) wanted.push('admin');
   const policies = wanted.filter((policy) => admin !== false || policy !== 'admin');
   const groups = [...before.groups, ...(change.groups ?? [])];
-  if (policies.length + groups.length === 0 && (found === undefined || wanted.length > 0)) policies.push('own-buckets');
+  const getsDefault = change.noDefaultPolicy !== true && (found === undefined || wanted.length > 0);
+  if (getsDefault && policies.length + groups.length === 0) policies.push('own-buckets');
   return edit.putUser({ name, uid, gid, policies, groups, disabled }, change.reuseName);
 }
 
@@ -93,9 +94,14 @@ export const userOperations = [
     name: 'user-create',
     summary: 'Create an S3 user',
     ...changing,
-    request: { name: text, ...userFields, reuseName },
+    request: {
+      name: text,
+      ...userFields,
+      reuseName,
+      noDefaultPolicy: about('A user without a policy or group does not get own-buckets.', v.optional(flag)),
+    },
     answer: userDetailsSchema,
-    audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName'] },
+    audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName', 'noDefaultPolicy'] },
     run: ({ store }, request) =>
       store.accounts.edit((edit) => {
         if (edit.user(request.name) !== undefined) {

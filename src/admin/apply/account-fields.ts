@@ -28,6 +28,10 @@ export const LIST_ITEMS: Readonly<Partial<Record<string, 'policy' | 'group' | 'r
   rules: 'rule',
 };
 
+/** Returns true for the lists of a user's policies and groups, and for their items. */
+export const isUserAccess = ({ kind, field }: ConfigEntryName): boolean =>
+  kind === 'user' && ['policies', 'groups', 'policy', 'group'].includes(field);
+
 /** A key of the file has no secret if it is to keep the one that it has. */
 const keySchema = v.nullable(v.object({ secret: v.optional(text) }));
 export type AccessKeyValue = v.InferOutput<typeof keySchema>;
@@ -175,15 +179,16 @@ function createUser(entry: ConfigEntryName, view: PlanView): EntryChange {
   const reuseName = view.wasApplied(entry) || undefined;
   const defaultItem = sibling(entry, 'policy', DEFAULT_POLICY);
   const items = needs.map(({ kind, name }) => sibling(entry, kind, name));
+  const noDefaultPolicy = (needs.length === 0 && view.wanted(defaultItem) === false) || undefined;
   return {
     action: needs.length === 0 ? 'create' : `create with ${needs.map(describeSubject).join(', ')}`,
-    requests: [{ verb: 'user-create', name: entry.name, policies, groups, reuseName }],
+    requests: [{ verb: 'user-create', name: entry.name, policies, groups, reuseName, noDefaultPolicy }],
     grants: true,
     needs,
     warning:
       reuseName === true && 'it gets the access that ACLs and bucket policies gave the earlier user of this name',
     covers: view.wanted(defaultItem) === true ? [...items, defaultItem] : items,
-    implies: needs.length === 0 ? [[defaultItem, true]] : [],
+    implies: needs.length === 0 && !noDefaultPolicy ? [[defaultItem, true]] : [],
   };
 }
 

@@ -2,6 +2,7 @@
 import type { ManagedEntry, ManagedRecord } from '../../pool/managed-entries.js';
 import {
   DEFAULT_POLICY,
+  isUserAccess,
   keyOwner,
   LIST_ITEMS,
   listOwnedBuckets,
@@ -24,7 +25,7 @@ import {
   type Subject,
 } from './entries.js';
 import type { PlanView } from './field.js';
-import { getField, isKnownField, isPoolWide, isInPool } from './fields.js';
+import { getField, isKnownField, isPoolWide, isInPool, recordedForm } from './fields.js';
 import type { PoolState } from './pool-state.js';
 
 export interface AgendaItem extends ConfigEntryName {
@@ -129,10 +130,8 @@ export class Agenda implements PlanView {
     }
     if (wantedItems(user, 'groups', this).length > 0) return;
 
-    const hadAccess = this.record.entriesOfSubject(subjectId(user)).some(([id, { files = [] }]) => {
-      const field = parseEntryId(id)?.field ?? '';
-      return files.includes(this.file.name) && ['policies', 'groups', 'policy', 'group'].includes(field);
-    });
+    const recorded = this.record.entriesOfSubject(subjectId(user)).flatMap(([id]) => parseEntryId(id) ?? []);
+    const hadAccess = recorded.some((each) => isUserAccess(each) && this.manages(each));
     this.#items.delete(entryId(entry));
     const isShared = isInPool(entry, this.pool) && this.otherFiles(entry).length > 0;
     if (isNew || isShared || (this.isPruning && !this.mode.atStart && hadAccess)) {
@@ -146,6 +145,8 @@ export class Agenda implements PlanView {
       getField(user).keeps?.(user, this) || this.isSharedWithOtherFile(user, listUserKeys(user.name, this));
     if (staysForGood || !this.prunes(user) || listOwnedBuckets(user.name, this).length === 0) return;
     const entry = sibling(user, 'disabled');
+    // What an operator has disabled must not become the file's, or the user's return to the file would undo it.
+    if (this.pool.values.get(entry) === true && !this.manages(entry)) return;
     this.#items.set(entryId(entry), { ...entry, origin: 'file', value: true });
   }
 
@@ -188,6 +189,10 @@ export class Agenda implements PlanView {
 
   wasApplied(entry: ConfigEntryName): boolean {
     return this.history(entry).applied !== undefined;
+  }
+
+  hadValue(entry: ConfigEntryName, value: unknown): boolean {
+    return this.history(entry).past?.includes(recordedForm(entry, value)) === true;
   }
 
   isSharedWithOtherFile(subject: Subject, keys: readonly string[]): boolean {

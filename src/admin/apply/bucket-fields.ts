@@ -9,7 +9,7 @@ import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
 import type { VersioningRequest } from '../buckets/operations.js';
 import { canonicalJson, EXISTS, parseDocument, sibling, type ConfigEntryName } from './entries.js';
-import { defineField, hasDeny, quotaField, switchField, type EntryChange, type PlanView } from './field.js';
+import { defineField, hasAllow, hasDeny, quotaField, switchField, type EntryChange, type PlanView } from './field.js';
 import { MIXED } from './pool-state.js';
 import type { ApplyRequest } from './requests.js';
 
@@ -26,7 +26,7 @@ const stored = (entry: ConfigEntryName, field: string, { pool }: PlanView): unkn
   pool.values.get(sibling(entry, field));
 const isLocked = (entry: ConfigEntryName, view: PlanView): boolean => stored(entry, 'object-lock', view) === true;
 
-function isPublicPolicy(bucket: string, document: unknown): boolean {
+export function isPublicPolicy(bucket: string, document: unknown): boolean {
   try {
     return typeof document === 'string' && isPublic(parsePolicy(document, { kind: 'bucket', bucket }));
   } catch (error) {
@@ -187,13 +187,16 @@ export const bucketFields = {
       const isOpen = isPublicPolicy(name, document);
       const privacy = stored(entry, 'private', view);
       const isBlocked = view.pool.blocksPublicAccess || privacy === true;
+      const endsDeny = hasDeny(before) && 'the statements of the policy that deny access no longer apply';
+      const mayBeBlocked =
+        isOpen && privacy === MIXED && 'a part of Block Public Access is on, which may refuse the policy';
       return {
         action: document === null ? 'remove the policy' : `set a ${isOpen ? 'public ' : ''}policy`,
         requests: [{ verb: 'bucket-set', name, policy: document }],
         grants: document !== null || (hasDeny(before) && !isPublicPolicy(name, before)),
-        restricts: hasDeny(document) || (before !== null && !isOpen),
+        restricts: hasDeny(document) || (hasAllow(before) && !isOpen),
         refusal: isOpen && isBlocked && 'the policy is public, and Block Public Access forbids that',
-        warning: isOpen && privacy === MIXED && 'a part of Block Public Access is on, which may refuse the policy',
+        warning: document === null ? endsDeny : mayBeBlocked,
       };
     },
     effect: (entry, view) =>

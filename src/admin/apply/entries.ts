@@ -71,8 +71,8 @@ export const findingSchema = v.object({
   outcome: about(
     '`changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has ' +
       'refused it. `left-over`: pruning would do it. `kept`: pruning does not, and the file no longer manages the ' +
-      'entry. `warning`: only `reason` matters.',
-    v.picklist(['changed', 'skipped', 'failed', 'left-over', 'kept', 'warning']),
+      'entry. `shared`: another file has the same entry. `warning`: only `reason` matters.',
+    v.picklist(['changed', 'skipped', 'failed', 'left-over', 'kept', 'shared', 'warning']),
   ),
   state: v.optional(v.picklist(['created', 'changed', 'drifted', 'left-over'])),
   line: about('The line of the file. A left-over has none.', v.optional(count)),

@@ -14,6 +14,8 @@ export interface PlanView {
   wanted(entry: ConfigEntryName): unknown;
   /** Returns true if a file has applied the entry at some time. */
   wasApplied(entry: ConfigEntryName): boolean;
+  /** Returns true if a file has applied this value before the latest one. Only keys and rules have such a record. */
+  hadValue(entry: ConfigEntryName, value: unknown): boolean;
   hasMistake(subject: Subject): boolean;
 }
 
@@ -65,6 +67,12 @@ export const quoteNames = (names: readonly string[]): string => names.map((name)
 /** Returns true if a policy may have a statement that denies something. */
 export function hasDeny(document: unknown): boolean {
   return typeof document === 'string' && /"deny"/i.test(canonicalJson(parseDocument(document)));
+}
+
+/** Returns true if a policy may have a statement that allows something. One that cannot be read may. */
+export function hasAllow(document: unknown): boolean {
+  if (typeof document !== 'string') return document !== null;
+  return !hasDeny(document) || /"allow"/i.test(canonicalJson(parseDocument(document)));
 }
 
 export function quotaField(unit: 'bytes' | 'inodes'): EntryField {

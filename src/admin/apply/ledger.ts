@@ -1,9 +1,20 @@
 /** Says what a run writes into the record of managed entries. README.md explains the fields of the record. */
 import type { ManagedEntry, ManagedRecord } from '../../pool/managed-entries.js';
-import { PAST_SECRETS_MAX } from '../limits.js';
+import { PAST_VALUES_MAX } from '../limits.js';
+import { isUserAccess } from './account-fields.js';
 import { recordedEntries, type Agenda, type AgendaItem } from './agenda.js';
-import { entryId, EXISTS, outlivesSubject, parseEntryId, sibling, subjectId } from './entries.js';
-import { initialForm, isCredential, recordedForm } from './fields.js';
+import {
+  describeSubject,
+  entryId,
+  EXISTS,
+  outlivesSubject,
+  parseEntryId,
+  sibling,
+  subjectId,
+  type ApplyFinding,
+} from './entries.js';
+import { quoteNames } from './field.js';
+import { initialForm, isCredential, isInPool, recordedForm } from './fields.js';
 
 export class ApplyLedger {
   constructor(
@@ -31,17 +42,19 @@ export class ApplyLedger {
     const { applied, past = [] } = this.agenda.history(item);
     if (item.origin !== 'file') return this.#released(item, this.#isDisabledByHand(item) ? undefined : form);
 
-    const replacesSecret = item.kind === 'key' && isCredential(item) && applied !== initialForm(item, this.agenda.pool);
-    const earlier = replacesSecret && applied !== undefined ? [...past, applied] : past;
-    const kept = earlier.filter((each) => each !== form).slice(-PAST_SECRETS_MAX);
+    const hasPast = item.field === 'rule' || (item.kind === 'key' && isCredential(item));
+    const wasSet = applied !== undefined && applied !== initialForm(item, this.agenda.pool);
+    const earlier = hasPast && wasSet ? [...past, applied] : past;
+    const kept = earlier.filter((each) => each !== form).slice(-PAST_VALUES_MAX);
     const files = this.#managers(item, form);
     return { files, applied: form, started: this.#started(item), past: kept.length > 0 ? kept : undefined };
   }
 
-  /** Files that agree share an entry. A file without a name has no share, because it may have got one since. */
+  /** Files that agree share an entry. A file without a name has no share, because it may be a version of any other. */
   #managers(item: AgendaItem, form: string): string[] {
     const agreeing = this.agenda.history(item).applied === form ? this.agenda.otherFiles(item) : [];
-    return [...agreeing.filter((name) => name !== ''), this.file].sort();
+    const names = [...agreeing, this.file].filter((name) => name !== '');
+    return names.length === 0 ? [''] : names.sort();
   }
 
   /** Such a user or key counts as revoked even after pruning has deleted it. */
@@ -62,7 +75,15 @@ export class ApplyLedger {
   #released(item: AgendaItem, removedForm?: string): ManagedEntry {
     const { applied, past } = this.agenda.history(item);
     const started = this.#started(item);
-    return isCredential(item) ? { applied: removedForm ?? applied, past, started } : { started };
+    if (isCredential(item)) return { applied: removedForm ?? applied, past, started };
+    return this.#awaitsDefaultPolicy(item) ? { files: [this.file], started } : { started };
+  }
+
+  /** Only a command that prunes gives the default policy back, so it must learn that the user's access was managed. */
+  #awaitsDefaultPolicy(item: AgendaItem): boolean {
+    const { mode, isPruning, pool } = this.agenda;
+    const isLeftOver = item.origin === 'record' && isUserAccess(item) && isInPool(sibling(item, EXISTS), pool);
+    return isLeftOver && (mode.atStart || !isPruning);
   }
 
   /** Records that the pool has the value that is wanted. */
@@ -94,18 +115,30 @@ export class ApplyLedger {
     }
   }
 
-  /** Records which entries the file no longer has. One that another file still has is no left-over. */
-  noteDropped(): void {
+  /** Records which entries the file no longer has. Returns a finding for each user or key that another file keeps. */
+  noteDropped(): ApplyFinding[] {
     const { agenda } = this;
-    if (!agenda.isFileWhole) return;
+    const findings: ApplyFinding[] = [];
+    if (!agenda.isFileWhole) return findings;
     for (const [entry, managed] of recordedEntries(this.record, agenda.mode)) {
       const isListed = agenda.get(entry)?.origin === 'file' || agenda.hasMistake(entry);
       if (isListed || managed.source !== undefined) continue;
       const others = agenda.otherFiles(entry);
+      if (others.length > 0 && agenda.manages(entry) && isCredential(entry) && isInPool(entry, agenda.pool)) {
+        const reason = `The file ${quoteNames(others)} still has it.`;
+        findings.push({
+          outcome: 'kept',
+          state: 'left-over',
+          subject: describeSubject(entry),
+          action: 'delete',
+          reason,
+        });
+      }
       const files = others.length > 0 ? others : managed.files;
       const dropped = files === undefined ? undefined : null;
       const started = agenda.mode.atStart && managed.started !== undefined ? dropped : managed.started;
       this.record.set(entryId(entry), { ...managed, files, started });
     }
+    return findings;
   }
 }

@@ -6,7 +6,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { ManagedEntry } from '../../pool/managed-entries.js';
 import { LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
-import { findConflict, findRival } from './conflicts.js';
+import { findConflict, findRival, itemsOfList } from './conflicts.js';
 import {
   describeSubject,
   EXISTS,
@@ -65,15 +65,13 @@ export class Planner {
   /** Refuses the entries that contradict another file. This comes first, so that their subjects get no grants. */
   refuseConflicts(items: readonly AgendaItem[]): void {
     for (const item of items) {
-      const conflict = findConflict(item, this.agenda);
+      const conflict = findConflict(item, items, this.agenda);
       if (conflict === undefined) continue;
       const { change, error } = conflict;
       this.#noteFailure(item, change.restricts === true, true);
       this.#tell('failed', { item, change, state: 'changed' }, { reason: describeError(error), code: error.code });
       this.#covered.add(item);
-      const isOfList = (each: AgendaItem): boolean =>
-        each.field === LIST_ITEMS[item.field] && subjectId(each) === subjectId(item);
-      if (item.field in LIST_ITEMS) for (const each of items.filter(isOfList)) this.#covered.add(each);
+      for (const each of itemsOfList(item, items)) this.#covered.add(each);
     }
   }
 
@@ -148,7 +146,7 @@ export class Planner {
     const plainState = isNew ? 'created' : 'changed';
     const step = { item, change, state: hasDrifted ? 'drifted' : plainState } as const;
 
-    const isRevoked = isCredential(item) && (history.applied === wanted || history.past?.includes(wanted) === true);
+    const isRevoked = isCredential(item) && (history.applied === wanted || agenda.hadValue(item, item.value));
     if (isRevoked && agenda.mode.prune && !agenda.mode.atStart) {
       const warning = 'it was revoked, and works again because the file has it';
       return { ...step, change: { ...change, warning } };

@@ -82,8 +82,9 @@ function changeRule(entry: ConfigEntryName, rule: Rule | null, view: PlanView): 
   const isDisabled = before === null ? view.wanted(status) : view.pool.values.get(status);
   const lost = lostRestraints(rule, before);
   const loss = `the rule would lose its ${lost}. If you mean that, set it to none and add another`;
-  // To an operator who prunes, a field that the file omits is a left-over. Nobody reads the warnings of a start.
-  const mayWiden = view.mode.prune && !view.mode.atStart;
+  // To an operator who prunes, a field that the file omits is a left-over. A start may have read a file that is cut
+  // short, so it widens a rule only back to an earlier form.
+  const mayWiden = view.mode.prune && (!view.mode.atStart || view.hadValue(entry, rule));
   return {
     action: `set the lifecycle rule "${id}"`,
     requests: storeRule(entry, rule, isDisabled === true),
@@ -104,8 +105,11 @@ function describeDeletions(rule: Rule): string {
   if (rule.AbortIncompleteMultipartUpload !== undefined) parts.push('unfinished uploads');
   if (parts.length === 0) return 'The rule is still in force, and deletes no object.';
 
-  const { prefix } = ruleFilter(rule);
-  const where = prefix === '' ? 'in the whole bucket' : `with the prefix "${prefix}"`;
+  const { prefix, tags, above, below } = ruleFilter(rule);
+  const limits = prefix === '' ? [] : [`the prefix "${prefix}"`];
+  if (tags.length > 0) limits.push('certain tags');
+  if ((above ?? below) !== undefined) limits.push('certain sizes');
+  const where = limits.length === 0 ? 'in the whole bucket' : `with ${limits.join(' and ')}`;
   return `The rule still deletes ${parts.join(' and ')}, ${where}.`;
 }
 

@@ -4,6 +4,7 @@ import type { ManagedRecord } from '../../pool/managed-entries.js';
 import type { OperationContext, Origin } from '../api/host.js';
 import { UNAPPLIED_NAMES_MAX } from '../limits.js';
 import { Agenda, recordedEntries, type AgendaItem } from './agenda.js';
+import { findSharedEntries } from './conflicts.js';
 import {
   entryId,
   EXISTS,
@@ -87,7 +88,7 @@ class ApplyPass {
     const execute = mode.dryRun
       ? await rehearsingExecutor(host, this.origin)
       : poolExecutor(host, this.#send, record, mode);
-    ledger.noteDropped();
+    for (const finding of ledger.noteDropped()) observer.report(finding);
     planner.refuseConflicts(items);
     Object.assign(observer.progress, { total: items.length, examined: 0 });
     try {
@@ -103,7 +104,8 @@ class ApplyPass {
     }
 
     observer.progress.unchanged = planner.unchanged;
-    for (const finding of findIdleEntries(items, agenda)) observer.report(finding);
+    const remarks = [...findSharedEntries(items, agenda), ...findIdleEntries(items, agenda)];
+    for (const finding of remarks) observer.report(finding);
     return planner;
   }
 

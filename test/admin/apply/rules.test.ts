@@ -87,6 +87,7 @@ await t.test('a file prunes only its own entries, and a start only those that it
   t.same(await apply('users: { ann: {}, bob: {} }', { ...START, ...PRUNE }), [
     'left-over user "eve": delete',
     'changed user "eve": detach the policy "own-buckets"',
+    'shared user "ann": ',
   ]);
   t.same(await apply('users: { eve: {} }', { ...START, ...PRUNE }), ['changed user "bob": delete']);
 });
@@ -98,6 +99,7 @@ await t.test('an entry of two files stays until both have dropped it, and so doe
   await apply(`name: second\n${locked}\nusers: { ann: {} }`);
   t.same(await apply('name: second\nbuckets: { data: {} }\nusers: { ann: {} }', PRUNE), []);
   t.match(await apply('name: first\nbuckets: { data: { object-lock: true } }'), [
+    'kept user "ann": delete',
     'left-over bucket "data": remove the retention',
     'left-over key "ann-key": delete',
   ]);
@@ -119,6 +121,7 @@ await t.test('a file that contradicts another is refused, unless it only takes a
   t.same(await describePool(server), before);
 
   t.same(await apply('name: second\nbuckets: { data: { policy: none } }'), [
+    'kept user "ann": delete',
     'changed bucket "data": remove the policy',
     'warning bucket "data": remove the policy',
   ]);
@@ -126,6 +129,41 @@ await t.test('a file that contradicts another is refused, unless it only takes a
   t.same(await apply(first), ['failed bucket "data": set a public policy']);
   await apply('name: second\nusers: {}', PRUNE);
   t.same(await apply(first), ['changed bucket "data": set a public policy']);
+});
+
+await t.test('a file says that an earlier name of it still holds its entries', async (t) => {
+  const { apply } = await scene();
+  await apply(`name: old\n${SHOP}`);
+  t.same(await apply(SHOP, PRUNE), ['shared user "shop": '], 'also one without a name');
+  t.same(await apply(`name: new\n${SHOP}`, PRUNE), ['shared user "shop": ']);
+  t.same(await apply('name: old\nusers: {}', PRUNE), ['kept user "shop": delete', 'kept key "shop-key": delete']);
+  t.same(await apply(`name: new\n${SHOP}`, PRUNE), []);
+
+  await apply(SHOP, PRUNE);
+  t.match(await apply('name: new\nusers: {}', PRUNE), { 1: 'changed user "shop": delete' }, 'which has no share');
+});
+
+await t.test('a shared list can shrink', async (t) => {
+  const { apply } = await scene();
+  await apply(`name: first\n${SHOP}`);
+  const findings = await apply('name: second\nusers: { shop: { policies: [] } }');
+  t.same(
+    findings,
+    ['changed', 'warning'].map((outcome) => `${outcome} user "shop": detach the policy "read-write"`),
+  );
+});
+
+await t.test('pruning gives nobody access by way of a bucket or a user that stays', async (t) => {
+  const { server, apply } = await scene();
+  await apply(`${SHOP}\nbuckets: { data: { policy: ${PUBLIC.replace('Allow', 'Deny')} } }`);
+  const { directory } = must(server.host.store.buckets.get('data'), 'the bucket');
+  await server.within(writeFile(server.host.pool.namespace, directory, 'a', Buffer.from('a')));
+  await server.request({ verb: 'bucket-create', name: 'scratch', owner: 'shop' });
+  await server.request({ verb: 'user-set', name: 'shop', disabled: true });
+  await apply('users: {}', PRUNE);
+  await apply(SHOP, PRUNE);
+  t.match(await server.request({ verb: 'bucket-show', name: 'data' }), { policy: 'Deny' });
+  t.match(await server.request({ verb: 'user-show', name: 'shop' }), { disabled: true });
 });
 
 await t.test('a file that is cut short or empty makes no start grant or delete anything', async (t) => {
@@ -150,6 +188,15 @@ await t.test('a file that is cut short or empty makes no start grant or delete a
   await apply('buckets: { data: { policy: none } }');
   await apply('', START);
   t.match(await apply(open, START), ['skipped bucket "data": set a public policy']);
+});
+
+await t.test('a start goes back to an earlier rule, even if that has no filter', async (t) => {
+  const { apply } = await scene();
+  const mode = { ...START, ...PRUNE };
+  const earlier = 'buckets: { data: { lifecycle: { old: { expire: 10y } } } }';
+  await apply(earlier, mode);
+  await apply(earlier.replace('10y', '1d, prefix: logs/'), mode);
+  t.match(await apply(earlier, mode), ['changed bucket "data": set the lifecycle rule "old"', 'warning']);
 });
 
 await t.test('compliance mode comes only with the period of the file', async (t) => {
@@ -291,6 +338,7 @@ await t.test('a leaver who cannot be deleted is disabled, and a bucket that stay
     'changed key "shop-key": delete',
     'kept bucket "data": delete',
     'changed bucket "data": remove the policy',
+    'warning bucket "data": remove the policy',
     'failed user "shop": delete',
     'changed user "shop": disable',
     'changed user "shop": detach the policy "read-write"',
@@ -347,6 +395,15 @@ await t.test("a mirror learns the sender's revocations, and prunes none of its a
   await busy.apply('users: { own: {} }');
   await busy.server.importAccounts(sender.server, true);
   t.same(await busy.apply('users: { own: {} }', PRUNE), [], 'nor does a pool with a file of its own after a restore');
+
+  const other = await scene();
+  await other.apply('name: other\nusers: { own: {} }');
+  await other.server.importAccounts(sender.server, true);
+  t.match(
+    await other.apply('users: {}', PRUNE),
+    ['changed user "shop": delete'],
+    'a file of another name is no obstacle',
+  );
 
   const successor = await scene();
   await sender.apply('users: { shop: {}, stayer: {} }');

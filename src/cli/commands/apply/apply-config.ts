@@ -21,6 +21,7 @@ export interface ApplyReport {
   readonly failed: Listed[];
   readonly left_over: Listed[];
   readonly kept: Listed[];
+  readonly shared: Listed[];
   readonly unchanged: number;
   readonly mistakes: Mistake[];
   readonly warnings: string[];
@@ -151,6 +152,7 @@ export async function applyConfig(
     failed: list('failed'),
     left_over: list('left-over'),
     kept: list('kept'),
+    shared: list('shared'),
     unchanged: progress.unchanged,
     mistakes,
     warnings: describeFindings(config, findings, mode),

@@ -78,7 +78,7 @@ docs/reference/config-file.md lists all fields.`,
     refuse(error.code, `${outcome}: ${error.message}`, 'Remove the cause, and run the command again.');
   }
 
-  const differences = [report.changes, report.skipped, report.left_over, report.kept].flat();
+  const differences = [report.changes, report.skipped, report.left_over, report.kept, report.shared].flat();
   if (check && differences.length > 0) process.exitCode = exitCodes.found.code;
   else if (report.skipped.length > 0) process.exitCode = exitCodes.incomplete.code;
 });

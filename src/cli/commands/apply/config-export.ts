@@ -1,5 +1,6 @@
 /** `ostraka config export`: writes the file of `ostraka apply` that describes an existing pool, without its secrets. */
 import { Document, visit } from 'yaml';
+import { isPublicPolicy } from '../../../admin/apply/bucket-fields.js';
 import { canonicalJson, parseDocument } from '../../../admin/apply/entries.js';
 import { ruleMeaning } from '../../../admin/apply/rule-fields.js';
 import type { QuotaUsage } from '../../../admin/monitoring/api/quota-report.js';
@@ -109,22 +110,30 @@ class Exporter {
     return mapping(found);
   }
 
+  /** Returns undefined if a rule cannot be described, because a list without it would make it a left-over. */
   async #rules(bucket: string): Promise<Mapping | undefined> {
     const { rules } = await this.client.request({ verb: 'lifecycle-show', bucket });
     const exported = rules.map((rule) => [rule.ID, exportRule(rule)] as const);
     for (const [id, fields] of exported) {
-      if (fields === undefined) this.omissions.push(`the lifecycle rule "${id}" of the bucket "${bucket}"`);
+      if (fields === undefined) {
+        this.omissions.push(`the lifecycle rule "${id}" of the bucket "${bucket}", so it has none of its rules`);
+      }
     }
-    return mapping(exported);
+    return exported.some(([, fields]) => fields === undefined) ? undefined : (mapping(exported) ?? {});
   }
 
   #noteOmissions({
     bucket,
     published,
+    public: exposure,
+    policy,
     policy_unreadable: isUnreadable,
     own_public_access_blocks: blocks = [],
   }: AnswerOf<'bucket-show'>): void {
     if (published) this.omissions.push(`the directory that the bucket "${bucket}" publishes`);
+    if (exposure !== 'no' && !isPublicPolicy(bucket, policy)) {
+      this.omissions.push(`the ACLs that give anyone access to the bucket "${bucket}"`);
+    }
     if (isUnreadable) this.omissions.push(`the unreadable policy of the bucket "${bucket}"`);
     if (blocks.length % PUBLIC_BLOCKS.length !== 0) {
       this.omissions.push(`the partial Block Public Access of the bucket "${bucket}"`);
@@ -148,7 +157,7 @@ class Exporter {
         private: bucket.own_public_access_blocks?.length === PUBLIC_BLOCKS.length || undefined,
         policy: bucket.policy_unreadable ? undefined : exportPolicy(policy),
         quota: this.#quota('bucket', name),
-        lifecycle: (await this.#rules(name)) ?? {},
+        lifecycle: await this.#rules(name),
       };
       found.push([name, subject(fields)]);
     }

@@ -15,6 +15,10 @@ import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { TransferMeter } from './meter.js';
 
+const UNMANAGED_ACCOUNTS =
+  'No file of "ostraka apply" prunes the restored accounts, because this pool has an unrelated file of the same ' +
+  'name. Look for users and keys that were removed after the backup.';
+
 /** The cluster of which the pool is a partition. */
 export interface SiteCluster {
   readonly partition: number;
@@ -147,8 +151,9 @@ export class BackupContext implements SiteOptions {
     return this.#imports
       .enqueue(async () => {
         // The record comes first, so that no start meets the accounts without their revocations.
-        await this.pool.managed.import(parseManagedEntries(accounts), source, isRestore);
-        return importAccounts(receiver, source, accounts);
+        const unrelated = await this.pool.managed.import(parseManagedEntries(accounts), source, isRestore);
+        const notes = await importAccounts(receiver, source, accounts);
+        return unrelated.length === 0 ? notes : [...notes, UNMANAGED_ACCOUNTS];
       })
       .catch((thrown: unknown) => [`The accounts were not imported: ${asOperatingError(thrown).message}.`]);
   }
