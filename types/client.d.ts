@@ -69,6 +69,8 @@ export interface Operations {
         /** The health that this problem alone would give the pool. */
         health: "degraded" | "endangered" | "failing";
         message: string;
+        /** The number of the disk or witness, if the problem concerns only one. */
+        disk?: number;
       }>;
       /** How many more disks can fail without loss of data. It is absent while the pool is closed. */
       disks_may_fail?: number;
@@ -1494,6 +1496,8 @@ export interface Operations {
           /** The health that this problem alone would give the pool. */
           health: "degraded" | "endangered" | "failing";
           message: string;
+          /** The number of the disk or witness, if the problem concerns only one. */
+          disk?: number;
         }>;
         /** How many more stores can fail without loss of data. */
         disks_may_fail?: number | null;

@@ -4,7 +4,6 @@ import { rollbackProblem } from '../registry/rollback.js';
 import type { Folders } from '../../pool/config/folders.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import type { HealthProblem, StatusReport } from '../../admin/monitoring/api/status-report.js';
-import { isAboutDisk } from '../../admin/monitoring/health/verdict.js';
 
 export async function reportHalted(
   folders: Folders,
@@ -18,7 +17,7 @@ export async function reportHalted(
   const disks = report.disks.filter(({ role }) => role === 'data');
   const problems: HealthProblem[] = [
     { code: 'etcd-rolled-back', health: 'failing', message: rollbackProblem(rollback) },
-    ...report.problems.filter((problem) => disks.some((disk) => isAboutDisk(problem, disk))),
+    ...report.problems.filter((problem) => disks.some((disk) => problem.disk === disk.number)),
   ];
   return {
     ...report,

@@ -60,7 +60,7 @@ await t.test('a server with data serves without a refused entry, unless that was
     await writeFile(file, text);
     await server.start([...server.place.disks, '--config', file]);
   };
-  await t.rejects(start('buckets: { data: {}, Bad_Name: {} }'), /not all of the file/, 'a new pool needs all of it');
+  await t.rejects(start('buckets: { data: {}, Bad_Name: {} }'), /no pool was created/, 'a new pool needs all of it');
   await start('buckets: { data: {} }');
   t.match(server.stdout, 'bucket "data": create');
   await server.put('object', 'text');

@@ -84,6 +84,7 @@ export const healthProblemSchema = v.object({
     v.picklist(['degraded', 'endangered', 'failing']),
   ),
   message: text,
+  disk: about('The number of the disk or witness, if the problem concerns only one.', v.optional(count)),
 });
 export type HealthProblem = Infer<typeof healthProblemSchema>;
 

@@ -15,7 +15,7 @@ import { SPACE_LOW_SHARE } from '../api/space-text.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
 import { behindText, refusedText } from '../api/targets-text.js';
 import type { ClusterProblem } from '../api/whole-cluster.js';
-import { diskName, isAboutDisk } from '../health/verdict.js';
+import { diskName } from '../health/verdict.js';
 import { conceal } from '../../../pool/process/concealed-log.js';
 import type { EventState, NewEvent } from './event-store.js';
 import { hardwareText } from './hardware.js';
@@ -89,7 +89,7 @@ export function smartWarnings(disk: DiskReport): string[] {
 }
 
 function addDisk(found: Conditions, { problems }: StatusReport, state: EventState, disk: DiskReport): void {
-  const own = problems.filter((problem) => isAboutDisk(problem, disk));
+  const own = problems.filter((problem) => problem.disk === disk.number);
   const condition = ({ code, message }: HealthProblem, more: readonly string[] = []): AlertCondition => ({
     kind: code,
     // Only the operator declares a disk failed.

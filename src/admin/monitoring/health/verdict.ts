@@ -149,9 +149,8 @@ export function diskName({ role, number, path }: Pick<DiskReport, 'role' | 'numb
   return `${role === 'data' ? 'Disk' : 'Witness'} ${number} (${path})`;
 }
 
-/** The message of every problem of one disk begins with its name. */
-export function isAboutDisk({ message }: HealthProblem, disk: DiskReport): boolean {
-  return message.startsWith(diskName(disk));
+function diskProblem(code: ProblemCode, { report }: DiskFacts, message: string): HealthProblem {
+  return { ...problem(code, 'degraded', message), disk: report.number };
 }
 
 const named = ({ report }: DiskFacts): string => diskName(report);
@@ -272,21 +271,21 @@ function* diskProblems({ disks, open }: HealthFacts): Generator<HealthProblem> {
     const told = (fact: string): string =>
       disk.outlook === undefined ? fact : `${fact.replace(/\.$/, '')}. ${disk.outlook}`;
     if (state === 'failed') {
-      yield problem('disk-failed', 'degraded', `${named(disk)} was declared failed. ${outlook}`);
+      yield diskProblem('disk-failed', disk, `${named(disk)} was declared failed. ${outlook}`);
     } else if (state === 'offline') {
-      yield problem('disk-offline', 'degraded', told(`${named(disk)} is offline: ${reason ?? 'it cannot be found'}`));
+      yield diskProblem('disk-offline', disk, told(`${named(disk)} is offline: ${reason ?? 'it cannot be found'}`));
     } else if (disk.unanswered !== undefined) {
-      yield problem('disk-unresponsive', 'degraded', `${named(disk)} could not be checked: ${disk.unanswered}`);
+      yield diskProblem('disk-unresponsive', disk, `${named(disk)} could not be checked: ${disk.unanswered}`);
     } else if (disk.readOnly) {
-      yield problem(
+      yield diskProblem(
         'disk-read-only',
-        'degraded',
+        disk,
         told(`${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`),
       );
     } else if (disk.harmfulSetting !== undefined) {
-      yield problem(
+      yield diskProblem(
         'store-unsuitable',
-        'degraded',
+        disk,
         `${named(disk)}: ${disk.harmfulSetting.message}. ${disk.harmfulSetting.hint ?? ''}`,
       );
     }
@@ -332,11 +331,11 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
   for (const disk of measured) {
     const { free_bytes: freeBytes, reserve_bytes: reserveBytes, free_inodes: freeInodes } = disk.report;
     if (freeBytes + reserveBytes < DISK_FREE_BYTES_MIN) {
-      yield problem('disk-full', 'degraded', `${named(disk)} has no free space`);
+      yield diskProblem('disk-full', disk, `${named(disk)} has no free space`);
     } else if (lacksInodes(freeInodes)) {
-      yield problem(
+      yield diskProblem(
         'no-inodes',
-        'degraded',
+        disk,
         `${named(disk)} is out of inodes (${freeInodes} free). Delete other files on it`,
       );
     } else {

@@ -35,7 +35,7 @@ const pulled: Partial<StatusReport> = {
   disks: [{ ...disk, state: 'offline', present: false }],
   problems: [
     problem('disks-missing', '1 disk is unavailable.'),
-    problem('disk-offline', 'Disk 1 (/mnt/a) is offline.'),
+    { ...problem('disk-offline', 'Disk 1 (/mnt/a) is offline.'), disk: 1 },
   ],
 };
 
