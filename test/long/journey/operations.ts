@@ -2,6 +2,7 @@
  * Calls every operation of the admin table that needs no cluster, on an encrypted pool under the unit of
  * `ostraka systemd install`. The pool "nas" stands for another machine.
  */
+import { gzipSync } from 'node:zlib';
 import type { Test } from 'tap';
 import { AdminClient } from '../../../src/admin/http/client.js';
 import { operations, type Verb } from '../../../src/admin/operations.js';
@@ -134,6 +135,21 @@ async function pagedDiff(t: Test, { call, server }: Lab): Promise<void> {
   await eventually('the diff ends', async () => (await call('snapshot-more', {}, options)).done);
 }
 
+async function pagedApply(t: Test, { call }: Lab): Promise<void> {
+  const entries = Array.from({ length: 2000 }, (_, at) => ({
+    kind: 'user',
+    name: `user-${at}`,
+    field: 'exists',
+    line: 1,
+    value: true,
+  }));
+  const contents = gzipSync(JSON.stringify({ name: 'paged', entries, mistakes: [] })).toString('base64');
+  const options = { task: 'apply' };
+  const first = await call('apply-config', { contents, prune: false, dryRun: true, atStart: false }, options);
+  t.notOk(first.done, 'the changes do not fit on one page');
+  await eventually('the dry run ends', async () => (await call('apply-more', {}, options)).done);
+}
+
 /** Makes the pool that of an S3 server, and copies one of its buckets to "nas". */
 async function migration(t: Test, { server, succeeded }: Lab): Promise<void> {
   const socket = await server.connect('lab');
@@ -168,6 +184,7 @@ export async function callEveryOperation(t: Test, server: Server): Promise<void>
   await alerts(t, lab);
   await streams(lab);
   await pagedDiff(t, lab);
+  await pagedApply(t, lab);
   t.match(await call('share-locate', { path: '/photos/a/b' }), { bucket: 'photos', key: 'a/b' });
   await call('console-password', { operator: { name: 'admin', password: PASSWORD } });
   await lab.shell(

@@ -75,8 +75,8 @@ const mutations = {
   ],
   /** Changes the voters again before an entry is durable under the current voters. */
   skipChangeEntry: [
-    [CHANGE, 'await log.changeVoters(votersOf(before))', ''],
-    [CHANGE, 'await log.changeVoters(votersOf(next))', 'log.changeVoters(votersOf(next)).catch(() => {})'],
+    [CHANGE, 'await log.changeVoters(describeVoters(before))', ''],
+    [CHANGE, 'await log.changeVoters(describeVoters(next))', 'log.changeVoters(describeVoters(next)).catch(() => {})'],
   ],
   /** Changes the membership without first stamping it with the leader's epoch. */
   skipStamp: [[MEMBERSHIP, 'this.#stampedIn !== epoch', 'false']],
