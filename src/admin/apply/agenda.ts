@@ -146,7 +146,7 @@ export class Agenda implements PlanView {
     if (staysForGood || !this.prunes(user) || listOwnedBuckets(user.name, this).length === 0) return;
     const entry = sibling(user, 'disabled');
     // What an operator has disabled must not become the file's, or the user's return to the file would undo it.
-    if (this.pool.values.get(entry) === true && !this.manages(entry)) return;
+    if (this.isDisabledByHand(user)) return;
     this.#items.set(entryId(entry), { ...entry, origin: 'file', value: true });
   }
 
@@ -189,6 +189,12 @@ export class Agenda implements PlanView {
 
   wasApplied(entry: ConfigEntryName): boolean {
     return this.history(entry).applied !== undefined;
+  }
+
+  /** Returns true for a user or key that is disabled, although no file has asked for that. */
+  isDisabledByHand(subject: Subject): boolean {
+    const entry = sibling(subject, 'disabled');
+    return this.pool.values.get(entry) === true && this.history(entry).applied !== recordedForm(entry, true);
   }
 
   hadValue(entry: ConfigEntryName, value: unknown): boolean {

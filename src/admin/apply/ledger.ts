@@ -40,7 +40,7 @@ export class ApplyLedger {
   /** Returns the record of an entry once the pool has this value for it. */
   afterChange(item: AgendaItem, form: string): ManagedEntry {
     const { applied, past = [] } = this.agenda.history(item);
-    if (item.origin !== 'file') return this.#released(item, this.#isDisabledByHand(item) ? undefined : form);
+    if (item.origin !== 'file') return this.#released(item, form);
 
     const hasPast = item.field === 'rule' || (item.kind === 'key' && isCredential(item));
     const wasSet = applied !== undefined && applied !== initialForm(item, this.agenda.pool);
@@ -57,13 +57,6 @@ export class ApplyLedger {
     return names.length === 0 ? [''] : names.sort();
   }
 
-  /** Such a user or key counts as revoked even after pruning has deleted it. */
-  #isDisabledByHand(item: AgendaItem): boolean {
-    const entry = sibling(item, 'disabled');
-    if (!isCredential(item) || this.agenda.pool.values.get(entry) !== true) return false;
-    return this.agenda.history(entry).applied !== recordedForm(entry, true);
-  }
-
   #started(item: AgendaItem): string | undefined {
     const { mode, isFileWhole } = this.agenda;
     if (mode.atStart && item.origin === 'file') return recordedForm(item, item.value);
@@ -71,10 +64,15 @@ export class ApplyLedger {
     return hasLeft ? undefined : (this.agenda.history(item).started ?? undefined);
   }
 
-  /** A tombstone stays for a credential, and for an entry that the server's file still has. */
+  /**
+   * A tombstone stays for a credential, and for an entry that the server's file still has. A user or key that was
+   * disabled by hand keeps the values that were applied, so it counts as revoked if it returns to the file.
+   */
   #released(item: AgendaItem, removedForm?: string): ManagedEntry {
     const { applied, past } = this.agenda.history(item);
     const started = this.#started(item);
+    const isRevoked = (isCredential(item) || item.field === 'disabled') && this.agenda.isDisabledByHand(item);
+    if (isRevoked) return { applied, past, started };
     if (isCredential(item)) return { applied: removedForm ?? applied, past, started };
     return this.#awaitsDefaultPolicy(item) ? { files: [this.file], started } : { started };
   }

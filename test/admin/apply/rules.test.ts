@@ -166,6 +166,19 @@ await t.test('pruning gives nobody access by way of a bucket or a user that stay
   t.match(await server.request({ verb: 'user-show', name: 'shop' }), { disabled: true });
 });
 
+await t.test('a start does not enable a user who was disabled by hand, has left the file and returns', async (t) => {
+  const { server, apply } = await scene();
+  const mode = { ...START, ...PRUNE };
+  const text = 'users: { shop: { disabled: false } }';
+  await server.request({ verb: 'bucket-create', name: 'data' });
+  await apply(text, mode);
+  await server.request({ verb: 'bucket-create', name: 'scratch', owner: 'shop' });
+  await server.request({ verb: 'user-set', name: 'shop', disabled: true });
+  await apply('users: {}', mode);
+  await apply(text, mode);
+  t.match(await server.request({ verb: 'user-show', name: 'shop' }), { disabled: true });
+});
+
 await t.test('a file that is cut short or empty makes no start grant or delete anything', async (t) => {
   const { server, apply } = await scene();
   const mode = { ...START, ...PRUNE };
