@@ -167,6 +167,11 @@ export class Agenda implements PlanView {
     return this.history(entry).files?.filter((name) => name !== this.file.name) ?? [];
   }
 
+  /** Leaves out a file without a name, because that may be an earlier version of this one. */
+  otherNamedFiles(entry: ConfigEntryName): string[] {
+    return this.otherFiles(entry).filter((name) => name !== '');
+  }
+
   /** A start prunes what its own file has had. */
   prunes(entry: ConfigEntryName): boolean {
     if (!this.isPruning || this.#awaitsSuccessor(entry)) return false;

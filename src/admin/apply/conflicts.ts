@@ -13,7 +13,7 @@ export interface FileConflict {
 
 /** Returns the name of another file that has applied a different value. Several files may add rules to one bucket. */
 export function findRival(item: AgendaItem, agenda: Agenda): string | undefined {
-  const name = agenda.otherFiles(item).find((each) => each !== '');
+  const [name] = agenda.otherNamedFiles(item);
   if (name === undefined || item.origin === 'record' || item.field === 'rules') return undefined;
   const { applied } = agenda.history(item);
   return applied === undefined || applied === recordedForm(item, item.value) ? undefined : name;
@@ -58,8 +58,8 @@ export function findSharedEntries(items: readonly AgendaItem[], agenda: Agenda):
   const findings = new Map<string, ApplyFinding>();
   for (const item of stated) {
     const isSame = agenda.history(item).applied === recordedForm(item, item.value);
-    const others = isSame ? agenda.otherFiles(item) : [];
-    for (const name of others.filter((each) => each !== '' && !findings.has(each))) {
+    const others = isSame ? agenda.otherNamedFiles(item) : [];
+    for (const name of others.filter((each) => !findings.has(each))) {
       const reason =
         `the file "${name}" has some of the same entries, and this file does not prune what that one manages. ` +
         `If no file has that name any more, apply one with only "name: ${name}" and "users: {}", with --prune.`;

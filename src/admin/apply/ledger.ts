@@ -94,7 +94,7 @@ export class ApplyLedger {
     if (item.origin !== 'file') return;
     const { applied, past } = this.agenda.history(item);
     const form = recordedForm(item, item.value);
-    const others = this.agenda.otherFiles(item).filter((name) => name !== '');
+    const others = this.agenda.otherNamedFiles(item);
     const files = applied === form || others.length === 0 ? this.#managers(item, form) : others;
     this.record.set(entryId(item), { files, applied, past, started: this.#started(item) });
   }
