@@ -170,7 +170,7 @@ class Server implements ServerControl {
   }
 
   reportUnusableFile(): void {
-    const message = 'The last reload could not use the file of the server at all. Its log says why';
+    const message = 'The last reload could not use the configuration file. The log of the server says why';
     this.dependencies.pool.managed.problem = { message };
   }
 
