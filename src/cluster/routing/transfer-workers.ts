@@ -9,9 +9,9 @@ import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';
 import { channelOver } from '../../frontend/s3/direct/protocol.js';
-import { SILENCE_CHECK_MS, SILENT_CHECKS_MAX } from '../../frontend/s3/workers/limits.js';
+import { SILENCE_CHECK_MS } from '../../frontend/s3/workers/limits.js';
 import { openListener } from '../../frontend/s3/workers/listening-socket.js';
-import type { LaunchedWorker } from '../../frontend/s3/workers/worker-process.js';
+import { type LaunchedWorker, SupervisedWorker } from '../../frontend/s3/workers/supervised-worker.js';
 import type { DirectTransfers, TransferSockets } from './direct-link.js';
 import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS, TRANSFERS_PER_WORKER_MAX } from './limits.js';
 
@@ -33,7 +33,7 @@ export interface TransferWorkersOptions {
 }
 
 interface Worker {
-  readonly process: Promise<LaunchedWorker>;
+  readonly process: Promise<SupervisedWorker>;
   transfers: number;
   usedMs: number;
 }
@@ -116,23 +116,22 @@ export class TransferWorkers implements DirectTransfers {
    * Connections wait in the kernel until the worker has loaded its code. Only it keeps the socket, so they fail if it
    * ends.
    */
-  async #start(number: number): Promise<LaunchedWorker> {
+  async #start(number: number): Promise<SupervisedWorker> {
     const { socketOf, launch, clock, log } = this.options;
     try {
       const listener = await openListener({ host: '', port: 0, partition: { socket: socketOf(number), url: '' } });
-      const child = await launch(listener).finally(() => closeDescriptor(listener));
-      let checksLeft = SILENT_CHECKS_MAX;
+      const launched = await launch(listener).finally(() => closeDescriptor(listener));
+      const child = new SupervisedWorker(launched, clock);
       child.socket.on('error', () => child.kill());
-      channelOver(child.socket, clock).serve<NodeCalls>({ log, alive: () => void (checksLeft = SILENT_CHECKS_MAX) });
+      channelOver(child.socket, clock).serve<NodeCalls>({ log, alive: () => child.markAlive() });
       let isDismissed = false;
       const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
         isDismissed ||= this.#dismissIfIdle(number);
-        if (checksLeft === 0 || isDismissed) child.kill();
-        checksLeft--;
+        if (isDismissed) child.kill();
       });
       void child.exited.then((cause) => {
         stopWatching();
-        if (!isDismissed) this.#lost(number, checksLeft < 0 ? 'it did not respond' : cause);
+        if (!isDismissed) this.#lost(number, cause);
       });
       return child;
     } catch (thrown) {

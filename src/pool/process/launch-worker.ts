@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { Socket } from 'node:net';
 import { getPriority, setPriority } from 'node:os';
 import { crashOnBug, ignoreFailure } from '../../base/errors.js';
-import type { LaunchedWorker } from '../../frontend/s3/workers/worker-process.js';
+import type { LaunchedWorker } from '../../frontend/s3/workers/supervised-worker.js';
 import { daemonCommand, daemonEnvironment } from './launch.js';
 
 /**

@@ -8,7 +8,7 @@ import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS } from '../../../src/cluster
 import { TransferWorkers } from '../../../src/cluster/routing/transfer-workers.js';
 import { channelOver, type TransferCalls } from '../../../src/frontend/s3/direct/protocol.js';
 import { SILENCE_CHECK_MS } from '../../../src/frontend/s3/workers/limits.js';
-import type { LaunchedWorker } from '../../../src/frontend/s3/workers/worker-process.js';
+import type { LaunchedWorker } from '../../../src/frontend/s3/workers/supervised-worker.js';
 import { launchWorker } from '../../../src/pool/process/launch-worker.js';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

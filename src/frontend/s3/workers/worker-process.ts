@@ -1,10 +1,8 @@
 /**
- * One worker process, as the daemon sees it. The daemon serves its calls, kills it if it falls silent, and releases
- * what it held once it has exited. Nothing that the worker does or fails to do makes the daemon wait.
+ * One S3 worker, as the daemon sees it. The daemon serves its calls, and releases what it held once it has exited.
+ * Nothing that the worker does or fails to do makes the daemon wait.
  */
-import type { Socket } from 'node:net';
 import { limitWait } from '../../../base/async/clock.js';
-import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { asOperatingError, errnoName, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
@@ -17,19 +15,10 @@ import { CALLS_PER_TICK } from '../remote/limits.js';
 import type { StoreNotices } from '../remote/protocol.js';
 import { StoreHost } from '../remote/store-host.js';
 import { unpackRequest } from './ended-request.js';
-import { SILENCE_CHECK_MS, SILENT_CHECKS_AT_START, SILENT_CHECKS_MAX, UNREAD_BYTES_MAX } from './limits.js';
+import { SILENT_CHECKS_AT_START, UNREAD_BYTES_MAX } from './limits.js';
 import { Messages } from './messages.js';
 import { FileSlabs, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
-
-/** A process that runs `worker.ts`. */
-export interface LaunchedWorker {
-  readonly pid: number;
-  readonly socket: Socket;
-  /** Resolves with its signal or exit code, in words. */
-  readonly exited: Promise<string>;
-  /** Kills the process. It does nothing once the process has exited. */
-  kill(): void;
-}
+import { type LaunchedWorker, SupervisedWorker } from './supervised-worker.js';
 
 export interface WorkerProcessOptions extends Pick<
   S3ServerOptions,
@@ -65,14 +54,13 @@ export class WorkerProcess {
   readonly #host: StoreHost;
   /** Fails the calls that wait for a provider, which must not delay a stop. The requests in flight bound them. */
   readonly #providerWaits = new Set<(error: OperatingError) => void>();
-  #checksLeft = SILENT_CHECKS_AT_START;
-  #killedBecause: string | undefined;
 
   /** Starts the process, which serves once it is given its settings. @throws OperatingError */
   static async spawn(options: WorkerProcessOptions): Promise<WorkerProcess> {
     const slabs = createMemoryFile('ostraka-s3-content');
     try {
-      return new WorkerProcess(options, slabs, await options.launch([options.listener, options.tables, slabs]));
+      const child = await options.launch([options.listener, options.tables, slabs]);
+      return new WorkerProcess(options, slabs, new SupervisedWorker(child, options.clock, SILENT_CHECKS_AT_START));
     } catch (thrown) {
       closeDescriptor(slabs);
       const { code, message } = asOperatingError(thrown);
@@ -83,14 +71,14 @@ export class WorkerProcess {
   private constructor(
     private readonly options: WorkerProcessOptions,
     memory: number,
-    private readonly child: LaunchedWorker,
+    private readonly child: SupervisedWorker,
   ) {
     const { clock, partition } = options;
     const { socket } = child;
     const messages = new Messages(socket);
     const slabs = new FileSlabs(memory, false);
     const send = (message: Buffer): void => {
-      if (socket.writableLength > UNREAD_BYTES_MAX) this.#kill('it did not read its messages');
+      if (socket.writableLength > UNREAD_BYTES_MAX) child.kill('it did not read its messages');
       else messages.send(message);
     };
     const explain = (error: OperatingError): OperatingError =>
@@ -99,21 +87,15 @@ export class WorkerProcess {
     this.#channel = channel;
     channel.serve(this.#calls());
     this.#host = new StoreHost({ ...options, channel, slabs });
-    const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
-      const isOverdue = this.#checksLeft === 0;
-      this.#checksLeft--;
-      if (isOverdue) this.#kill('it did not respond');
-    });
     const drained = messages.listen((message) => {
-      this.#checksLeft = SILENT_CHECKS_MAX;
+      child.markAlive();
       channel.receive(message);
     });
-    this.exited = child.exited.then((how) => this.#killedBecause ?? how);
+    this.exited = child.exited;
     this.released = drained.catch(ignoreFailure).then(async () => {
       // A worker without its channel, or whose message cannot be decoded, is of no use.
       child.kill();
       await this.exited;
-      stopWatching();
       socket.destroy();
       for (const fail of this.#providerWaits) fail(new OperatingError('ECONNRESET', 'the worker has ended'));
       await this.#host.close();
@@ -152,16 +134,11 @@ export class WorkerProcess {
 
   /** Lets the worker finish its requests for at most `limitMs`, and ends it. */
   async close(lingerMs: number, limitMs: number): Promise<void> {
-    const cancel = limitWait(this.options.clock, limitMs, () => this.#kill('it did not close in time'));
+    const cancel = limitWait(this.options.clock, limitMs, () => this.child.kill('it did not close in time'));
     await this.#channel.call('close', lingerMs).catch(ignoreFailure);
     cancel();
-    this.#kill('it was closed');
+    this.child.kill('it was closed');
     await this.released;
-  }
-
-  #kill(cause: string): void {
-    this.#killedBecause ??= cause;
-    this.child.kill();
   }
 
   #providerKeys(name: string, refetch: boolean): Promise<ProviderKeys> {
