@@ -71,6 +71,8 @@ export interface Operations {
         message: string;
         /** The number of the disk or witness, if the problem concerns only one. */
         disk?: number;
+        /** The rest of the message after the name of that disk. */
+        fault?: string;
       }>;
       /** How many more disks can fail without loss of data. It is absent while the pool is closed. */
       disks_may_fail?: number;
@@ -756,7 +758,7 @@ export interface Operations {
         /** The nodes that have or should have a replica of the partition's index. */
         holders: ReadonlyArray<{
           node: string;
-          /** An extra replica is kept until all others are current, or by a node of release 0.2.0. */
+          /** An extra replica is kept until all others are current. */
           state: "current" | "behind" | "offline" | "extra";
         }>;
       }>;
@@ -818,6 +820,8 @@ export interface Operations {
         uploadExpiryDays?: number;
         rebuildAfterMs?: 0 | number;
       };
+      /** The partitions with other settings than partition 0. */
+      differing_partitions?: ReadonlyArray<number>;
       warnings?: ReadonlyArray<string>;
     };
   };
@@ -1370,7 +1374,7 @@ export interface Operations {
       partitions: number;
       /** The name stands for `all` partitions, or for `one`, which is partition 0. */
       scope: "all" | "one";
-      /** The node knows the field `all_partitions`. */
+      /** It is always true: the node knows the field `all_partitions`. */
       fans_out?: boolean;
     };
   };
@@ -1385,7 +1389,7 @@ export interface Operations {
       partitions: number;
       /** The name stands for `all` partitions, or for `one`, which is partition 0. */
       scope: "all" | "one";
-      /** The node knows the field `all_partitions`. */
+      /** It is always true: the node knows the field `all_partitions`. */
       fans_out?: boolean;
     };
   };
@@ -1442,7 +1446,7 @@ export interface Operations {
       }>;
       /** All that is wrong outside the partitions, including what the fields above say. */
       problems?: ReadonlyArray<{
-        code: "etcd" | "etcd-member" | "node-offline" | "node-full" | "replica-behind" | "host-offline" | "host";
+        code: "etcd" | "etcd-member" | "node-offline" | "node-full" | "node-outdated" | "replica-behind" | "host-offline" | "host";
         /** The node, the host or the member of etcd that it concerns. */
         subject: string;
         /** The health that this problem alone would give the pool. */
@@ -1498,6 +1502,8 @@ export interface Operations {
           message: string;
           /** The number of the disk or witness, if the problem concerns only one. */
           disk?: number;
+          /** The rest of the message after the name of that disk. */
+          fault?: string;
         }>;
         /** How many more stores can fail without loss of data. */
         disks_may_fail?: number | null;

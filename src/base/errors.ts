@@ -19,6 +19,8 @@ export interface ErrorDetail {
   hint?: string | undefined;
   /** Identifies a refusal that a program must tell from others with the same errno (subcodes.ts). */
   subcode?: string | undefined;
+  /** The message without the name of the disk, for a report that shows the name beside it. */
+  brief?: string | undefined;
   cause?: unknown;
 }
 
@@ -29,6 +31,7 @@ export class OperatingError extends Error {
   readonly path: string | undefined;
   readonly hint: string | undefined;
   readonly subcode: string | undefined;
+  readonly brief: string | undefined;
 
   constructor(code: ErrnoName, message: string, detail: ErrorDetail = {}) {
     // Half of all lookups end in "not found". The stack trace is most of that error's cost, and of no use.
@@ -42,6 +45,7 @@ export class OperatingError extends Error {
     this.path = detail.path;
     this.hint = detail.hint;
     this.subcode = detail.subcode;
+    this.brief = detail.brief;
   }
 
   /** The positive errno(3) number. */

@@ -14,6 +14,8 @@ export const SUBCODES = {
   notHere: 'not-here',
   /** EPROTO: the answer is not that of the admin API, and may be that of a proxy. */
   foreignAnswer: 'foreign-answer',
+  /** Any errno: a server cannot listen on its address. */
+  cannotListen: 'cannot-listen',
 } as const;
 
 /** The message of the S3 error InternalError for `dataLost`. A pool recognises it in the answer of a store. */

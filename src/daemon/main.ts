@@ -26,7 +26,7 @@ import { settleState } from '../pool/config/state-on-disks.js';
 import { formatStatusLine, type StatusReport } from '../admin/monitoring/api/status-report.js';
 import type { OfflineLead } from '../cluster/node/partition/lead-offline.js';
 import { concealedLog } from '../pool/process/concealed-log.js';
-import { errorMessage } from '../pool/process/error-message.js';
+import { serialiseError } from '../base/serialised-error.js';
 import { KeptListeners } from '../pool/process/kept-listeners.js';
 import { inheritedKeys } from '../pool/process/key-descriptor.js';
 import { daemonCommand, FOR_SERVER, SERVE, type LaunchMessage } from '../pool/process/launch.js';
@@ -222,7 +222,7 @@ async function main(args: readonly string[]): Promise<number> {
     const headline = work === SERVE ? 'Not served' : 'Not mounted';
     manager?.status(`${headline}: ${error.message}`);
     await lead?.release();
-    await notifyLauncher({ error: errorMessage(error) });
+    await notifyLauncher({ error: serialiseError(error) });
     return EXIT_NOT_DURABLE;
   }
 

@@ -46,7 +46,7 @@ import {
 import { partitionKeys } from '../cluster/node/partition/partition-keys.js';
 import { sharedWithLeader, withSharedSettings } from '../cluster/node/partition/shared-settings.js';
 import { concealedLog } from '../pool/process/concealed-log.js';
-import { errorMessage } from '../pool/process/error-message.js';
+import { serialiseError } from '../base/serialised-error.js';
 import { inheritedKeys } from '../pool/process/key-descriptor.js';
 import { SERVE } from '../pool/process/launch.js';
 import { stderrLog } from '../pool/process/logger.js';
@@ -258,7 +258,7 @@ async function main(): Promise<number> {
     await lead(assignment, log, clusterKeys);
     return 0;
   } catch (thrown) {
-    await tellNode({ error: errorMessage(asOperatingError(thrown)) });
+    await tellNode({ error: serialiseError(asOperatingError(thrown)) });
     return EXIT_FAILED;
   }
 }

@@ -3,8 +3,7 @@ import t from 'tap';
 import { PartitionTasks } from '../../src/admin/api/partition-tasks.js';
 import type { PartitionsPage } from '../../src/admin/api/partitions-page.js';
 import { partitionSteps } from '../../src/admin/api/reach.js';
-import { withFanOut } from '../../src/admin/client/all-partitions.js';
-import { type DaemonClient, operations } from '../../src/admin/operations.js';
+import { operations } from '../../src/admin/operations.js';
 import type { AnyRequest, Partitions } from '../../src/admin/api/operation.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import { OperatingError, refuse } from '../../src/base/errors.js';
@@ -140,26 +139,6 @@ t.test('the parts of a snapshot', async (t) => {
     [2],
     'are all needed for a hold',
   );
-});
-
-t.test('a command that stands in for an earlier node sends `partitions` only where the scope needs it', async (t) => {
-  const sentIn = async (scope: 'all' | 'one') => {
-    const sent: unknown[] = [];
-    const request = (each: AnyRequest) => {
-      sent.push(each.partitions);
-      return Promise.resolve({});
-    };
-    const leader = { request, close: () => undefined } as unknown as DaemonClient;
-    await withFanOut(
-      leader,
-      { partitions: 2, scope },
-      () => Promise.resolve(leader),
-      (client) => client.request({ verb: 'snapshot-schedule', counts: { daily: 1 }, all_partitions: true }),
-    );
-    return sent;
-  };
-  t.strictSame(await sentIn('one'), [undefined, undefined], 'a leader of an early release would refuse the field');
-  t.strictSame(await sentIn('all'), ['one', 'one'], 'partition 0 would repeat the change in the others');
 });
 
 t.test('a request reaches only as far as its operation allows', async (t) => {

@@ -79,10 +79,6 @@ export interface Partitions {
   readonly count: () => number;
   /** Asks one partition to answer by itself. */
   readonly ask: (partition: number, request: AnyRequest) => Promise<unknown>;
-  /** Some leaders may run a release that knows neither `SUBCODES.notHere` nor the identities of snapshots. */
-  readonly hasOlderNodes?: boolean;
-  /** The cluster's scope is `one`, so a definition stays in the partition that is asked. */
-  readonly isScopeOne?: boolean;
 }
 
 /** What the partitions must agree on before any of them gets a request. */

@@ -6,8 +6,8 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import type { Log } from '../../base/log.js';
-import { errorMessage } from '../../pool/process/error-message.js';
-import { fanOut, isNotHere, meaningNotHere, numbersBelow } from './fan-out.js';
+import { serialiseError } from '../../base/serialised-error.js';
+import { fanOut, isNotHere, numbersBelow } from './fan-out.js';
 import { type AnyRequest, type ParsedRequest, type OperationCall, isChange, type Partitions } from './operation.js';
 import { PagedTask } from './paged-task.js';
 import type { PartitionsPage, PartitionStep } from './partitions-page.js';
@@ -48,21 +48,17 @@ async function runEverywhere(
 ): Promise<Totals> {
   const { operation, request } = call;
   const plan = await operation.plan?.(request, partitions);
-  const ask = (partition: number, sent: AnyRequest): Promise<unknown> => {
-    const answer = partitions.ask(partition, sent);
-    return partitions.hasOlderNodes === true && request.path !== undefined ? answer.catch(meaningNotHere) : answer;
-  };
   const runIn = async (partition: number): Promise<string | undefined> => {
     try {
       const fields = plan?.fieldsFor(partition);
       const own = { operation, request: { ...request, ...fields } };
       return await runSteps(
         own,
-        (sent) => ask(partition, sent),
+        (sent) => partitions.ask(partition, sent),
         (step) => report({ partition, fields, ...step }),
       );
     } catch (thrown) {
-      await report({ partition, error: errorMessage(asOperatingError(thrown)) });
+      await report({ partition, error: serialiseError(asOperatingError(thrown)) });
       throw thrown;
     }
   };

@@ -1,12 +1,12 @@
 /** The answer to a request for all partitions of a cluster. */
 import * as v from 'valibot';
 import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
-import { errorSchema } from '../../pool/process/error-message.js';
+import { serialisedErrorSchema } from '../../base/serialised-error.js';
 
 const partitionStepSchema = v.object({
   partition: count,
   answer: about("The operation's usual answer, unless there is an error.", v.optional(v.unknown())),
-  error: v.optional(errorSchema),
+  error: v.optional(serialisedErrorSchema),
   fields: about('The fields of the request that differ for this partition.', v.optional(v.record(text, v.unknown()))),
   next: about('A further item of this partition follows, which is an answer of this operation.', v.optional(text)),
 });

@@ -21,7 +21,7 @@ export class OperationTable<Op extends TableOperation = AdminOperation> {
   }
 
   /**
-   * Fills in the defaults, so that a daemon of an earlier version accepts the result too.
+   * Validates a request, and fills in the defaults.
    * @throws OperatingError EINVAL
    */
   parse(message: unknown): ParsedRequest<Op> {

@@ -4,7 +4,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { HttpClient, readBody } from '../../base/net/http.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { API_PATH } from '../../frontend/console/api/messages.js';
-import { errorSchema, reviveErrorMessage } from '../../pool/process/error-message.js';
+import { serialisedErrorSchema, reviveError } from '../../base/serialised-error.js';
 import type { Verb, InputOf, AnswerOf } from '../operations.js';
 import { POOL_HEADER, TASK_HEADER } from './protocol.js';
 
@@ -101,8 +101,8 @@ export class AdminClient {
 
     const answer = v.safeParse(v.pipe(v.string(), v.parseJson()), status === 202 ? 'null' : body);
     if (status < 300 && answer.success) return answer.output as AnswerOf<V>;
-    const failure = v.safeParse(v.object({ error: errorSchema }), answer.output);
-    if (failure.success) throw reviveErrorMessage(failure.output.error);
+    const failure = v.safeParse(v.object({ error: serialisedErrorSchema }), answer.output);
+    if (failure.success) throw reviveError(failure.output.error);
 
     // A cluster's node that finds no leader answers with an S3 error, and a proxy with a page of its own.
     const reason = /<Message>([^<]*)/.exec(body)?.[1] ?? `it answered with the status ${status}`;

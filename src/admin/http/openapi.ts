@@ -5,7 +5,7 @@ import { API_PATH } from '../../frontend/console/api/messages.js';
 import { listReachFields } from '../api/reach.js';
 import { asFields } from '../monitoring/audit/filter.js';
 import { uuid } from '../../base/data/schemas.js';
-import { errorSchema } from '../../pool/process/error-message.js';
+import { serialisedErrorSchema } from '../../base/serialised-error.js';
 import { type AdminOperation, ACCESS, isOverHttp } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
 import { IMPLIED } from '../tokens/implied.js';
@@ -84,7 +84,7 @@ const header = (name: string, description: string): object => ({
 });
 
 export function openApiDocument({ all }: OperationTable, version: string): object {
-  const schemas: Record<string, JsonSchema> = { Failure: toApiJsonSchema(v.object({ error: errorSchema })) };
+  const schemas: Record<string, JsonSchema> = { Failure: toApiJsonSchema(v.object({ error: serialisedErrorSchema })) };
   const paths = all.filter(isOverHttp).map((operation) => {
     const { name, summary, steps, closesServers } = operation;
     const title = camelCase(`-${name}`);

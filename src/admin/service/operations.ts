@@ -52,6 +52,7 @@ export const serviceOperations = [
       settings: v.optional(settingsSchema),
       pending: about('The settings that take effect at the next mount.', texts),
       defaults: about("The defaults that depend on the daemon's memory.", v.optional(settingsSchema)),
+      differing_partitions: about('The partitions with other settings than partition 0.', v.optional(v.array(count))),
       warnings: v.optional(texts),
     }),
     audit: { fields: ['settings'] },
@@ -65,7 +66,7 @@ export const serviceOperations = [
         if (differing.length > 0) {
           warnings.push(`these partitions have other settings than partition 0: ${differing.join(', ')}.`);
         }
-        return { ...first, warnings };
+        return { ...first, differing_partitions: differing, warnings };
       },
     },
     async run({ pool }, { settings }) {

@@ -33,7 +33,7 @@ const scopeSchema = v.object({
   cluster: text,
   partitions: count,
   scope,
-  fans_out: about('The node knows the field `all_partitions`.', v.optional(flag)),
+  fans_out: about('It is always true: the node knows the field `all_partitions`.', v.optional(flag)),
 });
 
 export const wholeClusterOperations = [

@@ -41,14 +41,10 @@ export async function holdsWhole(
   return isBucket && snapshot.part?.hadSplitBuckets === false;
 }
 
-function newIdentity({ hasOlderNodes }: Partitions): string | undefined {
-  return hasOlderNodes === true ? undefined : newUuid(systemRandom);
-}
-
-export function planCreation({ name }: { readonly name?: string | undefined }, partitions: Partitions): Promise<Plan> {
+export function planCreation({ name }: { readonly name?: string | undefined }): Promise<Plan> {
   const fields = {
     name: name ?? timeName(systemClock.now().seconds, never),
-    identity: newIdentity(partitions),
+    identity: newUuid(systemRandom),
   };
   return Promise.resolve({ fieldsFor: () => fields });
 }
@@ -187,7 +183,7 @@ export async function planRollback(reading: Reading, partitions: Partitions): Pr
     const [partition, { code, message, hint }] = first;
     refuse(code, `nothing was rolled back, because of partition ${partition}: ${message}`, hint);
   }
-  const identity = newIdentity(partitions);
+  const identity = newUuid(systemRandom);
   return { ...plan, fieldsFor: (partition) => ({ ...plan.fieldsFor(partition), identity }) };
 }
 

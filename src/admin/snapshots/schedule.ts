@@ -18,9 +18,7 @@ export const scheduleOperation = operation({
     budget: budgetChangeSchema,
     ...scoped,
   },
-  // A leader of an early release refuses the field, and can be in a cluster only while its scope is `one`.
-  plan: (_, { isScopeOne }) =>
-    Promise.resolve({ fieldsFor: () => ({ partitions: isScopeOne === true ? undefined : 'one' }) }),
+  plan: () => Promise.resolve({ fieldsFor: () => ({ partitions: 'one' }) }),
   route: {
     definition: 'new',
     otherwise: 'each',

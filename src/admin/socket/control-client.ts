@@ -10,7 +10,7 @@ import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
 import { ownCaller, type AuditCaller } from '../monitoring/audit/caller.js';
 import { asFields } from '../monitoring/audit/filter.js';
-import { errorSchema, reviveErrorMessage } from '../../pool/process/error-message.js';
+import { serialisedErrorSchema, reviveError } from '../../base/serialised-error.js';
 import type { AnyRequest } from '../api/operation.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 import type { ControlRequest, AnswerOf, DaemonClient } from '../operations.js';
@@ -19,7 +19,7 @@ import { joinPayload, splitPayload } from './payload.js';
 /** A responsive daemon answers `stop-progress` at once, however busy it is. */
 const SIGN_OF_LIFE_MS = 5000;
 
-const answerSchema = v.union([v.object({ ok: v.unknown() }), v.object({ error: errorSchema })]);
+const answerSchema = v.union([v.object({ ok: v.unknown() }), v.object({ error: serialisedErrorSchema })]);
 
 export class ControlClient implements DaemonClient {
   path: string | undefined;
@@ -103,7 +103,7 @@ export class ControlClient implements DaemonClient {
     const ok = success && 'ok' in output ? await joinPayload(output.ok, this.#messages) : undefined;
     const waiting = this.#waiting.shift();
     if (!success) waiting?.reject(new OperatingError('EPROTO', 'the daemon sent an invalid answer'));
-    else if ('error' in output) waiting?.reject(reviveErrorMessage(output.error));
+    else if ('error' in output) waiting?.reject(reviveError(output.error));
     else waiting?.resolve(ok);
   }
 

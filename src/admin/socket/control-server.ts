@@ -15,7 +15,7 @@ import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { callerSchema, type AuditCaller } from '../monitoring/audit/caller.js';
-import { type ErrorMessage, errorMessage } from '../../pool/process/error-message.js';
+import { type SerialisedError, serialiseError } from '../../base/serialised-error.js';
 import type { Origin } from '../api/host.js';
 import type { AdminOperation, OperationCall, ParsedRequest } from '../api/operation.js';
 import type { OperationTable, TableOperation } from '../api/table.js';
@@ -140,7 +140,11 @@ export class ControlServer {
     }
   }
 
-  async #answer(line: string, messages: MessageStream, peer: Peer): Promise<{ ok: unknown } | { error: ErrorMessage }> {
+  async #answer(
+    line: string,
+    messages: MessageStream,
+    peer: Peer,
+  ): Promise<{ ok: unknown } | { error: SerialisedError }> {
     try {
       const message = await joinPayload(JSON.parse(line, refuseNul), messages);
       const caller = v.safeParse(callerSchema, message);
@@ -151,7 +155,7 @@ export class ControlServer {
       const answer = await this.#run(message, { connection: peer.closed, caller: peer.caller });
       return { ok: answer ?? null };
     } catch (error) {
-      return { error: errorMessage(asOperatingError(error)) };
+      return { error: serialiseError(asOperatingError(error)) };
     }
   }
 

@@ -12,7 +12,7 @@ import type { CommandContext } from './context.js';
 import { failsCheck } from './exit-codes.js';
 import type { Output } from './output.js';
 import type { ClusterName, Given, CommandParameter, Takes } from './parameters.js';
-import { type AskedPartitions, type Cluster, firstPartition, resolveReach, scopedClient } from './partitions.js';
+import { type Cluster, type PartitionChoice, firstPartition, resolveReach, scopedClient } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
 import { runInTurns, splitIntoTurns, watchOptions } from './repetitions.js';
 import { expandHome, takesPath } from '../input/typed-paths.js';
@@ -173,8 +173,8 @@ interface Invocation {
   readonly session: CommandSession;
   /** The values for each run. There are several only if an option with `repetition: 'each'` was repeated. */
   readonly turns: readonly Record<string, unknown>[];
-  readonly asked: AskedPartitions;
-  readonly hasOwnAll: boolean;
+  /** Undefined if the command names no pool, or the store of a host. */
+  readonly choice: PartitionChoice | undefined;
 }
 
 function runTurns<T extends Takes>(
@@ -196,20 +196,15 @@ async function runAction<T extends Takes>(
   action: Action<T>,
   session: CommandSession,
   given: Record<string, unknown>,
-  { asked, hasOwnAll }: Invocation,
+  { choice }: Invocation,
   meaning: ClusterName | undefined,
 ): Promise<unknown> {
-  const reaching = resolveReach(
-    session,
-    session.title,
-    asked === 'host' ? undefined : meaning,
-    session.pool,
-    asked,
-    hasOwnAll,
-  );
-  const reach = await reaching.catch(failsCheck(given.check === true));
+  const takesCluster = choice !== undefined && meaning !== undefined && meaning !== 'first';
+  const reach = takesCluster
+    ? await resolveReach(session, meaning, choice).catch(failsCheck(given.check === true))
+    : {};
   const own = createSession({ ...session, ...reach });
-  const impliesAll = hasOwnAll && reach.partitions === 'all' && given.partition === undefined;
+  const impliesAll = choice?.allOption === undefined && reach.partitions === 'all' && given.partition === undefined;
   return action(own, (impliesAll ? { ...given, all: true } : given) as Given<T>).finally(() => {
     // The next run must not ask for the key again.
     if (own.unlocked !== undefined) session.unlocked = own.unlocked;
@@ -430,10 +425,16 @@ async function begin(
   const typedVerb = chosen.parent?.args[0];
   const session = createSession({ ...context, folders, remote, keyFile, pool, title, usage, typedVerb });
 
-  const invocation = { session, turns, hasOwnAll: parameters.some(({ meansCluster }) => meansCluster === true) };
-  if (store !== undefined) return { ...invocation, asked: 'host' };
-  if (wantsAllPartitions(parameters, options)) return { ...invocation, asked: 'all' };
-  return { ...invocation, asked: typedPool === pool ? 'name' : 'one' };
+  const namesPool = store === undefined && pool !== '';
+  return { session, turns, choice: namesPool ? readChoice(parameters, options, typedPool === pool) : undefined };
+}
+
+function readChoice(parameters: readonly Added[], options: Options, isPlainName: boolean): PartitionChoice {
+  const hasOwnAll = parameters.some(({ meansCluster }) => meansCluster === true);
+  const spelling = allHasOtherMeaning(parameters) ? '--all-partitions' : '--all';
+  const allOption = hasOwnAll ? undefined : spelling;
+  if (wantsAllPartitions(parameters, options)) return { asked: 'all', allOption };
+  return { asked: isPlainName ? 'name' : 'one', allOption };
 }
 
 export function createSession(

@@ -8,7 +8,7 @@ import {
   numbersBelow,
   recordOutcome,
 } from '../../admin/api/fan-out.js';
-import { unwrapPartitionAnswer, withFanOut } from '../../admin/client/all-partitions.js';
+import { unwrapPartitionAnswer } from '../../admin/client/all-partitions.js';
 import { asFields } from '../../admin/monitoring/audit/filter.js';
 import type { DaemonClient, ControlRequest, Requester } from '../../admin/operations.js';
 import { type PartitionAnswer, PartitionAnswers } from '../../admin/partition-answers.js';
@@ -16,7 +16,7 @@ import { reachDaemon } from '../../admin/socket/control-client.js';
 import { refuse } from '../../base/errors.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { readDefinition } from '../../pool/config/pool-definition.js';
-import { reviveErrorMessage } from '../../pool/process/error-message.js';
+import { reviveError } from '../../base/serialised-error.js';
 import { type CommandSession, createSession } from './command.js';
 import { chooseExitCode, exitCodes } from './exit-codes.js';
 import type { Cluster } from './partitions.js';
@@ -139,7 +139,7 @@ async function showAnswer(
 ): Promise<void> {
   const { error } = answer.first;
   const isUnasked = error !== undefined && (isNotHere(error) ? showsAbsent !== true : error.code === 'ENOTCONN');
-  if (isUnasked) throw reviveErrorMessage(error);
+  if (isUnasked) throw reviveError(error);
   let leader: DaemonClient | undefined;
   const request = async (sent: ControlRequest): Promise<unknown> => {
     const step = answer.take(sent);
@@ -150,7 +150,7 @@ async function showAnswer(
   const client = { request: request as Requester, close: () => leader?.close() };
   await closing(client, () => show(session, client, { unmounted: false }));
   const last = await answer.last();
-  if (last.error !== undefined && !isNotHere(last.error)) throw reviveErrorMessage(last.error);
+  if (last.error !== undefined && !isNotHere(last.error)) throw reviveError(last.error);
 }
 
 /**
@@ -184,11 +184,7 @@ export async function forPartitions(
     }
     return answers.gaps;
   };
-  const connectTo = (partition: number): Promise<DaemonClient> =>
-    connect(session, partitionName(whole.cluster, partition));
-  const gaps = await withPool(session, session.pool, session.title, (node) =>
-    withFanOut(node, whole, connectTo, showAll),
-  );
+  const gaps = await withPool(session, session.pool, session.title, showAll);
   report.finish(coverage, gaps);
 }
 

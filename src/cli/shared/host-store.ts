@@ -5,6 +5,7 @@ import { refuse } from '../../base/errors.js';
 import { storePool } from '../../pool/config/partition-name.js';
 import type { CommandContext } from './context.js';
 import { withPool } from './with-pool.js';
+import { asFields } from '../../admin/monitoring/audit/filter.js';
 
 export function storeClient(context: CommandContext, cluster: string, host: string): DaemonClient {
   const request: Requester = async (sent) => {
@@ -16,8 +17,8 @@ export function storeClient(context: CommandContext, cluster: string, host: stri
     }
     const answer = await withPool(context, cluster, sent.verb, (node) => onHost(node, host).request(sent));
     // The store's own name would lead the operator to the store of this machine.
-    const own = new RegExp(`(?<=[" ])${storePool(cluster).replaceAll('.', '\\.')}(?=[" \\\\])`, 'g');
-    return JSON.parse(JSON.stringify(answer).replace(own, `${cluster}@${host}`)) as typeof answer;
+    const hasOwnName = asFields(answer).pool === storePool(cluster);
+    return hasOwnName ? Object.assign({}, answer, { pool: `${cluster}@${host}` }) : answer;
   };
   return { request, close: () => undefined };
 }

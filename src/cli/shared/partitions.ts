@@ -3,9 +3,8 @@
  * them in a cluster of the scope "all", and otherwise for partition 0 unless the command has `--all`.
  */
 import type { DaemonClient } from '../../admin/operations.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { ignoreFailure, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
-import { SUBCODES } from '../../base/subcodes.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
 import type { CommandContext } from './context.js';
@@ -25,21 +24,17 @@ const NEEDS_CLUSTER = /^(init|destroy|import|cluster)\b/;
 const WORKS_WITHOUT_NODE = /^(status|events|audit|alert|settings)\b/;
 
 /**
- * The pool is no cluster (EINVAL), its daemon is too old for the request (EPROTO, or ENOENT over HTTP), or the caller
- * may not ask (EACCES). After any other failure, a command for the whole cluster would run for partition 0 alone.
+ * Ignores that the pool is no cluster (EINVAL), or that the caller may not ask (EACCES). After any other failure, a
+ * command for the whole cluster would run for partition 0 alone.
  */
-export function ignoreNoScope(thrown: unknown): undefined {
-  if (asOperatingError(thrown).subcode === SUBCODES.foreignAnswer) throw thrown;
-  ignoreCodes('EINVAL', 'EPROTO', 'ENOENT', 'EACCES')(thrown);
-  return undefined;
-}
+export const ignoreNoScope = ignoreCodes('EINVAL', 'EACCES');
 
+/** What a command knows of the cluster to which its pool belongs. */
 export interface Cluster {
   readonly cluster: string;
   readonly partitions: number;
   /** Whether the cluster's name stands for all partitions or for one. Unknown while the node is not running. */
   readonly scope: 'all' | 'one' | 'unknown';
-  readonly fans_out?: boolean | undefined;
 }
 
 /** Returns the cluster that the pool's definition on this machine names. */
@@ -94,6 +89,7 @@ export async function firstPartition(
   return own === undefined && base?.cluster?.name === name ? name : undefined;
 }
 
+/** The partitions that a command covers. */
 export interface Reach {
   /** The cluster, if the command covers all its partitions. */
   readonly whole?: Cluster;
@@ -101,50 +97,56 @@ export interface Reach {
   readonly partitions?: 'all' | 'one';
 }
 
-/**
- * A command has the option for `all` partitions, the very `name` of its pool, or another spelling, which means `one`
- * partition or the store of a `host`.
- */
-export type AskedPartitions = 'all' | 'name' | 'one' | 'host';
+/** How a command line names the partitions of a cluster. */
+export interface PartitionChoice {
+  /** It has the option for `all` partitions, the plain `name` of a pool, or another spelling, which means `one`. */
+  readonly asked: 'all' | 'name' | 'one';
+  /** The spelling of that option. It is undefined if the command has an `--all` of its own, and says what it covers. */
+  readonly allOption: string | undefined;
+}
 
-/** @param hasOwnAll the command has an `--all` of its own, and says itself what it covers */
+/** The one rule by which the name of a cluster stands for all of its partitions. */
+function meansAllPartitions({ scope }: Cluster, { asked }: PartitionChoice): boolean {
+  return asked === 'all' || (asked === 'name' && scope === 'all');
+}
+
+/** @throws OperatingError EINVAL */
+function refuseAll(pool: string, found: Cluster | undefined): never {
+  if (found === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`, 'Leave out --all.');
+  refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${found.cluster}".`);
+}
+
+/** Returns the note for a command that covers only partition 0, although it names the cluster. */
+function firstOnlyText({ cluster, partitions, scope }: Cluster, meaning: ClusterName, allOption: string): string {
+  const subject = scope === 'one' ? 'This' : 'The node is not running, so this';
+  const advice = meaning === 'refused' ? `The others are ${cluster}.1 and so on` : `For all of them, add ${allOption}`;
+  return `${subject} covers only partition 0 of ${partitions}. ${advice}.`;
+}
+
+/** Decides which partitions a command covers. @throws OperatingError EINVAL if it cannot cover those that it names */
 export async function resolveReach(
-  context: CommandContext,
-  title: string,
-  meaning: ClusterName | undefined,
-  pool: string,
-  asked: AskedPartitions,
-  hasOwnAll = false,
+  context: CommandContext & { readonly title: string; readonly pool: string },
+  meaning: Exclude<ClusterName, 'first'>,
+  choice: PartitionChoice,
 ): Promise<Reach> {
-  if (meaning === undefined || meaning === 'first' || pool === '') return {};
-  if (hasOwnAll && asked === 'all') return { partitions: 'all' };
+  const { title, pool } = context;
+  const { asked, allOption } = choice;
+  if (asked === 'all' && allOption === undefined) return { partitions: 'all' };
   const found = await clusterOf(context, title, pool);
-  if (asked === 'all' && found === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`, 'Leave out --all.');
-  if (found === undefined) return {};
-  const { cluster, partitions, scope } = found;
-  if (asked === 'all' && cluster !== pool) {
-    refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${cluster}".`);
-  }
-  if (cluster !== pool) return {};
-  if (asked === 'one') return scope === 'all' ? { partitions: 'one' } : {};
-  if (asked === 'name' && scope !== 'all') {
-    // The `--all` of these commands has another meaning.
-    const option = /^(lost|quota) /.test(title) ? '--all-partitions' : '--all';
-    const advice = meaning === 'refused' ? `The others are ${cluster}.1 and so on` : `For all of them, add ${option}`;
-    const subject = scope === 'one' ? 'This' : 'The node is not running, so this';
-    if (partitions > 1 && !hasOwnAll) {
-      context.output.note(`${subject} covers only partition 0 of ${partitions}. ${advice}.`);
+  if (found?.cluster !== pool) return asked === 'all' ? refuseAll(pool, found) : {};
+
+  const hasSeveral = found.partitions > 1;
+  if (meansAllPartitions(found, choice)) {
+    if (meaning === 'refused' && hasSeveral) {
+      const hint = `Give one of ${pool}.0 to ${pool}.${found.partitions - 1}.`;
+      refuse('EINVAL', `"ostraka ${title}" takes one partition`, hint);
     }
-    return {};
+    return { whole: found, partitions: 'all' };
   }
-  if (meaning === 'refused' && partitions > 1) {
-    refuse(
-      'EINVAL',
-      `"ostraka ${title}" takes one partition`,
-      `Give one of ${cluster}.0 to ${cluster}.${partitions - 1}.`,
-    );
+  if (asked === 'name' && hasSeveral && allOption !== undefined) {
+    context.output.note(firstOnlyText(found, meaning, allOption));
   }
-  return { whole: found, partitions: 'all' };
+  return found.scope === 'all' ? { partitions: 'one' } : {};
 }
 
 /** Returns a client whose requests for definitions name their partitions. */

@@ -5,7 +5,7 @@ import type { FileReference } from '../../admin/api/paths.js';
 import type { DaemonClient, ControlRequest, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse, orElse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
+import { ignoreAbsent } from '../../base/expected-errors.js';
 import { exists } from '../../base/owned-files.js';
 import { encodeName } from '../../base/printable.js';
 import { respell } from '../../base/values/spellings.js';
@@ -31,10 +31,7 @@ interface PathOnPool extends OpenedPool {
   readonly session: CommandSession;
   readonly client: DaemonClient;
   readonly pool: string;
-  /**
-   * The fields for a request. A path on a mount is sent as its inode, which a daemon of an earlier version understands
-   * too.
-   */
+  /** The fields for a request. A path on a mount is sent as its inode. */
   readonly place: FileReference;
   /** The absolute path: on this machine or, if a pool was given, from its root. */
   readonly path: string;
@@ -78,9 +75,7 @@ export async function withPath(
   // A path that leads into the mount may also exist, as it was typed, below the root of the pool.
   const isAmbiguous = async (client: DaemonClient): Promise<boolean> => {
     if (literal === path || text === '.' || text.startsWith('./')) return false;
-    // A daemon of an earlier version refuses the request with EPROTO.
-    const ignoreMissing = ignoreCodes('ENOENT', 'ENOTDIR', 'EPROTO');
-    const found = await client.request({ verb: 'lock-show', path: literal }).catch(ignoreMissing);
+    const found = await client.request({ verb: 'lock-show', path: literal }).catch(ignoreAbsent);
     return found !== undefined;
   };
   const refuseAmbiguous = async (client: DaemonClient): Promise<void> => {

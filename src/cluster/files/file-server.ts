@@ -15,6 +15,7 @@ import { listenLocally } from '../peers/wire.js';
 import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX } from './limits.js';
 import { MountCalls } from './mount-calls.js';
 import { FILES_VERSION, type FileCallAnswer, type MountHello } from './protocol.js';
+import { serialiseError } from '../../base/serialised-error.js';
 
 export interface FileServerOptions {
   /** The Unix socket. */
@@ -108,8 +109,7 @@ class Connection {
       answer = { ok: await this.#run(name, given) };
       if (UNCONFIRMED.has(name)) return answer;
     } catch (thrown) {
-      const { code, message } = asOperatingError(thrown);
-      answer = { code, message };
+      answer = serialiseError(asOperatingError(thrown));
       // A failed write-back is reported once, so a repeated call would hide it.
       if (name === 'flush' || name === 'fsync') return answer;
     }

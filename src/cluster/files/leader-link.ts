@@ -9,10 +9,11 @@ import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { BACKOFF } from '../peers/limits.js';
-import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';
 import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX, LEADER_WAIT_MS } from './limits.js';
 import { FILES_SERVICE, FILES_VERSION, type FileCallAnswer, type FileCalls, type MountHello } from './protocol.js';
+import { reviveError } from '../../base/serialised-error.js';
+import { MessageStream } from '../../base/async/message-stream.js';
 
 /** Encodes a call. It copies the arguments, which may lie in the memory of a kernel request. */
 export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: Parameters<FileCalls[Name]>): Buffer {
@@ -23,7 +24,7 @@ export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: P
 export class LeaderSession {
   /** The mount is on the leader's node. */
   writable = false;
-  readonly #messages: CompatibleStream;
+  readonly #messages: MessageStream;
   readonly #waiting = new Map<number, (answer: FileCallAnswer) => void>();
   #lastCall = 0;
   #ended = false;
@@ -32,7 +33,7 @@ export class LeaderSession {
     readonly socket: Socket,
     onEnd: (session: LeaderSession) => void,
   ) {
-    this.#messages = new CompatibleStream(socket, FILE_MESSAGE_BYTES_MAX, 8);
+    this.#messages = new MessageStream(socket, FILE_MESSAGE_BYTES_MAX);
     void this.#receive()
       .catch(ignoreFailure)
       .finally(() => socket.destroy());
@@ -97,7 +98,7 @@ export class LeaderLink {
     for (let failures = 1; ; failures++) {
       const answer = await this.#slots.run(() => this.#ensureSession().then(attempt, notConnected));
       if ('ok' in answer) return answer.ok;
-      if ('code' in answer) throw new OperatingError(answer.code, answer.message);
+      if ('code' in answer) throw reviveError(answer);
       if (answer.ran && !repeatable) {
         throw new OperatingError('EIO', `the change may not have taken effect: ${answer.again}`);
       }
@@ -135,9 +136,7 @@ export class LeaderLink {
     const answer = await session.ask(encodeCall('hello', { version: FILES_VERSION, node, readOnly, setId, devices }));
     if (!('ok' in answer)) {
       session.socket.destroy();
-      throw 'code' in answer
-        ? new OperatingError(answer.code, answer.message)
-        : new OperatingError('ENOTCONN', answer.again);
+      throw 'code' in answer ? reviveError(answer) : new OperatingError('ENOTCONN', answer.again);
     }
     session.writable = (answer.ok as ReturnType<FileCalls['hello']>).writable;
     this.#session = session;

@@ -1,6 +1,5 @@
 /** The calls that a mount makes to its partition's leader. README.md describes the design. */
 import type { Buffer } from 'node:buffer';
-import type { ErrnoName } from '../../base/errors.js';
 import type {
   AllocateMode,
   AttributeChange,
@@ -15,6 +14,7 @@ import type {
   OpenFileOffset,
   RenameFlags,
 } from '../../engine/namespace/api/namespace.js';
+import { type SerialisedError } from '../../base/serialised-error.js';
 
 export const FILES_SERVICE = 'files';
 export const FILES_VERSION = 1;
@@ -87,6 +87,6 @@ export type FileCalls = RepeatableCalls & ChangingCalls;
 /** The leader's answer to a call of a mount: a result, an error, or a request to call again. */
 export type FileCallAnswer =
   | { readonly ok: unknown }
-  | { readonly code: ErrnoName; readonly message: string }
+  | SerialisedError
   /** The leader is stopping and has not run the call, or it has run the call and could not confirm its leadership. */
   | { readonly again: string; readonly ran: boolean };

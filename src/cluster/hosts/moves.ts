@@ -9,10 +9,7 @@ import { ignoreFailure, refuse } from '../../base/errors.js';
 import { isLoopbackHost } from '../../base/net/proxies.js';
 import { changeDefinition, findDefinition } from '../../pool/config/pool-definition.js';
 import { formatListen } from '../../pool/config/s3-settings.js';
-import type { KeyValueStore } from '../api/key-value.js';
 import { hostEntries, type HostList, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
-import { checkNodesKnow } from '../registry/node-features.js';
-import { findRegistry } from '../registry/registry.js';
 import type { HostConnection } from './machine/connection.js';
 import { findEtcdMember } from './etcd/member.js';
 import {
@@ -167,12 +164,4 @@ export async function followMoves(
   const isLacking = ({ id, from, to }: HostMove): boolean =>
     !isSameAddress(from, to) && present.some((each) => each.id === id && isSameAddress(each, from));
   return { hosts, left: moves.filter(isLacking) };
-}
-
-/** A node of an earlier release would look for the store at its first address. @throws OperatingError EBUSY */
-export async function checkNodesFollowMoves(kv: KeyValueStore, self: string): Promise<void> {
-  const registry = await findRegistry(kv);
-  if (registry === undefined) return;
-  const nodes = new Map([...registry.nodes].filter(([name]) => name !== self));
-  checkNodesKnow({ ...registry, nodes }, 'host-addresses', 'a new address of a host');
 }

@@ -18,8 +18,8 @@ import { findRegistry } from '../registry/registry.js';
 import { ensureCertificate } from './machine/certificates.js';
 import type { HostConnection } from './machine/connection.js';
 import { checkMayJoin } from './etcd/releases.js';
-import { type Host, isSameAddress, writeHost } from './machine/host.js';
-import { checkNodesFollowMoves, planMoves, writeMoves } from './moves.js';
+import { type Host, writeHost } from './machine/host.js';
+import { planMoves, writeMoves } from './moves.js';
 import { configureStore, keysOfHosts, ownersOfShards } from './machine/pools.js';
 import { checkDead } from './removal.js';
 
@@ -141,7 +141,6 @@ export async function resumeIdentity(connection: HostConnection, store: DaemonCl
   }
   await connection.until(() => checkMayJoin(kv));
   await connection.until(() => checkDead(connection, old));
-  if (!isSameAddress(old, host)) await checkNodesFollowMoves(kv, old.name);
   const resumed = { ...host, id: old.id, name: old.name, secret: old.secret, zone: old.zone };
   await writeMoves(resumed, await planMoves(resumed, list, new Map([[old, host]])));
   return takeStore(resumed, store);

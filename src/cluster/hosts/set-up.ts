@@ -17,7 +17,6 @@ import { activeHosts, type HostList, hostNamed, type HostRecord, type Hosts, pre
 import { encodeRegistryRecord } from '../registry/records.js';
 import { findRegistry, readRegistry } from '../registry/registry.js';
 import { putScope } from '../registry/scope.js';
-import { NO_SUPERBLOCK } from '../../data/disk/identity/superblock-file.js';
 import { createCluster } from '../node/membership.js';
 import { checkPorts } from './machine/admission.js';
 import type { HostConnection, Waiting } from './machine/connection.js';
@@ -36,7 +35,7 @@ import {
 } from './machine/host.js';
 import { putFirstSlots } from './machine/keys.js';
 import { PORT_MS, SCRUB_DAYS } from './machine/limits.js';
-import { askPool, partitionStates } from './machine/pools.js';
+import { askPool, partitionStates, isStoreEmpty } from './machine/pools.js';
 import type { PreparedStore } from './preparation.js';
 import { awaitRedundancy, awaitServices, refuseHalted, withWaitNotice } from './readiness.js';
 import { finishRemoval, releaseDead } from './removal.js';
@@ -275,11 +274,6 @@ async function formCluster(connection: HostConnection, { warn, encryption }: Joi
   return true;
 }
 
-/** A leader's status says only in words why a store is offline, and that leader may run an older release. */
-function isEmptyStore(offlineReason: string | null): boolean {
-  return offlineReason?.includes(NO_SUPERBLOCK) === true;
-}
-
 /**
  * Puts the host's store into every partition: as a further one, in place of that of `old`, or in place of its own if it
  * is empty again.
@@ -297,7 +291,7 @@ async function addStore(
   const status = states.find((each) => findHostStore(each, host)?.present !== true);
   if (status === undefined) return;
   const own = findHostStore(status, host);
-  if (own !== undefined && !isEmptyStore(own.reason)) {
+  if (own !== undefined && !(await isStoreEmpty(host, status.cluster?.partition ?? 0))) {
     return withWaitNotice("this host's store is not online", status);
   }
 

@@ -39,9 +39,7 @@ export class HostStoreWatch {
   async #ask(client: DaemonClient): Promise<Answer> {
     const atMs = systemClock.monotonicMs();
     const last = this.#good;
-    // The store of an earlier release lacks this operation.
-    const stamped = await client.request({ verb: 'status-stamp' }).catch(ignoreFailure);
-    const stamp = stamped?.stamp ?? null;
+    const { stamp } = await client.request({ verb: 'status-stamp' });
     if (stamp !== null && stamp === last?.stamp && atMs - last.atMs < USAGE_REPORT_MS) return last;
     return { status: await requestStatus(client), stamp, atMs };
   }

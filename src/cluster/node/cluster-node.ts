@@ -37,13 +37,12 @@ import { watchBuckets } from '../partitions/bucket-map.js';
 import { listenForPeers } from '../peers/peer-listener.js';
 import { Peers } from '../peers/peers.js';
 import { heartbeatMs, watchForDeadLeaders } from '../registry/dead-leaders.js';
-import { NODE_FEATURES, nodesWithout, rememberFeatures } from '../registry/node-features.js';
+import { NODE_FEATURES, rememberFeatures } from '../registry/node-features.js';
 import type { AliveRecord } from '../registry/records.js';
 import { listPartitions } from '../registry/registry.js';
 import { ReplicaPlacer } from '../registry/replica-placer.js';
 import { readClusterReport } from '../registry/report.js';
 import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js';
-import { readClusterScope } from '../registry/scope.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../../pool/config/folders.js';
@@ -75,6 +74,8 @@ import { SystemDisk } from './system-disk.js';
 import { clusterStatus } from './whole/cluster-status.js';
 import { RECORDS_SERVICE } from './whole/node-records.js';
 import { STORE_SERVICE, storeSocket, WholeClusterService } from './whole/whole-cluster.js';
+import { listNodeVersions, refuseOutdatedNodes } from '../registry/releases.js';
+import { retry, steady } from '../../base/tasks/backoff.js';
 
 /** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
 const MEMBER_CHECK_MS = 500;
@@ -189,6 +190,7 @@ export class ClusterNode {
     const view = await this.#reachEtcd(kv);
     this.#closers.push(() => view.close());
     this.#checkMembership(view);
+    await this.#checkReleases(view);
 
     const { name: self, listen } = cluster.node;
     const socketOf = (partition: number, service: string): string | undefined => {
@@ -293,6 +295,16 @@ export class ClusterNode {
   async #reachEtcd(kv: KeyValueStore): Promise<WatchedCluster> {
     const { attended, progress } = this.#options;
     return awaitEtcd(() => watchCluster(kv, systemClock), attended ? undefined : progress);
+  }
+
+  /** An unattended start waits until the outdated nodes have stopped. @throws OperatingError EPROTO */
+  async #checkReleases(view: WatchedCluster): Promise<void> {
+    const { attended, cluster, progress } = this.#options;
+    const check = async (): Promise<void> => refuseOutdatedNodes(listNodeVersions(view.registry), cluster.node.name);
+    await retry(systemClock, steady(MEMBER_CHECK_MS), check, (thrown) => {
+      if (!attended) progress(`Waiting, because ${asOperatingError(thrown).message}`);
+      return !attended;
+    });
   }
 
   /** @throws OperatingError EPERM if the node has been removed, or another machine has taken its name */
@@ -498,8 +510,6 @@ export class ClusterNode {
     if (single !== undefined) refuse('EINVAL', `the request has both "all_partitions" and "${single}"`);
     return whole.tasks.begin(plain, (ended) => ({
       count: () => view.partitions,
-      hasOlderNodes: nodesWithout(view.registry, 'fan-out').length > 0,
-      isScopeOne: readClusterScope(view.registry) === 'one',
       ask: (partition, request) => {
         const operation = must(operations.get(request.verb), 'the request has an operation');
         return this.#handle(partition, { operation, request, connection: ended, caller: call.caller });

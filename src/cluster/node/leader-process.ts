@@ -6,7 +6,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
-import { reviveErrorMessage } from '../../pool/process/error-message.js';
+import { reviveError } from '../../base/serialised-error.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR } from '../../pool/process/key-descriptor.js';
 import { daemonCommand, daemonEnvironment } from '../../pool/process/launch.js';
 import { EXIT_REOPEN, HEARTBEAT_MS, partitionMessageSchema, type Assignment, WITH_SDK } from './partition/messages.js';
@@ -114,6 +114,6 @@ export class LeaderProcess {
     if (!message.success) return;
     this.#silentMs = 0;
     if ('ready' in message.output) this.#serves = true;
-    if ('error' in message.output) this.#failure = reviveErrorMessage(message.output.error);
+    if ('error' in message.output) this.#failure = reviveError(message.output.error);
   }
 }

@@ -2,8 +2,6 @@
 import { availableParallelism } from 'node:os';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
-import { checkNodesKnow } from '../registry/node-features.js';
-import { readRegistry } from '../registry/registry.js';
 import { TRANSFER_WORKERS_MAX } from '../routing/limits.js';
 import { startRouter, type RouterOptions } from '../routing/router.js';
 import { TransferWorkers } from '../routing/transfer-workers.js';
@@ -63,7 +61,6 @@ export class RouterService extends S3Runner {
    */
   async change(settings: S3Settings | undefined): Promise<void> {
     const { kv, view } = this.#options;
-    if (settings?.compat !== undefined) checkNodesKnow(await readRegistry(kv), 'minio-compat', '--compat minio');
     this.#changesInProgress++;
     try {
       const before = this.settings;

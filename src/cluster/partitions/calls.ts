@@ -6,31 +6,29 @@ import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import { PendingWork } from '../../base/async/in-flight.js';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import { Hold, unreachable } from '../peers/hold.js';
 import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';
 import { listenLocally } from '../peers/wire.js';
 import { CALL_RESENDS_MAX, CALLS_MAX, IDLE_CALL_MS, IDLE_CALLS_MAX, MESSAGE_BYTES_MAX } from './limits.js';
+import { reviveError, serialiseError, type SerialisedError } from '../../base/serialised-error.js';
+import { MessageStream } from '../../base/async/message-stream.js';
 
 export const CALL_SERVICE = 'partition';
 
 /** Functions by their names. Each takes one argument. */
 type Methods<M> = { readonly [Name in keyof M]: (argument: never) => Promise<unknown> };
 
-interface Failure {
-  readonly code: ErrnoName;
-  readonly message: string;
-  readonly hint: string | undefined;
-  readonly subcode?: string | undefined;
+interface Failure extends SerialisedError {
   readonly reason: ObjectError['reason'] | undefined;
 }
 
 /** `again` means that the server is stopping, and has not run the call. */
 type Answer = { readonly ok: unknown } | { readonly failure: Failure } | { readonly again: true };
 
-const messagesOf = (socket: Socket): CompatibleStream => new CompatibleStream(socket, MESSAGE_BYTES_MAX, 4);
+const messagesOf = (socket: Socket): MessageStream => new MessageStream(socket, MESSAGE_BYTES_MAX);
 
 export interface CallServer {
   /** Finishes the calls in progress. */
@@ -54,14 +52,12 @@ export async function serveCalls<M extends Methods<M>>(
       }
       return { ok: await slots.run(() => methods[name](argument)) };
     } catch (thrown) {
-      const { code, message, hint, subcode } = asOperatingError(thrown);
-      return {
-        failure: { code, message, hint, subcode, reason: thrown instanceof ObjectError ? thrown.reason : undefined },
-      };
+      const reason = thrown instanceof ObjectError ? thrown.reason : undefined;
+      return { failure: { ...serialiseError(asOperatingError(thrown)), reason } };
     }
   };
   const serve = async (socket: Socket): Promise<void> => {
-    const messages = messagesOf(socket);
+    const messages = new CompatibleStream(socket, MESSAGE_BYTES_MAX, 4);
     for (;;) {
       const { call, payload } = await messages.read();
       const answered = answer(deserialize(payload) as Parameters<typeof answer>[0]);
@@ -86,7 +82,7 @@ export async function serveCalls<M extends Methods<M>>(
   };
 }
 
-async function exchange(messages: CompatibleStream, name: PropertyKey, argument: unknown): Promise<Answer> {
+async function exchange(messages: MessageStream, name: PropertyKey, argument: unknown): Promise<Answer> {
   await messages.write({ call: 0, payload: serialize({ name, argument }) });
   return deserialize((await messages.read()).payload) as Answer;
 }
@@ -94,10 +90,8 @@ async function exchange(messages: CompatibleStream, name: PropertyKey, argument:
 function resultOf(answer: Answer): unknown {
   if ('ok' in answer) return answer.ok;
   if ('again' in answer) throw new OperatingError('ECONNRESET', 'it is stopping');
-  const { code, message, hint, subcode, reason } = answer.failure;
-  throw reason === undefined
-    ? new OperatingError(code, message, { hint, subcode })
-    : new ObjectError(reason, message, hint);
+  const { message, hint, reason } = answer.failure;
+  throw reason === undefined ? reviveError(answer.failure) : new ObjectError(reason, message, hint);
 }
 
 /** A typed function that calls a method of another partition's leader by its name. */
@@ -115,7 +109,7 @@ export function callsOver<M extends Methods<M>>(socket: Socket): Calling<M> {
 export class PartitionCaller<M extends Methods<M>> {
   /** For each partition, the idle connections, each with the cancellation of its expiry. */
   readonly #idle = new Map<number, Map<Socket, () => void>>();
-  readonly #streams = new WeakMap<Socket, CompatibleStream>();
+  readonly #streams = new WeakMap<Socket, MessageStream>();
   readonly #busy = new Set<Socket>();
   #isAborted = false;
 

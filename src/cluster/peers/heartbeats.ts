@@ -26,10 +26,7 @@ export class Heartbeats {
     this.#stopPruning = repeatEvery(clock, patienceMs, () => this.#dropBefore(clock.monotonicMs() - patienceMs));
   }
 
-  /**
-   * Returns the time since the node's last heartbeat, or undefined without a connection. A node of release 0.4.0 or
-   * earlier refuses that.
-   */
+  /** Returns the time since the node's last heartbeat, or undefined without a connection. */
   silenceMs(node: NodeAddress): number | undefined {
     const nowMs = this.peers.clock.monotonicMs();
     const link = this.#links.get(node.name);

@@ -1,6 +1,7 @@
 /**
  * Decides which node should lead each partition. Every node computes the plan from the same registry, so they agree
- * without talking to each other. The plan affects only speed and balance: the leader's key in etcd decides who leads.
+ * without talking to each other. A release that changed it would hand partitions back and forth with the one before.
+ * The plan affects only speed and balance: the leader's key in etcd decides who leads.
  */
 import { listPartitions, type ClusterRegistry } from './registry.js';
 import { runningNodes } from './replica-plan.js';
@@ -18,10 +19,7 @@ export function planLeaders(registry: ClusterRegistry): Readonly<Plan> {
   const known = plans.get(registry);
   if (known !== undefined) return known;
   const plan = planSingleMoves(registry);
-  // Nodes with different plans would hand a partition back and forth.
-  if ([...registry.alive.values()].every(({ replicas }) => replicas !== undefined)) {
-    while (shiftAlongChain(registry, plan));
-  }
+  while (shiftAlongChain(registry, plan));
   plans.set(registry, plan);
   return plan;
 }
@@ -54,7 +52,7 @@ function shiftAlongChain(registry: ClusterRegistry, plan: Plan): boolean {
   return false;
 }
 
-/** Plans the leaders by single moves. This is the whole plan of release 0.2.0, and must stay equal to it. */
+/** Plans the leaders by single moves. */
 function planSingleMoves(registry: ClusterRegistry): Plan {
   const { config, nodes, alive, leaders, preferred } = registry;
   const running = runningNodes(registry);

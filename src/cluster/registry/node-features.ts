@@ -11,7 +11,7 @@ import { REJOIN_SECONDS } from '../limits.js';
 import { decodeRegistryRecord, encodeRegistryRecord, nodeSchema } from './records.js';
 import type { ClusterRegistry } from './registry.js';
 
-/** What a node announces: the format features, and the shared settings that an earlier release would overlook. */
+/** What a node announces: the format features, and four words without which release 0.5.0 takes it for an older one. */
 export const NODE_FEATURES = [
   ...OPTIONAL_FEATURES,
   'minio-compat',
@@ -19,13 +19,12 @@ export const NODE_FEATURES = [
   'host-addresses',
   'fan-out',
 ] as const;
-type NodeFeature = (typeof NODE_FEATURES)[number];
 
 /** Release 0.2.0 has these features, but does not announce them. */
 const UNANNOUNCED: readonly string[] = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes'];
 
 /** Returns the nodes that lack a feature. A stopped node counts with the release that it last ran. */
-export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: NodeFeature): string[] {
+export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: OptionalFeature): string[] {
   return [...new Map<string, { features?: string[] | undefined }>([...nodes, ...alive])]
     .filter(([, { features = UNANNOUNCED }]) => !features.includes(feature))
     .map(([name]) => name);
@@ -46,7 +45,7 @@ export function allNodesKnow(registry: ClusterRegistry, feature: OptionalFeature
  */
 export function checkNodesKnow(
   registry: ClusterRegistry,
-  feature: NodeFeature,
+  feature: OptionalFeature,
   what = `the feature "${feature}"`,
 ): void {
   const names = nodesWithout(registry, feature).map((name) => (registry.alive.has(name) ? name : `${name} (stopped)`));
@@ -59,30 +58,20 @@ export function checkNodesKnow(
   }
 }
 
-/**
- * Copies what a node announces to its lasting record. It also does so for nodes that have gone back to release 0.2.0,
- * which cannot.
- */
+/** Copies the features that this node announces to its lasting record, where they count while it is stopped. */
 export async function rememberFeatures(
   kv: KeyValueStore,
   { nodes, alive }: ClusterRegistry,
   self: string,
 ): Promise<void> {
-  for (const [name, { features }] of alive) {
-    const key = NODES_PREFIX + name;
-    const known = nodes.get(name);
-    if (
-      known === undefined ||
-      (name !== self && features !== undefined) ||
-      isDeepStrictEqual(known.features, features)
-    ) {
-      continue;
-    }
-    const stored = (await kv.transact([], [{ get: key }])).values[0]?.[0];
-    if (stored === undefined || !isDeepStrictEqual(decodeRegistryRecord(nodeSchema, stored), known)) continue;
-    await kv.transact(
-      [{ key, modRevision: stored.modRevision }],
-      [{ put: key, value: encodeRegistryRecord({ ...known, features }) }],
-    );
-  }
+  const known = nodes.get(self);
+  const features = alive.get(self)?.features;
+  if (known === undefined || features === undefined || isDeepStrictEqual(known.features, features)) return;
+  const key = NODES_PREFIX + self;
+  const stored = (await kv.transact([], [{ get: key }])).values[0]?.[0];
+  if (stored === undefined || !isDeepStrictEqual(decodeRegistryRecord(nodeSchema, stored), known)) return;
+  await kv.transact(
+    [{ key, modRevision: stored.modRevision }],
+    [{ put: key, value: encodeRegistryRecord({ ...known, features }) }],
+  );
 }

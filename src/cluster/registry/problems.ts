@@ -7,6 +7,7 @@ import { plural } from '../../base/plural.js';
 import { partitionNames } from '../../pool/config/partition-name.js';
 import type { ClusterRegistry } from './registry.js';
 import { etcdProblems, holderReports, type Machines } from './report.js';
+import { findOutdatedNodes, listNodeVersions, PREVIOUS_RELEASE } from './releases.js';
 
 /**
  * The most problems that are reported for each host. With this many, the status of the largest cluster fits into one
@@ -38,6 +39,10 @@ function* nodeProblems(registry: ClusterRegistry): Generator<ClusterProblem> {
     if (alive.get(node)?.full === true) {
       yield problem('node-full', node, `The system disk of node "${node}" is full or read-only.`);
     }
+  }
+  for (const node of findOutdatedNodes(listNodeVersions(registry))) {
+    const message = `Node "${node}" runs a release before ${PREVIOUS_RELEASE}, which cannot work with this one. Stop it, and upgrade it.`;
+    yield problem('node-outdated', node, message);
   }
   for (const [partition, pool] of partitionNames(config).entries()) {
     for (const node of laggingNodes(registry, partition)) {

@@ -37,25 +37,22 @@ export const nodeSchema = v.object({
   features: v.optional(v.array(v.string())),
 });
 
-/** A running node. Its lease holds the key. */
+/** A running node. Its lease holds the key. The record of an outdated node (releases.ts) may lack fields. */
 export const aliveSchema = v.object({
   pid: integer(1),
   version: v.string(),
-  /** The id of that lease. Release 0.2.0 does not tell it. */
+  /** The id of that lease. */
   lease: v.optional(v.pipe(v.string(), v.regex(/^-?\d+$/))),
   endpoint: v.nullable(v.string()),
   /** The partitions that the node is willing to lead, and of which it has a current replica. */
   upToDate: v.array(integer(0)),
-  /**
-   * The partitions of which it has a replica, or is loading one. Release 0.2.0 follows all of them, and lacks this
-   * field.
-   */
+  /** The partitions of which it has a replica, or is loading one. */
   replicas: v.optional(v.array(integer(0))),
   /** The disk of its replicas is full or read-only. */
   full: v.optional(v.boolean()),
   /** After a rollback of etcd: the stores have everything that the node's replicas hold. */
   halted: v.optional(v.boolean()),
-  /** The optional features that the node's release has. Release 0.2.0 names none. */
+  /** The optional features that the node's release has. */
   features: v.optional(v.array(v.string())),
 });
 

@@ -10,11 +10,6 @@ import { encodeRegistryRecord } from './records.js';
 import type { ClusterRegistry } from './registry.js';
 import { planReplicas, runningNodes } from './replica-plan.js';
 
-/** Returns the node that writes the placement. A node of release 0.2.0 cannot. */
-export function placingNode(registry: ClusterRegistry): string | undefined {
-  return runningNodes(registry).find((name) => registry.alive.get(name)?.replicas !== undefined);
-}
-
 export class ReplicaPlacer {
   #awaySinceMs = new Map<string, number>();
   readonly #lastFullMs = new Map<string, number>();
@@ -42,7 +37,7 @@ export class ReplicaPlacer {
     for (const [name, lastMs] of this.#lastFullMs) {
       if (nowMs - lastMs >= FULL_NODE_REST_MS) this.#lastFullMs.delete(name);
     }
-    if (placingNode(registry) !== this.self) return;
+    if (runningNodes(registry)[0] !== this.self) return;
     const gone = [...this.#awaySinceMs].flatMap(([name, sinceMs]) => (nowMs - sinceMs >= NODE_GONE_MS ? [name] : []));
     const holders = planReplicas(registry, new Set([...gone, ...this.#lastFullMs.keys()]));
     if (JSON.stringify(holders) === JSON.stringify(placement.holders)) return;

@@ -17,10 +17,9 @@ export function listReplicaHolders({ nodes, placement }: ClusterRegistry, partit
     : (placement.holders[partition] ?? []).filter((name) => nodes.has(name));
 }
 
-/** A running node has a replica, or is loading one. A node of release 0.2.0 has all of them. */
+/** Returns true if a node runs, and has a replica of the partition or is loading one. */
 export function hasReplica({ alive }: ClusterRegistry, node: string, partition: number): boolean {
-  const running = alive.get(node);
-  return running !== undefined && (running.replicas?.includes(partition) ?? true);
+  return alive.get(node)?.replicas?.includes(partition) === true;
 }
 
 export function isUpToDate({ alive }: ClusterRegistry, node: string, partition: number): boolean {

@@ -29,13 +29,13 @@ export async function loadSourceKeys(
   }
   const { chooseCredentials } = await import('../../data/disk/s3/credentials.js');
   const found =
-    chooseCredentials(from, profile, region, clock) ??
+    chooseCredentials(from, profile, region, clock, 'the source') ??
     refuse('EACCES', 'there are no keys for the source', 'Give --profile.');
   const read = async () => (typeof found === 'function' ? found() : found);
   const { accessKeyId, secretAccessKey, sessionToken, expiration } = await read().catch((thrown: unknown) =>
     refuse(
       'EACCES',
-      asOperatingError(thrown).message.replace('the store', 'the source'),
+      asOperatingError(thrown).message,
       'Put aws_access_key_id and aws_secret_access_key into that profile in ~/.aws/credentials, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
     ),
   );

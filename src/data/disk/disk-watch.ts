@@ -13,7 +13,8 @@
  * failure is never blamed on the new handle.
  */
 import { limitWait, type Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
+import type { OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, type ErrnoName } from '../../base/errors.js';
 import { TRIAL_MS } from '../../base/limits.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { DiskHealth, Disk } from './device/disk.js';
@@ -39,6 +40,7 @@ import {
   STORE_RETRY_MS,
 } from './limits.js';
 import { isStoreAddress } from './identity/disk-opener.js';
+import { diskError } from './device/disk-error.js';
 
 /** A probe may wait behind queued calls, each of which may take DISK_STALL_MS before the disk itself gives up. */
 const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;
@@ -392,8 +394,8 @@ export class WatchedDisk implements SetMember {
   #limit(work: Promise<void>, what: string, limitMs = PROBE_LIMIT_MS): Promise<void> {
     return new Promise((resolve, reject) => {
       const cancel = limitWait(this.#host.clock, limitMs, () => {
-        const message = `disk ${this.directory} stalled: ${what} has not finished after ${limitMs / 1000} s`;
-        reject(new OperatingError('ETIMEDOUT', message, { disk: this.directory }));
+        const fault = `stalled: ${what} has not finished after ${limitMs / 1000} s`;
+        reject(diskError('ETIMEDOUT', this.directory, fault));
       });
       work.then(resolve, reject).finally(cancel);
     });

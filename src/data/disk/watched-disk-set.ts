@@ -24,6 +24,7 @@ import { MembershipWriter, type Fence } from './identity/membership-writer.js';
 import { readSuperblock, updateSuperblock } from './identity/superblock-file.js';
 import type { Superblock } from './identity/superblock.js';
 import { DISK_PROBE_INTERVAL_MS, DISK_SEARCH_INTERVAL_MS } from './limits.js';
+import { directoryError } from './device/disk-error.js';
 
 export interface WatchedDiskSetOptions {
   readonly opener: DiskOpener;
@@ -413,11 +414,11 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   #checkIdentity(member: PoolMember, directory: string, found: Superblock): void {
     if (found.diskId === member.id && found.membership.poolId === this.membership.poolId) return;
     const actual = `disk ${found.diskNumber} of pool "${found.membership.poolName}" (${found.diskId})`;
-    throw new OperatingError(
+    throw directoryError(
       'ESTALE',
-      `${directory} holds ${actual}, not disk ${member.number} of "${this.membership.poolName}"`,
+      directory,
+      `holds ${actual}, not disk ${member.number} of "${this.membership.poolName}"`,
       {
-        disk: directory,
         hint: 'Mount the disk that belongs there.',
       },
     );

@@ -20,7 +20,7 @@ import { packageRoot } from '../../base/package-root.js';
 import { launchers } from '../../base/packaged-layout.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { settleState } from '../config/state-on-disks.js';
-import { errorSchema, reviveErrorMessage } from './error-message.js';
+import { serialisedErrorSchema, reviveError } from '../../base/serialised-error.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR, KEY_NAME } from './key-descriptor.js';
 import { ownHeapOptions } from './own-memory.js';
 import { findServiceManager } from './service-manager.js';
@@ -80,7 +80,7 @@ export const launchMessageSchema = v.union([
       endpoint: v.optional(v.string()),
     }),
   }),
-  v.object({ error: errorSchema }),
+  v.object({ error: serialisedErrorSchema }),
 ]);
 
 export type LaunchMessage = v.InferOutput<typeof launchMessageSchema>;
@@ -283,7 +283,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
       const message = v.safeParse(launchMessageSchema, raw);
       if (!message.success) return;
       if ('progress' in message.output) options.progress(message.output.progress);
-      else if ('error' in message.output) reject(reviveErrorMessage(message.output.error));
+      else if ('error' in message.output) reject(reviveError(message.output.error));
       else resolve(message.output.ready);
     });
     void ended.then((how) => {

@@ -8,16 +8,20 @@ import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { checkCertificate, type Listening } from '../config/s3-settings.js';
+import { SUBCODES } from '../../base/subcodes.js';
 
 /** At boot, the address may not be assigned yet, or the certificate's file system may not be mounted. */
 const RETRY_MS = 2000;
 
-function listenHint(code: string, verb: string): string | undefined {
-  const command = `--listen of "ostraka ${verb} ${verb === 'website' ? 'set-server' : 'set'}" or "enable"`;
+/**
+ * Returns the advice for a server that cannot listen, or undefined if there is none for this errno.
+ * @param option how the operator chooses the address
+ */
+export function listenHint(code: string, option: string): string | undefined {
   const hints: Readonly<Partial<Record<string, string>>> = {
-    EADDRINUSE: `Stop the program that uses the port, or choose another with ${command}.`,
-    EADDRNOTAVAIL: `This machine does not have that address. Choose another with ${command}.`,
-    EACCES: `A port below 1024 needs root. Choose another with ${command}.`,
+    EADDRINUSE: `Stop the program that uses the port, or choose another with ${option}.`,
+    EADDRNOTAVAIL: `This machine does not have that address. Choose another with ${option}.`,
+    EACCES: `A port below 1024 needs root. Choose another with ${option}.`,
     EAFNOSUPPORT:
       'If a unit of an earlier version runs this daemon, it forbids network sockets. Run "ostraka systemd install" again, and restart the service.',
   };
@@ -158,7 +162,13 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
       const { code: errno, message, path, hint } = asOperatingError(thrown);
       // A name that does not resolve has no errno, and EIO would point to the disks.
       const code = errno === 'EIO' && path === undefined ? 'EADDRNOTAVAIL' : errno;
-      throw new OperatingError(code, message, { path, hint: listenHint(code, this.#options.verb) ?? hint });
+      const { verb } = this.#options;
+      const option = `--listen of "ostraka ${verb} ${verb === 'website' ? 'set-server' : 'set'}" or "enable"`;
+      throw new OperatingError(code, message, {
+        path,
+        hint: listenHint(code, option) ?? hint,
+        subcode: SUBCODES.cannotListen,
+      });
     }
   }
 

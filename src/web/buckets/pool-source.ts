@@ -15,9 +15,11 @@ export const poolSource: BucketSource = {
   },
   remove: (name, keepFiles) =>
     control({ verb: 'bucket-delete', name, keepFiles }).catch((error: unknown) => {
-      // The hint names an option of the command, which is a checkbox here.
-      if (error instanceof ApiError) {
-        throw new ApiError(error.code, error.message, error.status, error.hint?.replace(' with --keep-files', ''));
+      // The server's hint names an option of the command, which is a checkbox here.
+      if (error instanceof ApiError && error.code === 'ENOTEMPTY') {
+        const hint =
+          'Delete its objects first, or keep them as files. Any old versions must be deleted in either case.';
+        throw new ApiError(error.code, error.message, error.status, hint);
       }
       throw error;
     }),

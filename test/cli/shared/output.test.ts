@@ -8,7 +8,6 @@ import { buildProgram } from '../../../src/cli/program.js';
 import { Output, typedPaths } from '../../../src/cli/shared/output.js';
 import { barLine, type ProgressBarState } from '../../../src/cli/shared/progress.js';
 import { resolveUserFolders } from '../../../src/pool/config/folders.js';
-import { reasonWithoutPath } from '../../../src/admin/monitoring/api/status-report.js';
 import { journalLine } from '../../../src/pool/process/logger.js';
 import { nativeError } from '../../../src/data/disk/device/native-error.js';
 import { RELEASED_JOB_FIELDS } from '../../../src/admin/monitoring/api/json.js';
@@ -192,12 +191,7 @@ t.test('no message names a path three times', async (t) => {
   t.equal(count(error(`${disk} is in use`, disk, `Run fuser -vm ${disk} first.`)), 2);
   t.equal(count(error(`cannot open '${disk}/file'`, `${disk}/file`)), 2);
   t.equal(error('failed', 'file'), `ostraka: failed\n  disk: ${disk}\n  path: file\n`);
-  const reason = (path: string | undefined): string =>
-    reasonWithoutPath(nativeError(-2, 'open', disk, path).message, disk);
+  const reason = (path: string | undefined) => nativeError(-2, 'open', disk, path).brief;
   for (const path of [disk, undefined]) t.equal(reason(path), 'cannot open its directory: no such file or directory');
   t.equal(reason('log'), 'cannot open log: no such file or directory');
-  t.equal(
-    reasonWithoutPath(`${disk} is not a disk, but ${disk}0 is`, disk),
-    `its directory is not a disk, but ${disk}0 is`,
-  );
 });

@@ -3,7 +3,6 @@ import t from 'tap';
 import { emptyPartitionCoverage } from '../../../src/admin/api/fan-out.js';
 import { OperatingError, type ErrnoName } from '../../../src/base/errors.js';
 import { SUBCODES } from '../../../src/base/subcodes.js';
-import type { CommandContext } from '../../../src/cli/shared/context.js';
 import { exitCodeOfPartitions } from '../../../src/cli/shared/each-partition.js';
 import { resolveReach } from '../../../src/cli/shared/partitions.js';
 
@@ -23,12 +22,12 @@ t.test('the exit code', async (t) => {
 t.test('a cluster that gives no answer does not pass for a single pool', async (t) => {
   const reachAfter = (code: ErrnoName, title: string, subcode?: string): Promise<unknown> => {
     const client = { request: () => Promise.reject(new OperatingError(code, 'no scope', { subcode })) };
-    const context = { remote: () => client } as unknown as CommandContext;
-    return resolveReach(context, title, 'whole', 'big', 'name');
+    const context = { remote: () => client, title, pool: 'big' } as unknown as Parameters<typeof resolveReach>[0];
+    return resolveReach(context, 'whole', { asked: 'name', allOption: '--all' });
   };
   await t.rejects(reachAfter('ENOTCONN', 'snapshot create'), { code: 'ENOTCONN' });
   t.same(await reachAfter('EINVAL', 'snapshot create'), {}, 'a pool that is no cluster');
-  t.same(await reachAfter('ENOENT', 'snapshot create'), {}, 'an older daemon');
+  await t.rejects(reachAfter('EPROTO', 'snapshot create'), { code: 'EPROTO' }, 'a node that is too old');
   await t.rejects(reachAfter('ENOTCONN', 'status'), { code: 'ENOTCONN' });
   await t.rejects(
     reachAfter('EPROTO', 'snapshot create', SUBCODES.foreignAnswer),

@@ -19,30 +19,18 @@ interface Situation {
   readonly gone?: string;
   readonly full?: string;
   readonly behind?: string;
-  /** These run release 0.2.0. */
-  readonly older?: string;
   readonly leaders?: readonly (string | undefined)[];
   /** It applies to partition 0. */
   readonly preferred?: string;
 }
 
 function registryOf(situation: Situation): ClusterRegistry {
-  const {
-    nodes,
-    holders,
-    zones = '',
-    away = '',
-    gone = '',
-    behind = '',
-    older = '',
-    leaders = [],
-    preferred,
-  } = situation;
+  const { nodes, holders, zones = '', away = '', gone = '', behind = '', leaders = [], preferred } = situation;
   const alive = (name: string): object => {
     const held = [...holders.keys()].filter((partition) => holders[partition]?.includes(name));
     return {
       upToDate: behind.includes(name) ? [] : held,
-      replicas: older.includes(name) ? undefined : held,
+      replicas: held,
       full: situation.full === name,
     };
   };
@@ -101,10 +89,9 @@ t.test('a replica is needed until three others are current', async (t) => {
   t.same(lineOfSuccession(registryOf({ nodes: 'abcde', holders: ['cde'], away: 'cd' }), 0), ['e', 'a', 'b']);
 });
 
-t.test('the leaders follow the plan of release 0.2.0 while one of its nodes runs', async (t) => {
+t.test('an idle node gets a partition through a chain of handovers', async (t) => {
   const situation = { nodes: 'abc', holders: ['ab', 'ab', 'bc'], leaders: ['a', 'a', 'b'] };
   t.same(planLeaders(registryOf(situation)), ['a', 'b', 'c']);
-  t.same(planLeaders(registryOf({ ...situation, older: 'b' })), situation.leaders);
 });
 
 t.test('replicas and leaders come to rest evenly while a cluster grows', async (t) => {

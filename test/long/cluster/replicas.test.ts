@@ -9,10 +9,10 @@ import { killAllIn } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
-import { mainProgram, sleep, TestPool, until } from '../../support/pool.js';
+import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { bySoak } from '../../support/tier.js';
-import { release020 } from '../operations/release.js';
+import { release020, upgradeAllNodes } from '../operations/release.js';
 
 const LIMIT_MS = 200_000;
 const POWER_CUTS = bySoak(2, 3);
@@ -105,29 +105,17 @@ t.test('a leader keeps its replica through power cuts under load', { ...options 
 });
 
 t.test(
-  'a cluster of release 0.2.0 is upgraded one node at a time',
+  'a cluster of release 0.2.0 sheds its extra replicas after an upgrade',
   { ...options, skip: options.skip || released.skip },
   async (t) => {
     const { nodes } = await loopbackCluster(t, 4, ['--partitions', '2'], {}, released.program);
     const last = must(nodes[3], 'there are four');
     const writer = await Writer.create(t, last, ['photos', 'videos']);
-    const upgrade = async (node: LoopbackNode): Promise<void> => {
-      node.program = mainProgram;
-      await node.ostraka(['restart', CLUSTER]);
-    };
-    const daemons = async (): Promise<string> =>
-      (await last.report()).partitions.map(({ pid }) => pid ?? Math.random()).join();
-    const failures = await writer.during(async () => {
-      for (const node of nodes.slice(0, 3)) await upgrade(node);
-    });
-    t.same(failures, []);
-    await until('the leaders stay', async () => (await daemons()) === (await sleep(8000).then(daemons)), LIMIT_MS);
-    const add = ['cluster', 'partition', 'add', CLUSTER];
-    t.match(await nodes[0]?.ostraka(add, true), { stderr: /earlier release.*: node4/ });
-    await upgrade(last);
+    await writer.during(() => writer.progress(20));
+    await upgradeAllNodes(nodes);
     await settled(nodes);
     t.same((await Promise.all(nodes.map(replicasOn))).sort(), [1, 1, 2, 2]);
-    await last.ostraka(add);
+    await last.ostraka(['cluster', 'partition', 'add', CLUSTER]);
     await settled(nodes);
     await writer.addBucket('music');
     t.same(await writer.missingOn(last), []);

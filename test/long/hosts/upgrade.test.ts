@@ -1,14 +1,14 @@
-/** Upgrades the hosts of a cluster that commit bf91a231 has created, one at a time and under load. */
+/** Upgrades the hosts of a cluster that the previous release has created, one at a time and under load. */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { BUCKETS, HostCluster } from '../../support/cluster/rig/host-cluster.js';
 import { Load } from '../../support/cluster/rig/load.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
-import { releasedProgram } from '../operations/release.js';
+import { previousRelease } from '../operations/release.js';
 
 const HOSTS = ['h1', 'h2', 'h3'];
-const { skip, program } = await releasedProgram(t, 'bf91a231');
+const { skip, program } = await previousRelease(t);
 
 t.test(
   'no acknowledged write is lost',
@@ -39,9 +39,6 @@ t.test(
       await cluster.healthy();
       t.match(await cluster.json(`snapshot create big after-${host}`, host), both);
       t.match(await cluster.json('where big /two/old', host), { partitions: [{ partition: 1 }] });
-      if (host === 'h1') {
-        t.match((await cluster.run(host, 'cluster address big h1=h1', true)).stderr, /earlier release.*h2, h3/);
-      }
     }
     await load.progress([client], 2);
     await load.stop();

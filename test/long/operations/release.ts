@@ -4,8 +4,9 @@ import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { lacking, shell } from '../../support/place.js';
-import type { Teardown } from '../../support/pool.js';
+import { mainProgram, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { CLUSTER, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 
 const BUILD_LIMIT_MS = 15 * 60_000;
 
@@ -66,4 +67,18 @@ export async function releasedProgram(
 export function release020(t: Teardown): ReturnType<typeof releasedProgram> {
   const dropped = ['etcd3@1.1.2', '@grpc/proto-loader@0.7.15', 'bignumber.js@9.3.1', 'cockatiel@3.2.1'];
   return releasedProgram(t, '89bcf40b', process.env.OSTRAKA_RELEASE_0_2, dropped);
+}
+
+/** Builds release 0.5.0, unless OSTRAKA_RELEASE_0_5 names a directory with a build. */
+export function previousRelease(t: Teardown): ReturnType<typeof releasedProgram> {
+  return releasedProgram(t, 'ce833b7b', process.env.OSTRAKA_RELEASE_0_5);
+}
+
+/** Upgrades a cluster whose release is too old to run beside this one. */
+export async function upgradeAllNodes(nodes: readonly LoopbackNode[]): Promise<void> {
+  for (const node of nodes) {
+    node.program = mainProgram;
+    await node.ostraka(['stop', CLUSTER]);
+  }
+  for (const node of nodes) await node.ostraka(['serve', CLUSTER]);
 }

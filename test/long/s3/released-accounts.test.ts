@@ -12,7 +12,7 @@ import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/clust
 import { mainProgram, TestPool, until } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 import { S3Pool, type Credentials } from '../../support/s3-pool.js';
-import { release020 } from '../operations/release.js';
+import { release020, upgradeAllNodes } from '../operations/release.js';
 
 const { skip, program } = await release020(t);
 const PROVIDER = ['corp', '--issuer', 'http://127.0.0.1:1', '--client-id', 'ostraka'];
@@ -66,7 +66,7 @@ t.test('the release refuses an encrypted pool that has a provider', { skip }, as
   t.match((await released(pool, ['check', 'again', '--repair', ...key], true)).stderr, '"single-sign-on"');
 });
 
-t.test('a rolling upgrade seals the secrets after the last node', { skip: skip || lacksEtcd() }, async (t) => {
+t.test('an upgrade seals the secrets once the last node has started', { skip: skip || lacksEtcd() }, async (t) => {
   const { nodes } = await loopbackCluster(t, 2, ['--partitions', '2', '--lease', '30'], {}, program);
   const [first, second] = nodes as readonly [LoopbackNode, LoopbackNode];
   const keys = [await first.json<NewKeyReport>('key', 'create', CLUSTER, 'ann', '--admin')];
@@ -95,32 +95,20 @@ t.test('a rolling upgrade seals the secrets after the last node', { skip: skip |
       }
     }
   };
-  const upgrade = async (node: LoopbackNode): Promise<void> => {
-    node.program = mainProgram;
-    await node.ostraka(['restart', CLUSTER]);
-  };
   const isWaiting = async (): Promise<boolean> =>
     (await first.json<StatusReport>('status', CLUSTER)).messages.some((message) =>
       message.includes('all nodes have been upgraded'),
     );
 
-  await upgrade(first);
-  await Promise.all([first.lead(0), second.lead(1)]);
+  await second.ostraka(['stop', CLUSTER]);
+  await upgradeAllNodes([first]);
+  await Promise.all([first.lead(0), first.lead(1)]);
   keys.push(await first.json<NewKeyReport>('key', 'create', CLUSTER, 'ben', '--admin'));
-  await expectKeys('the new release has the accounts');
   t.match((await first.ostraka(['sso', 'add', CLUSTER, ...PROVIDER], true)).stderr, /earlier release.*: node2/);
   t.ok(await isWaiting());
-  t.match(await first.ostraka(['audit', CLUSTER, '--all'], true), { code: 1, stderr: /"node2".*needs an upgrade/ });
-  await first.json('snapshot', 'schedule', CLUSTER, '--all', '--yearly', '1');
-  t.match(await first.json('status', CLUSTER, '--all'), { partitions: [{ snapshots: 1 }, { snapshots: 1 }] });
-  // The old release must lead and start with settings that it does not know.
-  await first.ostraka(['settings', CLUSTER, 'upload-expiry=3d', 'store-timeout=30s', 'dedup=on']);
-  await first.ostraka(['s3', 'enable', CLUSTER, '--listen', new URL(first.endpoint).host, '--workers', '1']);
-  await second.ostraka(['restart', CLUSTER]);
-  await Promise.all([second.lead(0), first.lead(1)]);
-  await expectKeys('the old release has the accounts');
 
-  await upgrade(second);
+  second.program = mainProgram;
+  await second.ostraka(['serve', CLUSTER]);
   await first.lead(0);
   await until(
     'the secrets are sealed',

@@ -37,7 +37,7 @@ export type NodeReport = Infer<typeof nodeReportSchema>;
 const holderReportSchema = v.object({
   node: text,
   state: about(
-    'An extra replica is kept until all others are current, or by a node of release 0.2.0.',
+    'An extra replica is kept until all others are current.',
     v.picklist(['current', 'behind', 'offline', 'extra']),
   ),
 });

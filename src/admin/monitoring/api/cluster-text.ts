@@ -10,26 +10,11 @@ export function missingText({ node, partition, reason }: Missing): string {
   return `Node "${node}" gave no answer${partition === null ? '' : ` for partition ${partition}`}: ${reason}.`;
 }
 
-/** A node of an earlier release has no list of its problems. */
-function olderProblems({
-  offline_nodes: offline,
-  full_nodes: full,
-  host_problems: hosts = [],
-  partitions,
-}: ClusterStatus): string[] {
-  return [
-    ...offline.map((node) => `Node "${node}" is offline.`),
-    ...full.map((node) => `The system disk of node "${node}" is full or read-only.`),
-    ...hosts.map(({ host, message }) => `Host "${host}": ${message}`),
-    ...partitions.flatMap(({ pool, lagging_nodes: lagging }) =>
-      lagging.map((node) => `${pool}: The replica on node "${node}" is behind.`),
-    ),
-  ];
-}
-
 /** Returns a sentence for everything that is wrong. */
 export function clusterProblems(status: ClusterStatus): string[] {
-  const outside = status.problems?.map(({ message }) => message) ?? olderProblems(status);
+  const outside = status.problems?.map(({ message }) => message) ?? [
+    'The node is too old to list its problems. Upgrade it.',
+  ];
   const inside = status.partitions.flatMap(({ pool, error, problems }) =>
     error === null ? problems.map(({ message }) => `${pool}: ${message}`) : [`${pool} gave no answer: ${error}.`],
   );

@@ -85,6 +85,7 @@ export const healthProblemSchema = v.object({
   ),
   message: text,
   disk: about('The number of the disk or witness, if the problem concerns only one.', v.optional(count)),
+  fault: about('The rest of the message after the name of that disk.', v.optional(text)),
 });
 export type HealthProblem = Infer<typeof healthProblemSchema>;
 
@@ -422,15 +423,6 @@ export function shownState(device: DiskState, member: MemberState, healing: bool
   if (member === 'draining') return 'draining';
   if (device === 'suspect') return 'suspect';
   return healing ? 'healing' : 'online';
-}
-
-/**
- * Words the reason why a disk is offline. The reason is always shown next to the disk's path, so it does not repeat
- * that path.
- */
-export function reasonWithoutPath(message: string, directory: string): string {
-  const named = new RegExp(`( on disk |(?<= )disk |^|(?<= ))${directory.replace(/[^\w/]/g, '\\$&')}(?=$|[ :,])`, 'g');
-  return message.replace(named, (_found, before: string) => (before === ' on disk ' ? '' : 'its directory'));
 }
 
 /** Summarises the status in one line, for a service manager. */

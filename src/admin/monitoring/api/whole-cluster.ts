@@ -17,6 +17,7 @@ export const CLUSTER_PROBLEM_CODES = [
   'etcd-member',
   'node-offline',
   'node-full',
+  'node-outdated',
   'replica-behind',
   'host-offline',
   'host',

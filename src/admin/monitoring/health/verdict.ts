@@ -140,8 +140,10 @@ export function deriveHealth(facts: HealthFacts): { health: PoolHealth; problems
 const undecidedText = (pool: string): string =>
   `The recovery of this partition is not accepted yet, so no key moves and no older data is freed. Check its files, stop all nodes, and run "ostraka recover ${pool} --discard-unknown"`;
 
+const withFullStop = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
+
 function problem(code: ProblemCode, health: HealthProblem['health'], message: string): HealthProblem {
-  return { code, health, message: /[.!?]$/.test(message) ? message : `${message}.` };
+  return { code, health, message: withFullStop(message) };
 }
 
 /** Names a disk at the start of a sentence. */
@@ -149,8 +151,10 @@ export function diskName({ role, number, path }: Pick<DiskReport, 'role' | 'numb
   return `${role === 'data' ? 'Disk' : 'Witness'} ${number} (${path})`;
 }
 
-function diskProblem(code: ProblemCode, { report }: DiskFacts, message: string): HealthProblem {
-  return { ...problem(code, 'degraded', message), disk: report.number };
+/** @param fault the rest of a sentence that begins with the name of the disk */
+function diskProblem(code: ProblemCode, { report }: DiskFacts, fault: string): HealthProblem {
+  const rest = withFullStop(fault);
+  return { code, health: 'degraded', message: `${diskName(report)} ${rest}`, disk: report.number, fault: rest };
 }
 
 const named = ({ report }: DiskFacts): string => diskName(report);
@@ -269,24 +273,20 @@ function* diskProblems({ disks, open }: HealthFacts): Generator<HealthProblem> {
     const { state, reason } = disk.report;
     if (disk.emptied) continue;
     const told = (fact: string): string =>
-      disk.outlook === undefined ? fact : `${fact.replace(/\.$/, '')}. ${disk.outlook}`;
+      disk.outlook === undefined ? fact : `${withFullStop(fact)} ${disk.outlook}`;
     if (state === 'failed') {
-      yield diskProblem('disk-failed', disk, `${named(disk)} was declared failed. ${outlook}`);
+      yield diskProblem('disk-failed', disk, `was declared failed. ${outlook}`);
     } else if (state === 'offline') {
-      yield diskProblem('disk-offline', disk, told(`${named(disk)} is offline: ${reason ?? 'it cannot be found'}`));
+      yield diskProblem('disk-offline', disk, told(`is offline: ${reason ?? 'it cannot be found'}`));
     } else if (disk.unanswered !== undefined) {
-      yield diskProblem('disk-unresponsive', disk, `${named(disk)} could not be checked: ${disk.unanswered}`);
+      yield diskProblem('disk-unresponsive', disk, `could not be checked: ${disk.unanswered}`);
     } else if (disk.readOnly) {
-      yield diskProblem(
-        'disk-read-only',
-        disk,
-        told(`${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`),
-      );
+      yield diskProblem('disk-read-only', disk, told('is read-only. See the kernel log (dmesg), then mount it again'));
     } else if (disk.harmfulSetting !== undefined) {
       yield diskProblem(
         'store-unsuitable',
         disk,
-        `${named(disk)}: ${disk.harmfulSetting.message}. ${disk.harmfulSetting.hint ?? ''}`,
+        `is unsuitable: ${disk.harmfulSetting.message}. ${disk.harmfulSetting.hint ?? ''}`,
       );
     }
   }
@@ -331,13 +331,9 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
   for (const disk of measured) {
     const { free_bytes: freeBytes, reserve_bytes: reserveBytes, free_inodes: freeInodes } = disk.report;
     if (freeBytes + reserveBytes < DISK_FREE_BYTES_MIN) {
-      yield diskProblem('disk-full', disk, `${named(disk)} has no free space`);
+      yield diskProblem('disk-full', disk, 'has no free space');
     } else if (lacksInodes(freeInodes)) {
-      yield diskProblem(
-        'no-inodes',
-        disk,
-        `${named(disk)} is out of inodes (${freeInodes} free). Delete other files on it`,
-      );
+      yield diskProblem('no-inodes', disk, `is out of inodes (${freeInodes} free). Delete other files on it`);
     } else {
       continue;
     }

@@ -14,14 +14,7 @@ import { PlannedOutages, takenOffline } from '../../../pool/members/planned-outa
 import { findForeignDisks } from '../../../pool/pool-disks.js';
 import { votersNeeded } from '../../../metadata/quorum/change-membership.js';
 import { s3Report, consoleReport } from '../api/server-report.js';
-import {
-  reasonWithoutPath,
-  shownState,
-  type DiskReport,
-  type StatusReport,
-  type VoterReport,
-  withOutage,
-} from '../api/status-report.js';
+import { shownState, type DiskReport, type StatusReport, type VoterReport, withOutage } from '../api/status-report.js';
 import { readEventState } from '../events/event-store.js';
 import { identifyDevice, remembering, withHardware } from '../events/hardware.js';
 import { fileSystemState } from '../health/probe.js';
@@ -170,9 +163,7 @@ async function examine(
   let reason: string | null = null;
   if (disk === undefined) {
     reason =
-      inPlace instanceof OperatingError
-        ? reasonWithoutPath(inPlace.message, inPlace.disk ?? member.directory)
-        : 'its directory holds a different disk';
+      inPlace instanceof OperatingError ? (inPlace.brief ?? inPlace.message) : 'its directory holds a different disk';
   }
   const report: DiskReport = {
     path: directory,

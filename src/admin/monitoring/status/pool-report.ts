@@ -29,7 +29,6 @@ import type { FrontEndReport } from '../api/front-end-report.js';
 import type { S3Report } from '../api/server-report.js';
 import {
   jobReport,
-  reasonWithoutPath,
   shownState,
   type CountReport,
   type DiskReport,
@@ -383,7 +382,7 @@ function diskReport(each: ProbedMember, endangered: boolean, counted: CountedCon
     zone: member.zone ?? null,
     state: shownState(state, member.state, endangered && returned && member.role === 'data'),
     present: disk !== undefined,
-    reason: reason === undefined ? null : reasonWithoutPath(reason.message, reason.disk ?? member.directory),
+    reason: reason?.brief ?? reason?.message ?? null,
     voter: member.voter,
     size_bytes: capacity?.totalBytes ?? 0,
     used_bytes: usedBytes,

@@ -173,10 +173,9 @@ class Exporter {
   }
 
   async settings(): Promise<Mapping | undefined> {
-    const { settings = {}, warnings = [] } = await this.client.request({ verb: 'settings', settings: {} });
-    this.omissions.push(
-      ...warnings.filter((warning) => warning.includes('partition')).map(() => 'the settings of the other partitions'),
-    );
+    const answer = await this.client.request({ verb: 'settings', settings: {} });
+    const { settings = {}, differing_partitions: differing = [] } = answer;
+    if (differing.length > 0) this.omissions.push('the settings of the other partitions');
     const stored = settingKeys.filter(({ field }) => settings[field] !== undefined);
     return mapping(stored.map((key) => [key.key, key.format(effectiveSettings(settings))]));
   }

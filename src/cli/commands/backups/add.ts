@@ -3,7 +3,7 @@ import { copiedText, excludedText } from '../../../admin/monitoring/api/copies-t
 import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { Secret } from '../../../base/crypto/secret.js';
-import { refuse, isErrno } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
 import { checkBackupName } from '../../../copies/backup/common/definitions.js';
 import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
@@ -12,7 +12,7 @@ import { destinationKind, refuseUnused } from '../../../copies/backup/destinatio
 import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
-import { withKeyFile } from './key-file.js';
+import { lastingKeyPath } from './key-file.js';
 import { exclusionFields, printMatches } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
 import {
@@ -169,14 +169,9 @@ backup each, and with --away they may have the same address.`,
       verifyEvery,
       ...repository,
     } as const;
-    const send = (refuseUnrestored?: true) =>
-      withKeyFile(session, file, (keyFile) => client.request({ ...request, keyFile, refuseUnrestored }));
-    const adding = output.interactive && given.restore ? offeringRestore(output, file, send) : send();
-    const added = await adding.catch((thrown: unknown) => {
-      // A daemon of an earlier release ends a schedule that is left out, and does not take null.
-      if (!isErrno(thrown, 'EPROTO') || every !== null) throw thrown;
-      return client.request({ ...request, every: undefined });
-    });
+    const keyFile = await lastingKeyPath(session, file);
+    const send = (refuseUnrestored?: true) => client.request({ ...request, keyFile, refuseUnrestored });
+    const added = await (output.interactive && given.restore ? offeringRestore(output, file, send) : send());
     return { ...opened, key: repository?.key, answer: added };
   });
   const { warnings = [], recovery, ...report } = answer;

@@ -84,7 +84,7 @@ async function showRun(
     expired > 0 && `${plural(expired, 'older point')} expired`,
     repaired > 0 && `${plural(repaired, 'object')} repaired`,
   );
-  output.warnings(result.notes.map((note) => note.replaceAll(` POOL ${name}`, ` ${pool} ${name}`)));
+  output.warnings(result.notes);
   output.line(`Backup "${name}" has the state of ${formatTime(at)}: ${details.join(', ')}.`);
   reportGaps(output, pool, result);
   output.result({ pool, name, ...result });

@@ -7,7 +7,7 @@ import { destinationKind } from '../../../copies/backup/destinations/kinds.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
 import { checkAllPartitions } from './direct.js';
-import { withKeyFile } from './key-file.js';
+import { lastingKeyPath } from './key-file.js';
 import { KEY_FILE, ownCredentials, unlockRepositoryHeader } from './places.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
@@ -31,9 +31,13 @@ backup at another address.`,
   const { output, pool } = session;
   const { secret } = await readNewSecret(session, file, '--new-key-file', { directories: [] });
   const slotKey = await deriveSlotKey(systemRandom, secret);
-  const { recovery, old_key_opens: oldKeyOpens } = await withKeyFile(session, file, (keyFile) =>
-    session.send({ verb: 'backup-change-key', name, slotKey, keyFile }),
-  );
+  const keyFile = await lastingKeyPath(session, file);
+  const { recovery, old_key_opens: oldKeyOpens } = await session.send({
+    verb: 'backup-change-key',
+    name,
+    slotKey,
+    keyFile,
+  });
   output.line(`The new key opens all points of backup "${name}". Replace its recovery sheet.`);
   if (oldKeyOpens) {
     output.warning(

@@ -130,7 +130,7 @@ export async function refuseMountpoint(session: CommandSession, address: string)
   }
 }
 
-/** A daemon of an earlier release knows only `path`. */
+/** Returns the fields of a request that name one path, or several. */
 export const pathFields = (paths: readonly string[]): { path: string; paths?: string[] } =>
   paths.length > 1 ? { path: '/', paths: [...paths] } : { path: paths[0] ?? '/' };
 

@@ -5,12 +5,12 @@ import type { TransferOutcome } from '../../../admin/backups/transfer-task.js';
 import { CONTROL_LINE_BYTES_MAX } from '../../../admin/limits.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { JobCounters } from '../../../engine/durability/jobs/progress.js';
 import type { TransferProgress } from '../../../copies/backup/common/backup-report.js';
-import { INCOMPLETE, type IncompleteReport } from '../../../copies/backup/common/results.js';
+import type { IncompleteReport } from '../../../copies/backup/common/results.js';
 import { BytePipe, writeToStream } from '../../../copies/backup/transfer/byte-pipe.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
@@ -43,11 +43,7 @@ export function progressBar(output: Output): Show {
 /** Waits for the transfer that the last request has begun. @throws its error */
 export async function awaitTransferOutcome(client: DaemonClient, show?: Show): Promise<TransferOutcome> {
   for (;;) {
-    const { progress, outcome } = await client.request({ verb: 'backup-more' }).catch((thrown: unknown) => {
-      // A daemon of an earlier release does not know the field, and never fails in this way.
-      if (!isErrno(thrown, INCOMPLETE)) throw thrown;
-      return client.request({ verb: 'backup-more', incomplete: true });
-    });
+    const { progress, outcome } = await client.request({ verb: 'backup-more', incomplete: true });
     if (outcome !== null) return outcome;
     show?.(progress);
   }

@@ -13,8 +13,7 @@ import { formatCode, parseCode } from '../../../base/values/code.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { checkNode, removeNode, preferNode } from '../../../cluster/registry/changes.js';
 import { listPartitions, readRegistry, type ClusterRegistry } from '../../../cluster/registry/registry.js';
-import { placingNode } from '../../../cluster/registry/replica-placer.js';
-import { listReplicaHolders, isUpToDate } from '../../../cluster/registry/replica-plan.js';
+import { listReplicaHolders, isUpToDate, runningNodes } from '../../../cluster/registry/replica-plan.js';
 import { checkCodeFitsDisks, defaultCode } from '../../../pool/config/code.js';
 import { storePool } from '../../../pool/config/partition-name.js';
 import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
@@ -467,7 +466,7 @@ async function awaitSuccessors(
       !before.nodes.has(node) || !listReplicaHolders(before, partition).includes(name);
     const awaitsPlacement = (partition: number): boolean => {
       const isStillHolder = latest.placement.holders[partition]?.includes(node) === true;
-      return isStillHolder && !latest.nodes.has(node) && placingNode(latest) !== undefined;
+      return isStillHolder && !latest.nodes.has(node) && runningNodes(latest).length > 0;
     };
     const isLoading = (partition: number): boolean => {
       const successors = listReplicaHolders(latest, partition).filter(

@@ -1,6 +1,5 @@
 /** `ostraka cluster address`: gives hosts new addresses. */
 import { asOperatingError, refuse } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
 import {
   type Host,
   knownHosts,
@@ -17,7 +16,7 @@ import { recordSuccess } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import type { CommandContext } from '../../shared/context.js';
 import { refuseValue } from '../../shared/parameters.js';
-import { awaitHost, startHost, stopHost, withHostConnection } from './host-service.js';
+import { awaitHost, startHost, stopHost } from './host-service.js';
 import { parseAdvertised } from './node-options.js';
 
 /** @throws OperatingError EINVAL */
@@ -37,15 +36,10 @@ export async function moveHosts(
   list: HostList,
   wanted: ReadonlyMap<HostRecord, HostAddress>,
 ): Promise<Host> {
-  const { applyMoves, checkNodesFollowMoves, movedHost, planMoves, writeMoves } =
-    await import('../../../cluster/hosts/moves.js');
+  const { applyMoves, movedHost, planMoves, writeMoves } = await import('../../../cluster/hosts/moves.js');
   const { withPorts } = await import('../../../cluster/hosts/preparation.js');
   const moves = await planMoves(host, list, wanted);
   if (moves.length === 0) return host;
-  // Without a majority, every host needs this command, and so has a release that knows it.
-  await withHostConnection(context, host, ({ kv }) =>
-    checkNodesFollowMoves(kv, host.name).catch(ignoreCodes('ENOTCONN')),
-  );
   const own = moves.find(({ id }) => id === host.id);
   const moved = own === undefined ? host : await movedHost(host, own);
   const wasRunning = (await findProcess(host, 'host')) !== undefined;

@@ -52,7 +52,7 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
   );
   print(output, report, partitions);
   if (whole !== undefined) output.lines(clusterFigures(whole));
-  // A node of an earlier release leaves etcd out of its verdict, and the scope of a token may lack that verdict.
+  // The scope of a token may lack the node's verdict.
   const isSound = ({ health, problems }: HostReport): boolean => health === 'good' && problems.length === 0;
   const online = [...report.etcd, ...report.nodes].every((each) => each.online) && (report.hosts ?? []).every(isSound);
   const seemsHealthy = online && report.problems.length === 0 && partitions.every(({ health }) => health === 'good');

@@ -13,7 +13,6 @@ import { formatCode, parseCode } from '../../../base/values/code.js';
 import { parseCompression } from '../../../base/values/compression.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { isJobActive } from '../../../engine/durability/jobs/progress.js';
-import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { ClassDescription } from '../../../admin/monitoring/api/class-report.js';
 import { jobReport } from '../../../admin/monitoring/api/status-report.js';
 import { noun, remoteCommand } from '../../shared/command.js';
@@ -180,9 +179,7 @@ If the pool is not mounted, the command opens it and waits for the end.`,
     if (other !== undefined) refuse('EINVAL', `--${action} and --${other} exclude each other`);
     // The search starts the job.
     const request = action === 'start' ? ({ verb: 'class-search' } as const) : jobRequest('convert', given);
-    await forPartitions(session, request, async ({ context, output, pool, remote }, client, opened) => {
-      // A daemon of an earlier version refuses this request, and says what to do.
-      if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
+    await forPartitions(session, request, async ({ context, output, pool }, client, opened) => {
       const before = await requestJob(client, 'convert', 'status');
       const wasActive = isJobActive(before.job);
       if (!wasActive && (given.pause ?? given.resume)) {

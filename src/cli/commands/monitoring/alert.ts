@@ -5,7 +5,7 @@ import { constants } from 'node:fs';
 import { access, realpath, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { deliverWithoutDaemon, recordServiceFailure } from '../../../admin/client/crash-report.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import type { Log } from '../../../base/log.js';
 import { plural } from '../../../base/plural.js';
@@ -247,9 +247,6 @@ async function addToPool({ context, folders, pool }: CommandSession, wanted: New
     { type: wanted.type, receiver: shownTarget(wanted), level: wanted.level },
     add,
   );
-  // A daemon that would ignore the SMTP server does not know the second request.
-  const probe = wanted.smtp === undefined ? ({ verb: 'events', limit: 1 } as const) : ({ verb: 'alert-list' } as const);
-  await askDaemon(context, pool, probe).catch(warnIfOld(context)).catch(ignoreFailure);
   await storeOnDisks(context);
   await noteOwnPart(context);
   return receiverReport(receiver);
@@ -303,7 +300,7 @@ async function listOfCluster({ context, output }: CommandSession): Promise<Liste
 }
 
 async function testPool({ context, folders, pool }: CommandSession, id: number | undefined): Promise<Tested> {
-  const results = await askDaemon(context, pool, { verb: 'alert-test', id }).catch(warnIfOld(context));
+  const results = await askDaemon(context, pool, { verb: 'alert-test', id });
   if (results !== undefined) return results;
   const definition = await readDefinition(folders, pool);
   const { signal } = new AbortController();
@@ -377,15 +374,4 @@ async function targetsOf(session: CommandSession, given: Addresses): Promise<Tar
     if (each.type === 'command') await checkCommand(session, definition, each.target);
   }
   return targets;
-}
-
-/** Returns a handler for the refusal by a daemon of a release without alerts. */
-function warnIfOld({ output, pool, remote }: CommandSession): (error: unknown) => undefined {
-  return (error) => {
-    if (remote || !isErrno(error, 'EPROTO')) throw error;
-    output.warning(
-      `the running daemon is of an earlier version, and sends no alerts to this receiver. ` +
-        `Run "ostraka restart ${pool}".`,
-    );
-  };
 }

@@ -1,7 +1,7 @@
 /** `ostraka doctor`: shows what could still lose a pool's files, and what to do about it. */
 import { doctorReport, type DoctorReport, type DoctorCheck } from '../../../admin/doctor/report.js';
 import { THREATS } from '../../../admin/doctor/threats.js';
-import { isErrno, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { partitionSuffix } from '../../../pool/config/partition-name.js';
 import { remoteCommand } from '../../shared/command.js';
@@ -61,12 +61,7 @@ option has changed one.`,
   ];
   const report = await open(
     async (client) => {
-      let answer = await client.request({ verb: 'doctor' }).catch((thrown: unknown) => {
-        if (isErrno(thrown, 'EPROTO')) {
-          refuse('ENOTSUP', 'the running daemon is of an earlier version', `Run "ostraka restart ${pool}".`);
-        }
-        throw thrown;
-      });
+      let answer = await client.request({ verb: 'doctor' });
 
       // A cluster answers for all partitions. NAME.N selects the points of one, if the answer has such a partition.
       const named = partitionSuffix(pool) ?? (partitions === 'one' ? 0 : undefined);

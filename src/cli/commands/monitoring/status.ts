@@ -106,7 +106,7 @@ async function problemsOfClusters(session: CommandSession, reports: readonly Sta
   const found: string[] = [];
   for (const name of new Set(reports.flatMap(({ cluster }) => cluster?.name ?? []))) {
     try {
-      // A node of release 0.2.0 lacks the operation, and so may the scope of a token.
+      // The scope of a token may lack the operation.
       const whole = await askDaemon(session, name, { verb: 'status-all' }).catch(ignoreNoScope);
       if (whole === undefined) continue;
       const partitions = whole.partitions.map((each) => ({
@@ -222,10 +222,9 @@ function print(output: Output, report: StatusReport): void {
     output.line();
   }
   printDisks(output, report);
-  // The filter only keeps the same text from being printed twice.
-  const unreported = report.disks.filter(
-    ({ reason }) => reason !== null && !messages.some((message) => message.includes(reason)),
-  );
+  // The problem of an offline disk has shown its reason already.
+  const explained = report.problems.filter(({ code }) => code === 'disk-offline').map(({ disk }) => disk);
+  const unreported = report.disks.filter(({ number, reason }) => reason !== null && !explained.includes(number));
   const footer = [
     ...unreported.map(({ path, reason }) => `${path}: ${reason ?? ''}`),
     ...report.warnings.map((warning) => `${colours.yellow('warning:')} ${warning}`),

@@ -10,7 +10,7 @@ import {
 } from '../../../admin/client/pool-status.js';
 import { ControlClient, reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { OperatingError, ignoreFailure, refuse, orElse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -28,6 +28,7 @@ import { closing, withDaemon } from '../../shared/with-pool.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { warnOfOtherProgram } from './service-control.js';
 import { lockAfterUnmount } from './reserve-mountpoint.js';
+import { refuseOutdatedNodes } from '../../../cluster/registry/releases.js';
 
 /** The interval between progress notes. Most unmounts end before the first one. */
 const PROGRESS_INTERVAL_MS = 2000;
@@ -191,6 +192,7 @@ three seconds to finish.`,
     if (client === undefined) {
       refuse('ENOTCONN', `pool "${pool}" is not mounted`, `"ostraka ${mount}" starts the installed version.`);
     }
+    if (definition.cluster !== undefined) await refuseSkippedRelease(client, definition.cluster.node.name);
     const answer = await client.request({ verb: 'restart', command: daemonCommand() });
     await client.ended();
     return answer;
@@ -226,6 +228,12 @@ three seconds to finish.`,
   output.line(`Restarted the daemon of pool "${pool}" in ${seconds.toFixed(1)} s.`);
   output.result({ pool, seconds, remounted });
 });
+
+/** Keeps a node running whose successor could not start. Without etcd, the successor itself waits for the answer. */
+async function refuseSkippedRelease(node: ControlClient, self: string): Promise<void> {
+  const report = await node.request({ verb: 'cluster-report' }).catch(orElse(undefined));
+  refuseOutdatedNodes(report?.nodes ?? [], self);
+}
 
 /** Returns whether the daemon at this socket has finished starting. */
 async function serves(socket: string): Promise<boolean> {

@@ -256,8 +256,8 @@ async function allQuotas(client: DaemonClient, output: Output): Promise<Shown[]>
   const buckets = new Set(directories.map(({ bucket }) => bucket));
   const others = await allPages(client, 'quota-usage').catch((thrown: unknown) => {
     const { code, message } = asOperatingError(thrown);
-    // A daemon of an earlier version lacks this operation, and so may the scope of a token.
-    if (!['EPROTO', 'ENOENT', 'EACCES'].includes(code)) throw thrown;
+    // The scope of a token may lack this operation.
+    if (code !== 'EACCES') throw thrown;
     output.warning(`only the quotas of directories are listed: ${message}`);
     return [];
   });

@@ -2,7 +2,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ControlRequest, DaemonClient } from '../../../admin/operations.js';
 import { refuse, ignoreFailure } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseEnd } from '../../../base/values/moment.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -281,14 +280,9 @@ function actionLine({ bucket, action, key, id, rule, storage_class: target, erro
 }
 
 async function run(output: Output, client: DaemonClient, name: string | undefined, dryRun: DryRun): Promise<void> {
-  // A daemon of an older release refuses `withUploads`, and expires no uploads without a rule.
-  const all =
-    name === undefined
-      ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(ignoreCodes('EPROTO'))
-      : undefined;
+  const buckets = name === undefined ? await client.request({ verb: 'lifecycle-list', withUploads: true }) : [name];
   const totals = noTotals();
   let count = 0;
-  const buckets = all ?? (await bucketsOf(client, name));
   for (const bucket of buckets) {
     const report = await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreFailure);
     if (report?.held === true) output.warning(`The ${heldText(bucket)}.`);

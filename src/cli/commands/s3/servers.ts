@@ -3,7 +3,7 @@
  * metrics.
  */
 import { systemRandom } from '../../../base/async/clock.js';
-import { refuse, isErrno } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { consoleListen, type ConsoleSettings, DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js';
 import {
   s3Listen,
@@ -179,11 +179,7 @@ which began with the old password.`,
     const operator = remove
       ? undefined
       : { name, password: await readPassword(context, passwordFile, '--password-file', 'twice') };
-    const stored = await ask({ verb: 'console-password', operator }).catch((thrown: unknown) => {
-      // A daemon of an earlier release needs a name.
-      if (!isErrno(thrown, 'EPROTO') || operator === undefined) throw thrown;
-      return ask({ verb: 'console-password', operator: { ...operator, name: name ?? 'admin' } });
-    });
+    const stored = await ask({ verb: 'console-password', operator });
     output.line(
       remove
         ? `Pool "${pool}" has no password for its console.`

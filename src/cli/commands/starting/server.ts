@@ -38,6 +38,8 @@ import { Reloads } from './reloads.js';
 import { applyAgain, applyAtStart, readServerFile, refuseFileMistakes } from './server-file.js';
 import { SERVER_FLAGS, parseServerOptions, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
+import { SUBCODES } from '../../../base/subcodes.js';
+import { listenHint } from '../../../pool/process/server-runner.js';
 
 const PREFIXES = ['OSTRAKA', 'MINIO'];
 /** A container's health check is ended after a few seconds more. */
@@ -109,11 +111,6 @@ async function takeWanted(session: CommandSession, given: ServerFlags): Promise<
   return { flags, root, options, config, env, warnings };
 }
 
-/** A hint of the daemon, which is only text, names other commands for what this one sets with its own options. */
-function withOwnOptions(hint: string | undefined): string | undefined {
-  return hint?.replace(/--listen of "ostraka (s3|console) .*"/, '--listen or --console');
-}
-
 async function ensureBucket(client: DaemonClient, name: string): Promise<void> {
   const bucket = await client.request({ verb: 'bucket-show', name }).catch(ignoreCodes('ENOENT'));
   if (bucket !== undefined) return;
@@ -136,8 +133,10 @@ async function startServing(session: CommandSession, client: DaemonClient, wante
   const ofConfig = config === undefined ? [] : await applyAtStart(output, client, config);
   for (const name of flags.bucket ?? []) await ensureBucket(client, name);
   await client.request({ verb: 'server-listen' }).catch((thrown: unknown) => {
-    const { code, message, path, hint } = asOperatingError(thrown);
-    throw new OperatingError(code, message, { path, hint: withOwnOptions(hint) });
+    const { code, message, path, hint, subcode } = asOperatingError(thrown);
+    // The daemon's hint names other commands for what this one sets with its own options.
+    const ownHint = subcode === SUBCODES.cannotListen ? listenHint(code, '--listen or --console') : undefined;
+    throw new OperatingError(code, message, { path, hint: ownHint ?? hint });
   });
 
   const warnings = [...wanted.warnings, ...started.warnings, ...ofConfig];

@@ -12,7 +12,8 @@ import { createServer, type Server } from 'node:https';
 import * as v from 'valibot';
 import { systemClock } from '../../../base/async/clock.js';
 import { integer } from '../../../base/data/schemas.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import type { OperatingError } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { HttpClient, readBody } from '../../../base/net/http.js';
 import { tryPort } from '../../../base/net/ports.js';
@@ -30,6 +31,7 @@ import {
   serviceUrl,
 } from './host.js';
 import { ADMISSION_BYTES_MAX, PORT_MS, SKEW_SECONDS_MAX } from './limits.js';
+import { reviveError, serialisedErrorSchema } from '../../../base/serialised-error.js';
 
 const PREFIX = 'ostraka-invitation-1.';
 /** An earlier release refuses this one. It would create the partitions without their encryption and their zones. */
@@ -41,9 +43,8 @@ const invitationSchema = v.object({ cluster: v.string(), ...place, authority: v.
 const requestSchema = v.object({ ...place, ...ticket, now: integer(0) });
 const grantSchema = v.object({ authorityKey: v.string(), members: v.string() });
 const refusalSchema = v.object({
+  ...serialisedErrorSchema.entries,
   code: v.picklist(['EACCES', 'EINVAL', 'ENOTCONN']),
-  message: v.string(),
-  hint: v.optional(v.string()),
 });
 
 export type Invitation = v.InferOutput<typeof invitationSchema>;
@@ -211,6 +212,6 @@ export async function requestAdmission(invitation: Invitation, { host, port }: H
 
   const answer = v.safeParse(json(v.union([grantSchema, refusalSchema])), text);
   if (!answer.success) refuse('ENOTCONN', `${invitation.host} has given an answer that this release does not know`);
-  if ('code' in answer.output) throw new OperatingError(answer.output.code, answer.output.message, answer.output);
+  if ('code' in answer.output) throw reviveError(answer.output);
   return answer.output;
 }

@@ -5,11 +5,11 @@ import type { StatusReport } from '../../../admin/monitoring/api/status-report.j
 import type { AnswerOf, DaemonClient, ControlRequest } from '../../../admin/operations.js';
 import { reachDaemon } from '../../../admin/socket/control-client.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { isErrno, refuse } from '../../../base/errors.js';
+import { isErrno, refuse, asOperatingError } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { DAY_MS } from '../../../base/limits.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
-import { partitionName, storePool } from '../../../pool/config/partition-name.js';
+import { storePool } from '../../../pool/config/partition-name.js';
 import { DEFAULT_REGION } from '../../../pool/config/s3-settings.js';
 import { listPages, withStore } from '../../log/checkpoint-objects.js';
 import { type HostList, type HostRecord, presentHosts } from '../../registry/hosts.js';
@@ -19,6 +19,10 @@ import { STORE_BUCKET } from '../../registry/host-stores.js';
 import type { HostConnection } from './connection.js';
 import { type Host, servicePort, storeAddress } from './host.js';
 import { SCRUB_DAYS } from './limits.js';
+import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
+import { readSuperblock } from '../../../data/disk/identity/superblock-file.js';
+import { objectOpener } from '../../../data/disk/object/object-opener.js';
+import { partitionAddress } from '../../node/partition/create-partition.js';
 
 const STORE_USER = 'cluster';
 
@@ -40,10 +44,7 @@ async function connect(host: Host, pool: string): Promise<DaemonClient> {
 
 /** Asks the leaders through this host's node. @throws OperatingError unless all answer */
 export function askPartitions<R extends ControlRequest>(host: Host, request: R): Promise<AnswerOf<R['verb']>[]> {
-  const { cluster } = host;
-  return askPool(host, cluster, (node) =>
-    allAnswers(node, (partition) => connect(host, partitionName(cluster, partition)), request),
-  );
+  return askPool(host, host.cluster, (node) => allAnswers(node, request));
 }
 
 /** @throws OperatingError ENOTCONN if the pool's daemon does not run */
@@ -114,6 +115,15 @@ export async function ownersOfShards<H extends Pick<HostRecord, 'id'>>(
     if (found !== undefined) owners.push(each);
   }
   return owners;
+}
+
+/** Returns true if this host's store answers, and has no superblock of the partition. */
+export function isStoreEmpty(host: Host, partition: number): Promise<boolean> {
+  const address = partitionAddress(storeAddress(host.cluster, host), partition, 1);
+  return withDirectory(objectOpener(connectS3), address, readSuperblock).then(
+    () => false,
+    (thrown: unknown) => asOperatingError(thrown).code === 'ENOENT',
+  );
 }
 
 /** Deletes what the store holds for a removed host that had its disks. No partition refers to that. */

@@ -3,7 +3,7 @@
  * SIGTERM.
  */
 import * as v from 'valibot';
-import { errorSchema } from '../../../pool/process/error-message.js';
+import { serialisedErrorSchema } from '../../../base/serialised-error.js';
 
 /** The node's only message. `revision` identifies the leadership. */
 export const assignmentSchema = v.object({ pool: v.string(), revision: v.number() });
@@ -25,7 +25,7 @@ export const EXIT_REOPEN = 75;
 export const partitionMessageSchema = v.union([
   v.object({ heartbeat: v.literal(true) }),
   v.object({ ready: v.literal(true) }),
-  v.object({ error: errorSchema }),
+  v.object({ error: serialisedErrorSchema }),
 ]);
 
 export type PartitionMessage = v.InferOutput<typeof partitionMessageSchema>;

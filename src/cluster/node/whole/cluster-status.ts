@@ -18,6 +18,8 @@ import { backupGaps } from '../../../admin/monitoring/api/backup-gaps.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import type { ClusterProblem, ClusterStatus, PartitionStatus } from '../../../admin/monitoring/api/whole-cluster.js';
 import { findHostStore, listHostStores } from '../../registry/host-stores.js';
+import { diskName } from '../../../admin/monitoring/health/verdict.js';
+import { type HealthProblem } from '../../../admin/monitoring/api/status-report.js';
 
 /** A leader waits only a few seconds for a slow store. The console gives up after 30 s. */
 const STATUS_MS = 20_000;
@@ -56,7 +58,6 @@ export function sumClusterSpace(
   const sum = (figure: (status: StatusReport) => number): number =>
     all.reduce((total, each) => total + figure(each), 0);
   const used_bytes = sum((each) => each.used_bytes);
-  // A leader of an earlier release does not say whether its figures are nominal.
   if (all.some((each) => each.space_unknown === true || !each.space)) {
     return { used_bytes, usable_bytes: null, free_bytes: null };
   }
@@ -86,13 +87,13 @@ function unanswered(error: OperatingError | undefined): Figures {
   };
 }
 
-/** An address tells the operator little, and has the endpoint with which the host has joined. */
-function withHostNames(message: string, status: StatusReport, records: readonly HostRecord[]): string {
-  let text = message;
-  for (const host of records) {
-    for (const { path } of listHostStores(status, host)) text = text.replaceAll(path, `the store of "${host.name}"`);
-  }
-  return text;
+/** Names a store by its host. An address tells the operator little, and has the endpoint with which the host joined. */
+function withHostName(problem: HealthProblem, status: StatusReport, records: readonly HostRecord[]): HealthProblem {
+  const { disk, fault } = problem;
+  const host = records.find((each) => listHostStores(status, each).some(({ number }) => number === disk));
+  if (host === undefined || disk === undefined || fault === undefined) return problem;
+  const name = diskName({ role: 'data', number: disk, path: `the store of "${host.name}"` });
+  return { ...problem, message: `${name} ${fault}` };
 }
 
 function figuresOf(
@@ -101,9 +102,7 @@ function figuresOf(
   failingStores: number,
   backupGap: string | undefined,
 ): Figures {
-  const problems = status.problems
-    .slice(0, PROBLEMS_MAX)
-    .map((each) => ({ ...each, message: withHostNames(each.message, status, records) }));
+  const problems = status.problems.slice(0, PROBLEMS_MAX).map((each) => withHostName(each, status, records));
   if (backupGap !== undefined) problems.push({ code: 'no-backup', health: 'degraded', message: backupGap });
   return {
     health: status.health === 'good' && backupGap !== undefined ? 'degraded' : status.health,

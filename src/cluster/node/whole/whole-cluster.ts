@@ -18,7 +18,6 @@ import type { KeyValueStore } from '../../api/key-value.js';
 import { callsOver, serveCalls, type CallServer, type Calling } from '../../partitions/calls.js';
 import type { Peers } from '../../peers/peers.js';
 import { findHosts, hostNamed, presentHosts } from '../../registry/hosts.js';
-import { checkNodesKnow } from '../../registry/node-features.js';
 import { listPartitions, readRegistry } from '../../registry/registry.js';
 import { putScope, readClusterScope } from '../../registry/scope.js';
 import {
@@ -103,7 +102,6 @@ export class WholeClusterService implements WholeCluster {
   async scope(wanted: ClusterNameScope | undefined): ReturnType<WholeCluster['scope']> {
     const { kv, view, cluster } = this.options;
     if (wanted !== undefined) {
-      if (wanted === 'all') checkNodesKnow(view.registry, 'whole-cluster', 'one name for all partitions');
       await kv.transact([], [putScope(wanted)]);
       await view.refresh();
     }
@@ -290,9 +288,6 @@ export class WholeClusterService implements WholeCluster {
     const { nodes, alive } = view.registry;
     const address = nodes.get(name) ?? refuse('ENOENT', 'it has left the cluster');
     if (name !== cluster.node.name && !alive.has(name)) refuse('ENOTCONN', 'it is offline');
-    if (alive.has(name) && alive.get(name)?.features === undefined) {
-      refuse('ENOTSUP', 'it runs release 0.2.0, and needs an upgrade');
-    }
     return peers.toNode({ ...address, name }, RECORDS_SERVICE);
   }
 }

@@ -47,15 +47,15 @@ export async function recordResult(run: BackupRun, point: NewPoint, resumed: boo
   };
 }
 
-function warningsOf({ backup }: BackupRun): string[] {
+function warningsOf({ site, backup }: BackupRun): string[] {
   const { name, damage, risks = [], massChange, vanishedPoints } = backup;
   const isOlderDamaged = damage?.newest === false;
   return [
     isOlderDamaged
-      ? `The backup is damaged: ${damageText(damage)}. ${damageRemedy({ name, damage }, 'POOL')}`
+      ? `The backup is damaged: ${damageText(damage)}. ${damageRemedy({ name, damage }, site.name)}`
       : undefined,
     ...risks.map(({ message }) => message),
-    massChangeText({ name, mass_change: massChange?.report }, 'POOL'),
-    vanishedText({ name, vanished_points: vanishedPoints }, 'POOL'),
+    massChangeText({ name, mass_change: massChange?.report }, site.name),
+    vanishedText({ name, vanished_points: vanishedPoints }, site.name),
   ].filter((text) => text !== undefined);
 }

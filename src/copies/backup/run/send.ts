@@ -111,8 +111,8 @@ async function deliver(run: BackupRun, outgoing: PoolOutgoing, delivery: BackupD
 }
 
 /** The usual advice for a full destination would give up the points from before a mass change. */
-function refuseFull({ backup: { name, massChange } }: BackupRun, error: Error): never {
-  const hint = massChangeText({ name, mass_change: massChange?.report }, 'POOL');
+function refuseFull({ site, backup: { name, massChange } }: BackupRun, error: Error): never {
+  const hint = massChangeText({ name, mass_change: massChange?.report }, site.name);
   if (hint === undefined) throw error;
   refuse('ENOSPC', `${error.message}, after most files have changed`, hint);
 }

@@ -7,7 +7,7 @@ import * as v from 'valibot';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import type { Uuid } from '../../../base/data/ids.js';
-import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
@@ -18,6 +18,7 @@ import { StreamReader, StreamWriter } from '../stream/stream-format.js';
 import type { SshAddress } from './address.js';
 import { SshChannel, type SshConnection, connectionLost, unexpected } from './channel.js';
 import * as protocol from './protocol.js';
+import { reviveError } from '../../../base/serialised-error.js';
 
 const PING_MS = 10_000;
 /** A limited transfer is paced in pieces of this size. */
@@ -175,7 +176,7 @@ export class SshSession {
         // A code that this machine does not know becomes EIO.
         const remoteCode = /^E[A-Z\d]+$/.test(reply.code) ? reply.code : 'EIO';
         const { code } = asOperatingError(Object.assign(new Error(), { code: remoteCode }));
-        throw new OperatingError(code, `${this.address.host}: ${reply.message}`, { hint: reply.hint });
+        throw reviveError({ ...reply, code, message: `${this.address.host}: ${reply.message}` });
       }
       if (!this.#isUploading) this.options.onProgress?.(reply.progress);
     }

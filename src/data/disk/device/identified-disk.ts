@@ -3,10 +3,12 @@
  */
 import type { Uuid } from '../../../base/data/ids.js';
 import type { Traffic } from '../../../base/data/traffic.js';
-import { ignoreFailure, OperatingError, asOperatingError } from '../../../base/errors.js';
+import type { OperatingError } from '../../../base/errors.js';
+import { ignoreFailure, asOperatingError } from '../../../base/errors.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
 import { IdentityCache } from './identity-cache.js';
 import { LOCK_FILE, openNativeDirectory, type NativeDirectory, type NativeDirectoryOptions } from './native-disk.js';
+import { diskError } from './disk-error.js';
 
 /** Reads the disk's id from its superblock. Rejects if the superblock is missing or unreadable. */
 export type IdentifyDirectory = (directory: NativeDirectory) => Promise<Uuid>;
@@ -95,14 +97,9 @@ class NativeDisk implements Disk {
   async #verify(): Promise<void> {
     const id = await this.identify(this.native);
     if (id !== this.id) {
-      throw new OperatingError(
-        'ESTALE',
-        `disk ${this.directory} is not the one that was opened: its id is now ${id}, not ${this.id}`,
-        {
-          disk: this.directory,
-          hint: 'Mount the disk that belongs here.',
-        },
-      );
+      throw diskError('ESTALE', this.directory, `is not the one that was opened: its id is now ${id}, not ${this.id}`, {
+        hint: 'Mount the disk that belongs here.',
+      });
     }
   }
 

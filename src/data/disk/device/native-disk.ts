@@ -24,6 +24,7 @@ import {
 import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../limits.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
 import { nativeError } from './native-error.js';
+import { diskError } from './disk-error.js';
 
 /** The file in the disk's directory that is locked, and that holds the owner's pid. */
 export const LOCK_FILE = 'ostraka.lock';
@@ -103,8 +104,7 @@ export class NativeDirectory {
     if (this.#ended !== undefined) return;
     this.health.stalls++;
     this.#end(
-      new OperatingError('ETIMEDOUT', `disk ${this.directory} stalled: ${why}`, {
-        disk: this.directory,
+      diskError('ETIMEDOUT', this.directory, `stalled: ${why}`, {
         hint: 'Check the cable, the power and the kernel log (dmesg) for this disk.',
       }),
     );
@@ -184,8 +184,7 @@ export class NativeDirectory {
   async lock(forReading = false): Promise<void> {
     const owner = await this.call('lock', LOCK_FILE, 'writeErrors', (io, disk) => io.lock(disk, LOCK_FILE, forReading));
     if (owner === 0) return;
-    throw new OperatingError('EBUSY', `disk ${this.directory} is in use by ${await describeProcess(owner)}`, {
-      disk: this.directory,
+    throw diskError('EBUSY', this.directory, `is in use by ${await describeProcess(owner)}`, {
       path: join(this.directory, LOCK_FILE),
       hint:
         owner === process.pid
@@ -258,7 +257,7 @@ export class NativeDirectory {
    */
   async close(): Promise<void> {
     if (this.#ended !== undefined) return;
-    this.#end(new OperatingError('EBADF', `disk ${this.directory} was closed`, { disk: this.directory }));
+    this.#end(diskError('EBADF', this.directory, 'was closed'));
     // Stall detection has stopped, but a hung call must not block the close or its own caller.
     for (let ageMs = this.#io.oldestAgeMs(this.#handle); ageMs > 0; ageMs = this.#io.oldestAgeMs(this.#handle)) {
       if (ageMs >= this.#stallMs) {
@@ -317,6 +316,7 @@ export class NativeFile implements DiskFile {
       {
         disk: this.directory.directory,
         path: this.path,
+        brief: `cannot ${action} ${this.path}: an earlier sync of it failed`,
       },
     );
   }

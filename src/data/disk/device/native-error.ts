@@ -34,8 +34,10 @@ export function nativeError(
 ): OperatingError {
   const code = errnoName(-status);
   const text = texts[code] ?? getSystemErrorMap().get(status)?.[1] ?? code;
-  const what = path === undefined || path === '' || path === directory ? '' : ` ${path} on`;
+  const isOfDisk = path === undefined || path === '' || path === directory;
+  const what = isOfDisk ? '' : ` ${path} on`;
   return new OperatingError(code, `cannot ${action}${what} disk ${directory}: ${text}`, {
+    brief: `cannot ${action} ${isOfDisk ? 'its directory' : path}: ${text}`,
     disk: directory,
     path,
     hint: hints[code],

@@ -2,12 +2,14 @@
  * Finds the pools that the disks in given directories belong to, for `import` and for the messages of `init` and
  * `mount`. It only reads.
  */
-import { OperatingError, asOperatingError } from '../../../base/errors.js';
+import type { OperatingError } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import type { DiskNumber, Uuid } from '../../../base/data/ids.js';
 import { forEachBounded, withDirectory, type DiskOpener } from './disk-opener.js';
 import { compareMemberships, type PoolMember, type Membership } from './membership.js';
 import { readSuperblock } from './superblock-file.js';
 import type { PermanentSettings, Superblock } from './superblock.js';
+import { directoryError } from '../device/disk-error.js';
 
 export interface FoundPool {
   /** The newest membership on any of the disks, updated with the directories in which members were found. */
@@ -56,7 +58,7 @@ export async function findPools(opener: DiskOpener, directories: readonly string
       } else {
         failures.push({
           directory,
-          error: new OperatingError('ESTALE', `${directory} ${problem}`, { disk: directory }),
+          error: directoryError('ESTALE', directory, problem),
         });
       }
     }

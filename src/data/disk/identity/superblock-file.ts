@@ -24,6 +24,7 @@ import {
 } from './superblock.js';
 import type { Slot, Superblock } from './superblock.js';
 import { TRIAL_FILE } from '../device/trial.js';
+import { directoryError } from '../device/disk-error.js';
 
 /** The directory operations that the superblock needs. Every `Disk` provides them. */
 export type SuperblockDirectory = Pick<Disk, 'directory' | 'open' | 'list' | 'unlink' | 'rename' | 'syncDirectory'>;
@@ -113,15 +114,12 @@ async function readFound(directory: ReadableDirectory): Promise<Found> {
   }
 }
 
-export const NO_SUPERBLOCK = 'is not a disk of a pool: it has no superblock';
-
 async function openSuperblock(directory: ReadableDirectory): Promise<DiskFile> {
   try {
     return await directory.open(SUPERBLOCK_FILE);
   } catch (error) {
     if (!(error instanceof OperatingError) || error.code !== 'ENOENT') throw error;
-    throw new OperatingError('ENOENT', `${directory.directory} ${NO_SUPERBLOCK}`, {
-      disk: directory.directory,
+    throw directoryError('ENOENT', directory.directory, 'is not a disk of a pool: it has no superblock', {
       path: SUPERBLOCK_FILE,
       hint: 'If a file system belongs there, mount it.',
       cause: error,

@@ -27,6 +27,7 @@ export function recordError({ file }: ShardRecord, code: ErrnoName, why: string)
   return new OperatingError(code, `a shard record of ${file.path} on disk ${directory} ${why}`, {
     disk: directory,
     path: file.path,
+    brief: `a shard record of ${file.path} ${why}`,
   });
 }
 

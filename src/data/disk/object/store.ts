@@ -37,6 +37,7 @@ export class ObjectDiskStore {
 
   error(code: ErrnoName, path: string, why: string, hint?: string): OperatingError {
     return new OperatingError(code, `${path === '' ? 'the' : `${path} on`} store ${this.address} ${why}`, {
+      brief: `${path === '' ? 'the store' : path} ${why}`,
       disk: this.address,
       path,
       hint,

@@ -22,12 +22,16 @@ function variable(name: string): string | undefined {
   return process.env[name] === '' ? undefined : process.env[name];
 }
 
-/** Returns the `credentials` of an S3 client. Undefined selects the SDK's default chain. */
+/**
+ * Returns the `credentials` of an S3 client. Undefined selects the SDK's default chain.
+ * @param subject what an error calls the server
+ */
 export function chooseCredentials(
   address: string,
   chosen: string | undefined,
   region: string,
   clock: Clock,
+  subject = 'the store',
 ): S3ClientConfig['credentials'] {
   if (chosen === undefined) {
     const [accessKeyId, secretAccessKey, sessionToken] = [
@@ -50,7 +54,7 @@ export function chooseCredentials(
     const found = await fromIni({ profile, ignoreCache: true, clientConfig: { region, requestHandler } })().catch(
       (thrown: unknown) => {
         if (last !== undefined && last.expiration === undefined) return last;
-        throw noCredentials(address, profile, thrown);
+        throw noCredentials(subject, address, profile, thrown);
       },
     );
     last = found;
@@ -67,10 +71,10 @@ function saysOnlyNotFound(error: Error): boolean {
   return error.message.startsWith('Could not resolve');
 }
 
-function noCredentials(address: string, profile: string, thrown: unknown): OperatingError {
+function noCredentials(subject: string, address: string, profile: string, thrown: unknown): OperatingError {
   const file = variable('AWS_SHARED_CREDENTIALS_FILE') ?? '~/.aws/credentials';
   const reason = thrown instanceof Error && !saysOnlyNotFound(thrown) ? `: ${thrown.message}` : '';
-  return new OperatingError('EACCES', `no credentials for the store were found in the profile "${profile}"${reason}`, {
+  return new OperatingError('EACCES', `no credentials for ${subject} were found in the profile "${profile}"${reason}`, {
     disk: address,
     hint: `Put aws_access_key_id and aws_secret_access_key under [${profile}] in ${file}, for the user who runs the pool.`,
   });

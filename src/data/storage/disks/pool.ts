@@ -6,7 +6,8 @@ import { must } from '../../../base/assert.js';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { descriptorLimit, onDescriptorShortage } from '../../../base/async/descriptors.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { asOperatingError, OperatingError, type ErrnoName } from '../../../base/errors.js';
+import type { OperatingError } from '../../../base/errors.js';
+import { asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import { NO_DISK, makeSegmentId, type DiskNumber, type Uuid, type SegmentId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { UNFREED_SEGMENTS_MAX } from '../../../base/limits.js';
@@ -28,6 +29,7 @@ import { DiskSpace } from './space.js';
 import type { ClassLayout, DamageReport, StoredBlob } from '../api/storage.js';
 import type { ChunkCodec } from '../codec/chunk-codec.js';
 import { BAD_SECTORS_MAX, BAD_SECTORS_MS, LATE_BUDGET_MS, LATE_SPARE_BUDGET_MS, SEGMENT_BYTES_MAX } from '../limits.js';
+import { diskError } from '../../disk/device/disk-error.js';
 
 export interface StorageOptions {
   readonly poolId: Uuid;
@@ -215,11 +217,11 @@ export class StorageState {
   #tooLate(number: DiskNumber, ms: number): void {
     const disk = this.options.diskSet.disk(number);
     if (!disk) return;
-    const error = new OperatingError(
+    const error = diskError(
       'ETIMEDOUT',
-      `disk ${disk.directory} is too slow: the other disks waited ${Math.round(ms / 1000)} s for it`,
+      disk.directory,
+      `is too slow: the other disks waited ${Math.round(ms / 1000)} s for it`,
       {
-        disk: disk.directory,
         hint: 'Check the cable, the power and the kernel log (dmesg) for this disk.',
       },
     );

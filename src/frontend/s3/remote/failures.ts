@@ -1,5 +1,6 @@
-/** Carries an operating error to another process, with the class that decides what an S3 client is told. */
+/** Adds to a serialised error the class that decides what an S3 client is told. */
 import { OperatingError, type ErrnoName } from '../../../base/errors.js';
+import { serialiseError, type SerialisedError } from '../../../base/serialised-error.js';
 import { LockError } from '../../../engine/namespace/api/locks.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import { QuotaError } from '../../../engine/namespace/api/quota-error.js';
@@ -19,15 +20,17 @@ const CLASSES = [
   OperatingError,
 ] as const;
 
-export interface SerialisedFailure {
+/** A serialised error with its class. */
+export interface SerialisedFailure extends SerialisedError {
+  /** The position of the class in `CLASSES`. */
   readonly kind: number;
-  readonly code: ErrnoName;
-  readonly message: string;
-  /** The properties of that class, such as `reason` and `hint`. */
+  /** The properties of that class, such as `reason`. */
   readonly properties: object;
+  /** The summary of the `ClusterError` that has caused it. */
   readonly summary: string | undefined;
 }
 
+/** Release 0.5.0 sends and reads the first four only here. */
 const PROPERTIES = [
   'disk',
   'path',
@@ -43,24 +46,22 @@ const PROPERTIES = [
 ];
 
 export function serialiseFailure(error: OperatingError): SerialisedFailure {
-  const properties = Object.fromEntries(Object.entries(error).filter(([name]) => PROPERTIES.includes(name)));
-  const { code, message } = error;
   return {
+    ...serialiseError(error),
     kind: CLASSES.findIndex((each) => error instanceof each),
-    code,
-    message,
-    properties,
+    properties: Object.fromEntries(Object.entries(error).filter(([name]) => PROPERTIES.includes(name))),
     summary: findClusterSummary(error.cause),
   };
 }
 
-export function reviveFailure({ kind, code, message, properties, summary }: SerialisedFailure): OperatingError {
-  const cause = summary === undefined ? undefined : new ClusterError(code, message, { summary });
+export function reviveFailure(failure: SerialisedFailure): OperatingError {
+  const { kind, code, message, properties, summary } = failure;
+  const cause = summary === undefined ? undefined : new ClusterError(code as ErrnoName, message, { summary });
   // The constructors of the classes differ, but do nothing except set properties.
-  const error: OperatingError = Reflect.construct(
+  const error = Reflect.construct(
     OperatingError,
-    [code, message, { cause }],
+    [code, message, { ...failure, cause }],
     CLASSES[kind] ?? OperatingError,
-  );
+  ) as OperatingError;
   return Object.assign(error, properties);
 }

@@ -1,6 +1,7 @@
 /** The messages between the main thread and a replica thread, and the format in which log entries are passed. */
 import type { ErrnoName } from '../../../base/errors.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
+import { type SerialisedError } from '../../../base/serialised-error.js';
 
 /** What a thread is started with. */
 export interface ThreadData {
@@ -126,10 +127,8 @@ export interface ReplicaJobRequest {
  * A job's error, in a form that can be posted. `damaged` names the untrusted file: the replica's own, a copy's source,
  * or the log.
  */
-export interface JobFailure {
+export interface JobFailure extends SerialisedError {
   readonly code: ErrnoName;
-  readonly message: string;
-  readonly hint?: string | undefined;
   readonly damaged: 'none' | 'own' | 'source' | 'log';
   /** True for a programmer error, which ends the process. */
   readonly bug: boolean;

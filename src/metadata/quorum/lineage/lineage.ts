@@ -42,6 +42,7 @@ import { samePoint } from '../api/point.js';
 import type { LeadershipRecorder } from '../api/quorum-log.js';
 import type { VoterIdentity } from '../format/voter-format.js';
 import { readMark, readVoter, type VoterImage } from '../files/voter-reader.js';
+import { directoryError } from '../../../data/disk/device/disk-error.js';
 
 /** A leadership of this process, and the record that is written to the disks. */
 interface Term {
@@ -300,9 +301,10 @@ export class Lineage implements DiskGate, LeadershipRecorder {
 }
 
 function foreignError(directory: string): OperatingError {
-  return new OperatingError(
+  return directoryError(
     'ESTALE',
-    `${directory} holds a disk from another history of this pool (a copy that was opened separately), and is left untouched`,
-    { disk: directory, hint: 'Put the pool\'s own disk back, or replace it with "ostraka disk replace".' },
+    directory,
+    'holds a disk from another history of this pool (a copy that was opened separately), and is left untouched',
+    { hint: 'Put the pool\'s own disk back, or replace it with "ostraka disk replace".' },
   );
 }

@@ -20,25 +20,20 @@ t.test('a stopped node counts with the release that it last ran', { skip }, asyn
   const { kv, name, stores } = partition;
   await createConfig(kv, { name, partitions: 1, leaseSeconds: 60, encrypted: false }, systemRandom);
   await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1 });
-  const runAndStop = async (recorder: string, features?: string[]): Promise<void> => {
-    const session = await NodeSession.begin(kv, systemClock, 'h1', 60);
-    await session.announce({ pid: 1, version: '', endpoint: null, upToDate: [], features });
-    await rememberFeatures(kv, await readRegistry(kv), recorder);
-    await session.close();
-  };
   const pool = await partition.lead('a');
-  const gain = (feature: 'outbox' | 'replicas'): Promise<void> =>
+  const gain = (feature: 'outbox'): Promise<void> =>
     pool.namespace.objects.changes.first(feature, async () => undefined);
   await putObject(pool, 'key', Buffer.from('Release 0.2.0 knows S3.'));
   await t.rejects(gain('outbox'), { code: 'EBUSY', message: /"outbox": h1 \(stopped\)/ });
   await t.rejects(pool.secrets.seal('secret'), /"sealed-secrets": h1/);
   const { superblocks } = await surveyPartition(stores.connect, [partition.store(1).address]);
   t.notMatch(superblocks.flatMap(({ features }) => features).join(), /outbox|sealed/);
-  await runAndStop('h1', [...OPTIONAL_FEATURES]);
+  const session = await NodeSession.begin(kv, systemClock, 'h1', 60);
+  await session.announce({ pid: 1, version: '', endpoint: null, upToDate: [], features: [...OPTIONAL_FEATURES] });
+  await rememberFeatures(kv, await readRegistry(kv), 'h1');
+  await session.close();
   t.same(nodesWithout(await readRegistry(kv), 'outbox'), []);
   await gain('outbox');
-  await runAndStop('h2');
-  await t.rejects(gain('replicas'), /h1/, 'it has gone back to release 0.2.0');
 });
 
 t.test('after the loss of etcd, older nodes have a day to join again', { skip }, async (t) => {
