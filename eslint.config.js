@@ -10,7 +10,7 @@ const NO_HANDLERS = new Set(['String', 'push', 'isErrno']);
 const keepBugs = {
   meta: {
     messages: {
-      lost: 'This handler would swallow a programmer error. Call crashOnBug(error) first, or use ignoreFailure or orElse (src/base/errors.ts).',
+      lost: 'This handler would swallow a programmer error. Call crashOnBug(error) first, or use a handler from src/base/expected-errors.ts.',
       settled: 'Promise.allSettled would swallow a programmer error. Use allSettled from src/base/errors.ts.',
     },
   },

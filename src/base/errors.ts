@@ -86,11 +86,6 @@ export function crashOnBug(thrown: unknown): void {
   throw thrown;
 }
 
-/** A rejection handler that ignores operating errors. */
-export function ignoreFailure(thrown: unknown): undefined {
-  crashOnBug(thrown);
-}
-
 /** Returns a rejection handler that replaces an operating error with `fallback`. */
 export function orElse<T>(fallback: T): (thrown: unknown) => T {
   return (thrown) => {

@@ -9,8 +9,8 @@
  */
 import { constants, link, mkdir, open, readdir, rename, rm, rmdir, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from './errors.js';
-import { ignoreAbsent } from './expected-errors.js';
+import { asOperatingError, OperatingError, orElse } from './errors.js';
+import { ignoreAbsent, ignoreOptionalStep, ignoreReportedElsewhere } from './expected-errors.js';
 
 const { O_APPEND, O_CREAT, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK, O_WRONLY } = constants;
 
@@ -44,7 +44,7 @@ export async function existsOrThrow(path: string): Promise<boolean> {
 
 /** Returns the owner of a path if this process is root's and the path is another user's. */
 export async function otherOwner(path: string): Promise<Owner | undefined> {
-  const found = process.geteuid?.() === 0 ? await stat(path).catch(ignoreFailure) : undefined;
+  const found = process.geteuid?.() === 0 ? await stat(path).catch(ignoreReportedElsewhere) : undefined;
   return found?.uid === 0 ? undefined : found;
 }
 
@@ -70,7 +70,7 @@ async function forOwner<T>(path: string, use: (pinned: string, owner: Owner) => 
 async function createAs(path: string, mode: number, { uid, gid }: Owner): Promise<FileHandle> {
   const file = await open(path, 'wx', mode);
   // Some file systems have no owners.
-  await file.chown(uid, gid).catch(ignoreFailure);
+  await file.chown(uid, gid).catch(ignoreOptionalStep);
   return file;
 }
 
@@ -91,7 +91,7 @@ export async function prepareFile(path: string): Promise<void> {
     const created = await createAs(temporary, 0o600, owner);
     await created.close();
     await link(temporary, pinned).finally(() => rm(temporary));
-  }).catch(ignoreFailure);
+  }).catch(ignoreOptionalStep);
 }
 
 /** Opens a private file for appending, and creates it if necessary. */
@@ -117,12 +117,12 @@ export async function makePrivateDirectory(path: string): Promise<void> {
     const made = await open(temporary, O_DIRECTORY | O_NOFOLLOW);
     try {
       // The user may have renamed another directory to this name.
-      if ((await readdir(pathOf(made))).length === 0) await made.chown(uid, gid).catch(ignoreFailure);
+      if ((await readdir(pathOf(made))).length === 0) await made.chown(uid, gid).catch(ignoreOptionalStep);
     } finally {
       await made.close();
     }
     if (await exists(pinned)) await rmdir(temporary);
     else await rename(temporary, pinned);
-  }).catch(ignoreFailure);
+  }).catch(ignoreOptionalStep);
   await mkdir(path, { recursive: true, mode: 0o700 });
 }

@@ -27,7 +27,7 @@ import { scopeNames } from '../admin/tokens/scope.js';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
 import { createCipher } from '../base/crypto/message-cipher.js';
-import { ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
+import { isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../pool/config/folders.js';
 import { hasScrubTimer } from '../pool/config/units.js';
 import type { Mount } from '../frontend/api/mount.js';
@@ -52,6 +52,7 @@ import type { DaemonOptions, HandedOver } from './options.js';
 import { S3Service } from './s3-service.js';
 import { createSchedules, reportGivenWay, type Schedules } from './schedules.js';
 import { withServer } from './server-service.js';
+import { ignoreInCleanup, ignoreOptionalStep, ignoreReportedElsewhere } from '../base/expected-errors.js';
 
 export class Daemon {
   readonly #closingBegun = new Deferred();
@@ -96,7 +97,7 @@ export class Daemon {
       this.#started = true;
       measureLoop();
     } catch (error) {
-      await this.#close().catch(ignoreFailure);
+      await this.#close().catch(ignoreInCleanup);
       await this.#audit?.close();
       throw error;
     }
@@ -243,12 +244,12 @@ export class Daemon {
     else void settleInterruptedApply(host());
 
     const isPidOptional = readOnly || this.#session.takesOver;
-    await writePid(folders, definition.name).catch(isPidOptional ? ignoreFailure : undefined);
+    await writePid(folders, definition.name).catch(isPidOptional ? ignoreOptionalStep : undefined);
 
     await this.#leaveLastMountpoint();
 
     this.#control = await ControlServer.open(paths.socket, table, control);
-    if (!this.#isPartition) await linkSocket(folders, definition).catch(ignoreFailure);
+    if (!this.#isPartition) await linkSocket(folders, definition).catch(ignoreOptionalStep);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
 
     if (mountpoint === undefined) {
@@ -256,7 +257,7 @@ export class Daemon {
     } else {
       const mount = await this.#session.mountAt(mountpoint, pool, status, () => this.#tasks.runs('restore'));
       // After any unmount, ours or an external one, nothing is left to serve.
-      void mount.closed.then(() => this.#close().catch(ignoreFailure));
+      void mount.closed.then(() => this.#close().catch(ignoreReportedElsewhere));
     }
 
     await monitoring.events.start(this.#lasting);
@@ -403,7 +404,7 @@ export class Daemon {
   release(): void {
     if (this.#released || this.#lasting) return;
     this.#released = true;
-    void this.#control?.idle().then(() => this.#close().catch(ignoreFailure));
+    void this.#control?.idle().then(() => this.#close().catch(ignoreReportedElsewhere));
   }
 
   /**
@@ -417,7 +418,7 @@ export class Daemon {
       throw new OperatingError('EBUSY', 'the daemon is being replaced', { hint: 'Try again in a moment.' });
     }
     // A non-lazy unmount that is in progress may still be refused.
-    if (lazy) await this.#stopping?.catch(ignoreFailure);
+    if (lazy) await this.#stopping?.catch(ignoreReportedElsewhere);
     this.#stopping ??= this.#unmount(lazy).finally(() => {
       this.#stopping = undefined;
     });
@@ -462,7 +463,7 @@ export class Daemon {
 
     // Include unlinked files, because the programs that have them open continue to use them.
     const { namespace } = must(this.#pool, 'a mounted pool is open');
-    await namespace.syncAll(true).catch(ignoreFailure);
+    await namespace.syncAll(true).catch(ignoreReportedElsewhere);
     await keepGhosts(this.#options.folders, this.#options.definition, namespace.ghosts(), this.#options.keys);
     await this.#close();
   }
@@ -542,7 +543,7 @@ export class Daemon {
         if (!this.#isPartition) await unlinkSocket(folders, definition);
         // If this daemon failed before it served the inherited mount, keep the state for the next one.
         if (!this.#session.takesOver || this.#session.mount !== undefined) {
-          await removeMountState(folders, definition).catch(ignoreFailure);
+          await removeMountState(folders, definition).catch(ignoreInCleanup);
         }
       }
     }
@@ -552,7 +553,7 @@ export class Daemon {
   async endControl(): Promise<void> {
     // The FUSE connection ends before umount(2) returns, by seconds on a busy machine. The answer to a stop waits for
     // both.
-    await this.#stopping?.catch(ignoreFailure);
+    await this.#stopping?.catch(ignoreReportedElsewhere);
     await this.#session.leaveMountpoint();
     await this.#audit?.close();
     await this.#control?.close();

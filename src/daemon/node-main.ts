@@ -1,12 +1,13 @@
 /** The life of a daemon process that is a node of a cluster. `main.ts` loads it for a pool that is a partition. */
 import { systemClock } from '../base/async/clock.js';
-import { asOperatingError, ignoreFailure } from '../base/errors.js';
+import { asOperatingError } from '../base/errors.js';
 import type { LaunchMessage } from '../pool/process/launch.js';
 import { ClusterNode, type NodeOptions } from '../cluster/node/cluster-node.js';
 import { startWatchdog } from '../pool/process/liveness.js';
 import type { ServiceManager } from '../pool/process/service-manager.js';
 import { onStopSignal } from '../pool/process/stop-signals.js';
 import { execNextDaemon } from '../pool/process/takeover.js';
+import { ignoreReportedElsewhere } from '../base/expected-errors.js';
 
 export interface NodeProcess {
   readonly manager: ServiceManager | undefined;
@@ -23,7 +24,7 @@ export async function runNode(options: NodeOptions, { manager, notifyLauncher }:
   onStopSignal((signal) => {
     log('info', `stopping: ${signal}`);
     signalled = true;
-    node.stop().catch(ignoreFailure);
+    node.stop().catch(ignoreReportedElsewhere);
   });
 
   await manager?.ready(systemClock, node.summary);

@@ -14,7 +14,7 @@ import { learnDescriptorLimit } from '../base/async/descriptors.js';
 import { repeatEvery } from '../base/async/repeat-every.js';
 import { onAnyBug } from '../base/bugs.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
+import { asOperatingError, type OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { ETCD_PATIENT_PROBE_MS } from '../cluster/limits.js';
@@ -55,6 +55,7 @@ import { sendToParent } from '../pool/process/parent-channel.js';
 import { Daemon } from './daemon.js';
 import { defaultWorkers } from './s3-service.js';
 import { createTemplates } from '../cluster/node/growth/template.js';
+import { ignoreInCleanup, ignoreReportedElsewhere, ignoreUntilRetry } from '../base/expected-errors.js';
 
 const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
@@ -110,7 +111,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const kv = await connectEtcd(etcd, name, { log, watchProbeMs: ETCD_PATIENT_PROBE_MS });
 
   const resignAndExit = async (): Promise<void> => {
-    await Promise.race([resign(kv, partition, revision).catch(ignoreFailure), systemClock.sleep(RESIGN_MS)]);
+    await Promise.race([resign(kv, partition, revision).catch(ignoreInCleanup), systemClock.sleep(RESIGN_MS)]);
     die(log, 'the node has ended', EXIT_FAILED);
   };
   process.on('disconnect', () => void resignAndExit());
@@ -121,7 +122,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const lock = await takeLocalLock(folders, pool, 'replica');
   await learnDescriptorLimit();
   const view = await watchCluster(kv, systemClock);
-  view.onChange(() => void leadership.confirm().catch(ignoreFailure));
+  view.onChange(() => void leadership.confirm().catch(ignoreUntilRetry));
   const peers = new Peers({
     view,
     self: node.name,
@@ -185,7 +186,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
 
   const starting = daemon.start();
   void whenFull.reopening.then(async () => {
-    await starting.then(() => front.drain()).catch(ignoreFailure);
+    await starting.then(() => front.drain()).catch(ignoreReportedElsewhere);
     const verb = whenFull.refusal === undefined ? 'refuses' : 'accepts';
     log('info', `the partition is opened again, because etcd ${verb} changes`);
     nativeIo().exitAtOnce(EXIT_REOPEN);
@@ -196,7 +197,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     await front.outlastSlowWrites();
     await daemon.stop(true);
   };
-  process.on('SIGTERM', () => void handOver().catch(ignoreFailure));
+  process.on('SIGTERM', () => void handOver().catch(ignoreReportedElsewhere));
   await tellNode({ ready: true });
 
   const hasSuccessor = (): boolean =>
@@ -227,7 +228,7 @@ async function awaitAssignment(): Promise<Assignment | undefined> {
       import('../admin/http/api-server.js'),
       import('../admin/monitoring/metrics/pool-metrics.js'),
     ];
-    Promise.all(modules).catch(ignoreFailure);
+    Promise.all(modules).catch(ignoreReportedElsewhere);
   });
 
   const firstEvent = Promise.race([once(process, 'message'), once(process, 'disconnect')]);

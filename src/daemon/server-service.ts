@@ -13,7 +13,7 @@ import type { ControlService, ServerControl } from '../admin/api/host.js';
 import { must } from '../base/assert.js';
 import { Mutex } from '../base/async/mutex.js';
 import { text } from '../base/data/schemas.js';
-import { asOperatingError, OperatingError, ignoreFailure } from '../base/errors.js';
+import { asOperatingError, OperatingError } from '../base/errors.js';
 import { DAY_MS, MiB } from '../base/limits.js';
 import { consoleSettingsSchema } from '../pool/config/console-settings.js';
 import type { Folders } from '../pool/config/folders.js';
@@ -27,6 +27,7 @@ import { decodeSetting, encodeSetting, serverSettingsKey } from '../metadata/ind
 import { readReceiverList, receiverListSchema, restoreReceivers } from '../admin/monitoring/alerts/receivers.js';
 import { snakeCase } from '../base/values/snake-case.js';
 import type { Pool } from '../pool/pool.js';
+import { ignoreAsUnknown, ignoreInCleanup } from '../base/expected-errors.js';
 
 const SCRUB_INTERVAL_MS = 30 * DAY_MS;
 /** The pool leaves a fiftieth of a disk free. The audit log may take a quarter of that. */
@@ -185,14 +186,14 @@ class Server implements ServerControl {
     if (this.dependencies.definition.server === undefined) return make();
     return this.#storing.enqueue(async () => {
       const next = await preview();
-      const before = await this.#readCopy().catch(ignoreFailure);
+      const before = await this.#readCopy().catch(ignoreAsUnknown);
       try {
         await this.#writeCopy(next).catch(
           failsWith('nothing was changed, because the disks cannot store the settings'),
         );
         return await make();
       } catch (error) {
-        await this.#writeCopy({}, before).catch(ignoreFailure);
+        await this.#writeCopy({}, before).catch(ignoreInCleanup);
         throw error;
       }
     });
@@ -204,7 +205,7 @@ class Server implements ServerControl {
     const own = await readDefinition(folders, definition.name);
     if (own.server?.restored !== true) return;
     // A row that cannot be read is replaced.
-    const stored = await this.#readCopy().catch(ignoreFailure);
+    const stored = await this.#readCopy().catch(ignoreAsUnknown);
     const last = earlier ?? stored;
     const lastConsole = withoutToken(last?.console);
     const receivers = await readReceiverList(folders, definition.name);

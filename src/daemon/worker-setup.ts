@@ -2,10 +2,10 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { systemClock } from '../base/async/clock.js';
 import { onAnyBug } from '../base/bugs.js';
-import { ignoreFailure } from '../base/errors.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
 import { onStopSignal } from '../pool/process/stop-signals.js';
+import { ignoreOptionalStep } from '../base/expected-errors.js';
 
 const EXIT_BUG = 70;
 const OOM_SCORE = '/proc/self/oom_score_adj';
@@ -26,7 +26,7 @@ export async function becomeWorker(
   });
   // A service shields the parent when memory runs out. The kernel should rather take a worker. A user's service has a
   // positive score.
-  const oomScore = await readFile(OOM_SCORE, 'utf8').catch(ignoreFailure);
-  if (Number(oomScore) < 0) await writeFile(OOM_SCORE, '0').catch(ignoreFailure);
+  const oomScore = await readFile(OOM_SCORE, 'utf8').catch(ignoreOptionalStep);
+  if (Number(oomScore) < 0) await writeFile(OOM_SCORE, '0').catch(ignoreOptionalStep);
   keepMemory(systemClock);
 }

@@ -4,13 +4,14 @@
  * removed when the pool closes.
  */
 import { rm } from 'node:fs/promises';
-import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
+import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { Folders, PoolIdentity } from './config/folders.js';
 import { sharedPath } from './config/shared-files.js';
 import { SqliteWorkingReplica } from '../metadata/index/sqlite/sqlite-working.js';
 import { currentBootId } from '../metadata/index/sqlite/working-files.js';
 import type { DurableReplica } from '../metadata/quorum/api/state-machine.js';
 import type { PoolOptions } from './open-pool.js';
+import { ignoreInCleanup } from '../base/expected-errors.js';
 
 /**
  * Removes the working replica in shared memory, including one that a killed daemon has left. The caller holds the locks
@@ -19,7 +20,7 @@ import type { PoolOptions } from './open-pool.js';
 export async function removeMemoryReplica(folders: Folders, pool: PoolIdentity): Promise<void> {
   await sharedPath(folders, pool, 'working')
     .then((directory) => rm(directory, { recursive: true, force: true }))
-    .catch(ignoreFailure);
+    .catch(ignoreInCleanup);
 }
 
 export async function openMemoryReplica(

@@ -11,7 +11,7 @@
 import { must } from '../base/assert.js';
 import { createCipher } from '../base/crypto/message-cipher.js';
 import { DecodeError } from '../base/data/bytes.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
+import { asOperatingError, OperatingError } from '../base/errors.js';
 import { makeBlobId, type DiskNumber } from '../base/data/ids.js';
 import type { Log } from '../base/log.js';
 import { plural } from '../base/plural.js';
@@ -65,6 +65,7 @@ import { closeAll, assemblePool, type Closing, type Pool } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
 import { PoolSecrets } from './secrets/pool-secrets.js';
 import { Wiring } from './wiring.js';
+import { ignoreInCleanup } from '../base/expected-errors.js';
 
 /** The bytes that an empty journal reports as used. */
 const EMPTY_JOURNAL_BYTES = 64;
@@ -109,7 +110,7 @@ export async function openPool(options: PoolOptions): Promise<Pool> {
     return await new PoolOpener(options, closing).open();
   } catch (error) {
     // If closing fails too, the first error is the one to report.
-    await closeAll(closing).catch(ignoreFailure);
+    await closeAll(closing).catch(ignoreInCleanup);
     throw error;
   }
 }

@@ -4,12 +4,13 @@ import t, { type Test } from 'tap';
 import { assert, AssertionError } from '../../src/base/assert.js';
 import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { DecodeError } from '../../src/base/data/bytes.js';
-import { allSettled, asOperatingError, ignoreFailure, orElse } from '../../src/base/errors.js';
+import { allSettled, asOperatingError, orElse } from '../../src/base/errors.js';
 import { nativeIo } from '../../src/base/native/native-io.js';
 import { openDatabase } from '../../src/metadata/index/sqlite/open-database.js';
 import { ReplicaThread } from '../../src/metadata/index/sqlite/replica-thread.js';
 import { asIndexError } from '../../src/metadata/index/sqlite/sqlite-error.js';
 import { caller, PoolRig } from '../pool/pool-rig.js';
+import { ignoreInCleanup } from '../../src/base/expected-errors.js';
 
 /** Records the errors that would have ended the process. */
 function watch(t: Test): Error[] {
@@ -42,7 +43,7 @@ const bugs = [
 const handlers: Record<string, (thrown: unknown) => unknown> = {
   asOperatingError,
   asIndexError: (thrown) => asIndexError(thrown, {}),
-  ignoreFailure,
+  ignoreInCleanup,
   orElse: orElse(0),
   allSettled: (thrown) => allSettled([Promise.reject(thrown)]),
 };

@@ -5,7 +5,7 @@
  */
 import { must } from '../../src/base/assert.js';
 import { type Random, seededRandom } from '../../src/base/async/clock.js';
-import { asOperatingError, ignoreFailure } from '../../src/base/errors.js';
+import { asOperatingError } from '../../src/base/errors.js';
 import { KiB } from '../../src/base/limits.js';
 import type { ControlRequest } from '../../src/admin/operations.js';
 import { backupCopies } from '../../src/engine/durability/recover/index-backup-order.js';
@@ -21,6 +21,7 @@ import { randomSurvival } from '../support/simulated/medium.js';
 import { expect } from './violation.js';
 import { onCopy } from './world/diverged-copy.js';
 import { World } from './world/world.js';
+import { ignoreFailure } from '../support/ignore-failure.js';
 
 const STEPS = 36;
 const DISKS_MAX = 6;

@@ -7,7 +7,7 @@ import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
 import { createCipher } from '../../src/base/crypto/message-cipher.js';
 import type { BlobId } from '../../src/base/data/ids.js';
-import { ignoreFailure, OperatingError } from '../../src/base/errors.js';
+import { OperatingError } from '../../src/base/errors.js';
 import { aboutView } from '../../src/pool/jobs/index-backup-job.js';
 import type { PoolEnvironment } from '../../src/pool/environment.js';
 import { openPool } from '../../src/pool/open-pool.js';
@@ -25,6 +25,7 @@ import { sameTime } from '../../src/engine/namespace/api/file-clock.js';
 import { expect } from './violation.js';
 import { onCopy } from './world/diverged-copy.js';
 import type { World } from './world/world.js';
+import { ignoreFailure } from '../support/ignore-failure.js';
 
 /** The services of the older index run for this long, which includes their first search for stranded records. */
 const RUN_MS = 6000;

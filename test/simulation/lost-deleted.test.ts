@@ -5,12 +5,13 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../src/base/errors.js';
+import { OperatingError } from '../../src/base/errors.js';
 import { CHANGE_STEP_ROWS, KiB } from '../../src/base/limits.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { caller, O_RDWR, readFile, writeFile } from '../pool/pool-rig.js';
 import { SHARD_BYTES_MAX } from './world/shape.js';
 import { World } from './world/world.js';
+import { ignoreFailure } from '../support/ignore-failure.js';
 
 const LIMIT_MS = 10 * 60_000;
 const code = { k: 2, m: 1 };

@@ -1,13 +1,13 @@
 /** Small objects share blobs, as they do on stores, and the power fails at any moment (I2, I3, I10). */
 import t from 'tap';
 import { seededRandom } from '../../src/base/async/clock.js';
-import { ignoreFailure } from '../../src/base/errors.js';
 import { KiB } from '../../src/base/limits.js';
 import type { IndexStore } from '../../src/metadata/index/api/index-store.js';
 import { tableRange, TABLES } from '../../src/metadata/index/schema/tables.js';
 import { contentOfReader } from '../engine/objects/fixture.js';
 import { owner, putObject } from './clients/object-writes.js';
 import { World } from './world/world.js';
+import { ignoreFailure } from '../support/ignore-failure.js';
 
 const LIMIT_MS = 10 * 60_000;
 const NO_LOCK = { retention: undefined, legalHold: false };

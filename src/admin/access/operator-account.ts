@@ -8,11 +8,12 @@ import { systemRandom } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { hashPassword, isPassword } from '../../base/crypto/password-hash.js';
 import { text } from '../../base/data/schemas.js';
-import { refuse, ignoreFailure } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { readOnlyError, type IndexStore } from '../../metadata/index/api/index-store.js';
 import { encodeSetting, jsonSetting, operatorKey } from '../../metadata/index/schema/pool-rows.js';
 import { KEY_ID } from '../../engine/namespace/api/accounts.js';
 import { PASSWORD_BYTES, PASSWORD_CHECKS_MAX } from '../limits.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const SALT_BYTES = 32;
 
@@ -82,7 +83,7 @@ export class OperatorAccount {
     if (wanted !== undefined) checkOperator(wanted.name, wanted.password);
     if (!this.index.writable) throw readOnlyError('EROFS');
     const salt = Buffer.from(systemRandom.bytes(SALT_BYTES)).toString('hex');
-    const earlier = await jsonSetting(this.index, operatorKey(), rowSchema).catch(ignoreFailure);
+    const earlier = await jsonSetting(this.index, operatorKey(), rowSchema).catch(ignoreAsUnknown);
     const row = wanted && {
       revoked: earlier?.revoked,
       name: wanted.name,

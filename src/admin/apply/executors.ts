@@ -1,5 +1,4 @@
 /** The two ways to take a planned step: on the pool, with its record, or as the rehearsal of a dry run. */
-import { ignoreFailure } from '../../base/errors.js';
 import type { ObjectStore } from '../../engine/namespace/api/object-store.js';
 import { readOnlyError } from '../../metadata/index/api/index-store.js';
 import type { ManagedEntry, ManagedRecord } from '../../pool/managed-entries.js';
@@ -14,6 +13,7 @@ import { onlyRestricts, type EntryChange } from './field.js';
 import { isKnownField, isPoolWide, storedForm } from './fields.js';
 import { readPoolState } from './pool-state.js';
 import type { ApplySender } from './requests.js';
+import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** The value that a step gives an entry, and the entry's record afterwards, by the entry's id. */
 export type Intents = ReadonlyMap<string, NonNullable<ManagedEntry['pending']>>;
@@ -56,14 +56,14 @@ export function poolExecutor(
     const warnings: string[] = [];
     try {
       // A revocation must not wait for a record that cannot be written. The run reports that failure at its end.
-      await recordIntents(intents).catch(onlyRestricts(change) ? ignoreFailure : undefined);
+      await recordIntents(intents).catch(onlyRestricts(change) ? ignoreReportedElsewhere : undefined);
       for (const request of change.requests) {
         const answer = await send(request, partition);
         warnings.push(...warningsIn(answer));
       }
     } catch (thrown) {
       // The change may have been made although its answer is lost. If the pool cannot tell now, the next run asks.
-      await settlePending(host, send, record).catch(ignoreFailure);
+      await settlePending(host, send, record).catch(ignoreUntilRetry);
       throw thrown;
     }
     return warnings;

@@ -5,7 +5,7 @@
 import * as v from 'valibot';
 import { Deferred } from '../../base/async/waiting.js';
 import { about, text } from '../../base/data/schemas.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
 import type { OpenPoint } from '../../copies/backup/restore/browse/backup-reader.js';
 import { fileReportSchema } from '../../copies/backup/restore/browse/file-report.js';
@@ -17,6 +17,7 @@ import type { ArchiveSource, BackupSelection } from '../../frontend/console/api/
 import { operation } from '../api/operation.js';
 import { splitBackupPath, path } from './fields.js';
 import { ownBackup } from './own-backup.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 async function withPoint<T>(
   backups: BackupService,
@@ -55,7 +56,7 @@ export async function openSelection(
   const closer = new AbortController();
   const close = async (): Promise<void> => {
     closer.abort();
-    await held.catch(ignoreFailure);
+    await held.catch(ignoreReportedElsewhere);
   };
   const opened = new Deferred<OpenPoint>();
   const held = backups.perform(closer.signal, (work) =>

@@ -1,7 +1,6 @@
 /** Finds what each pattern of a backup matches among the present files. */
 import * as v from 'valibot';
 import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { nameFromStored } from '../../base/printable.js';
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import { type BackupContext, stored } from '../../copies/backup/common/site.js';
@@ -14,6 +13,7 @@ import { pages } from '../../metadata/index/kv/pages.js';
 import { parseDirent } from '../../metadata/index/schema/dirent-row.js';
 import { direntRange } from '../../metadata/index/schema/tables.js';
 import { PATTERN_SEARCH } from '../limits.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 export const patternMatchesSchema = v.object({
   pattern: text,
@@ -102,7 +102,7 @@ async function searchTogether(
     const top = directories[path.length];
     if (top !== undefined && searches.length > 0) queue.push({ ino: top.ino, path, searches });
   }
-  await walk(site, queue, namesMax).catch(ignoreFailure);
+  await walk(site, queue, namesMax).catch(ignoreReportedElsewhere);
   for (const { searches } of queue) {
     for (const { found } of searches) found.is_complete = false;
   }

@@ -1,8 +1,8 @@
 /** Tells the operator who defines a backup that its destination holds files which this pool has not restored. */
-import { ignoreFailure } from '../../base/errors.js';
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import type { BackupWork } from '../../copies/backup/common/site.js';
 import type { OperationContext } from '../api/host.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /**
  * Returns a warning if the destination holds the backup of an earlier pool. It only reads the destination. One that
@@ -24,7 +24,7 @@ export async function predecessorWarnings(
   const finding = backups.withDestination(target, undefined, work, (opened) =>
     findPredecessor(backups.site, opened, settings),
   );
-  const predecessor = await finding.catch(ignoreFailure);
+  const predecessor = await finding.catch(ignoreAsUnknown);
   if (predecessor === undefined) return [];
 
   const { poolName } = pool.diskSet.membership;

@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { integer, about, type Infer, text, flag } from '../../base/data/schemas.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, readBypass, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { summariseUploads, uploadsSummarySchema } from '../monitoring/api/server-report.js';
 import { userNamed } from '../../engine/objects/accounts/references.js';
@@ -22,6 +22,7 @@ import { lookUp } from '../api/paths.js';
 import type * as BucketAccess from './bucket-access.js';
 import { rangeOperations, rangesReport, rangesReportSchema } from './ranges.js';
 import { type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const retentionSchema = v.strictObject({
   mode: v.picklist(['governance', 'compliance']),
@@ -256,7 +257,7 @@ export const bucketOperations = [
         const byDirectory = await host.store.uploads.totals();
         totals = [byDirectory.get(bucket.directory)];
       } else {
-        totals = await host.cluster.ranges.uploadTotals(bucket).catch(ignoreFailure);
+        totals = await host.cluster.ranges.uploadTotals(bucket).catch(ignoreAsUnknown);
       }
       const uploads = totals && summariseUploads(totals);
       const ranges = host.cluster && (await rangesReport(host, name));

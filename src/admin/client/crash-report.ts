@@ -4,7 +4,6 @@
  */
 import { systemClock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { exists } from '../../base/owned-files.js';
@@ -16,6 +15,7 @@ import { DAEMON_TROUBLE } from '../monitoring/events/tracker.js';
 import { AlertDispatcher, listPendingEvents } from '../monitoring/alerts/dispatcher.js';
 import { BACKOFF, CRASH_RETRY_MS, STOP_GRACE_MS } from '../monitoring/alerts/limits.js';
 import { receiversPath } from '../monitoring/alerts/receivers.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** Words the variables that systemd gives to ExecStopPost=; see systemd.exec(5). */
 function causeOf({ SERVICE_RESULT: result, EXIT_CODE: how, EXIT_STATUS: status }: NodeJS.ProcessEnv): string {
@@ -83,7 +83,7 @@ export async function deliverWithoutDaemon(folders: Folders, pool: PoolIdentity,
     await dispatcher.dispatch();
     // A receiver that hangs must not keep the lock from the next daemon.
     const stopWatching = repeatEvery(systemClock, STOP_GRACE_MS, async () => {
-      const daemon = await reachDaemon(folders, pool).catch(ignoreFailure);
+      const daemon = await reachDaemon(folders, pool).catch(ignoreAsUnknown);
       daemon?.close();
       if (daemon !== undefined) await dispatcher.stop();
     });

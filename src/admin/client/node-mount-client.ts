@@ -1,11 +1,12 @@
 /** Reaches the process that serves a partition's mount on this node (node/node-mount.ts). */
 import { systemClock } from '../../base/async/clock.js';
-import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { OperatingError, orElse } from '../../base/errors.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { serviceSocket } from '../../pool/config/cluster-settings.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { definedPools } from '../../pool/config/pool-definition.js';
 import { ControlClient } from '../socket/control-client.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** A mount's process that is stopped must not make the status of its partition hang. */
 const STATUS_MS = 5000;
@@ -52,7 +53,7 @@ export async function refuseNodeMounts(folders: Folders, cluster: string): Promi
     const pool = partitionName(cluster, partition);
     const client = await reachNodeMount(folders, pool);
     if (client === undefined) continue;
-    const mountpoint = await askMountpoint(client, 'status').catch(ignoreFailure);
+    const mountpoint = await askMountpoint(client, 'status').catch(ignoreAsUnknown);
     if (mountpoint === null) continue;
     const where = mountpoint === undefined ? 'by a process that does not answer' : `at ${mountpoint}`;
     throw new OperatingError('EBUSY', `pool "${pool}" is mounted ${where}`, {

@@ -6,7 +6,7 @@ import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
 import { flag, about, text, texts, type Infer } from '../../base/data/schemas.js';
-import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { OperatingError, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseCode } from '../../base/values/code.js';
 import { takesWrites, type SetMember } from '../../data/disk/disk-set.js';
@@ -19,6 +19,7 @@ import type { Pool } from '../../pool/pool.js';
 import { votersNeeded } from '../../metadata/quorum/change-membership.js';
 import type { OperationContext } from '../api/host.js';
 import { memberNamed, probeDisksNow, requireMembershipChanger } from '../api/members.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /**
  * How long to wait for the calls in flight on a disk to end, and for its files to be closed. A stalled call fails
@@ -89,7 +90,7 @@ async function takeOffline(host: OperationContext, outages: PlannedOutages, numb
   await probeDisksNow(host);
 
   const open = diskSet.disk(number)?.directory;
-  const realPath = open === undefined ? undefined : await realpath(open).catch(ignoreFailure);
+  const realPath = open === undefined ? undefined : await realpath(open).catch(ignoreAsUnknown);
   await members.exclusively(async () => {
     refuseNeededForWrites(pool, number);
     await refuseNeededForReads(pool, number);
@@ -201,7 +202,7 @@ async function becomesUnused(directory: string): Promise<boolean> {
   const prefix = directory.replace(/\/?$/, '/');
   const endMs = systemClock.monotonicMs() + CLOSE_LIMIT_MS;
   while (systemClock.monotonicMs() < endMs) {
-    const descriptors = await readdir('/proc/self/fd').catch(ignoreFailure);
+    const descriptors = await readdir('/proc/self/fd').catch(ignoreAsUnknown);
     // A failed listing does not show that the files are closed.
     let isUsed = descriptors === undefined;
     for (const descriptor of descriptors ?? []) {

@@ -2,7 +2,6 @@
 import { lookup } from 'node:dns/promises';
 import { hostname } from 'node:os';
 import { resultWithin } from '../../base/async/clock.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { ownAddresses } from '../../base/net/own-addresses.js';
 import { withoutBrackets } from '../../base/net/proxies.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
@@ -11,6 +10,7 @@ import { isDirectoryAddress } from '../../data/disk/object/directory-address.js'
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const LOOKUP_MS = 3000;
 const LOOPBACK = /^(127(\.\d+){3}|0\.0\.0\.0|::1?|(.*\.)?localhost)$/;
@@ -23,7 +23,7 @@ async function isOtherHost(host: string, resolve: Resolve): Promise<boolean> {
   const isOwn = (each: string): boolean => LOOPBACK.test(each) || own.includes(each);
   const name = withoutBrackets(host).toLowerCase();
   if (isOwn(name)) return false;
-  const found = await resultWithin(LOOKUP_MS, resolve(name).catch(ignoreFailure));
+  const found = await resultWithin(LOOKUP_MS, resolve(name).catch(ignoreAsUnknown));
   return !found?.some(({ address }) => isOwn(address));
 }
 

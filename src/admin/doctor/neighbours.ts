@@ -3,12 +3,12 @@
  * because a call to a dead disk can hang.
  */
 import type { DiskNumber } from '../../base/data/ids.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { definedPools, readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface Neighbours {
   /** The names of the other pools, sorted. */
@@ -42,7 +42,7 @@ export async function findNeighbours(folders: Folders, poolId: string, members: 
   const others: PoolDefinition[] = [];
   for (const name of await definedPools(folders)) {
     // A pool whose definition cannot be read does not run, so it rebuilds nothing.
-    const definition = await readDefinition(folders, name).catch(ignoreFailure);
+    const definition = await readDefinition(folders, name).catch(ignoreAsUnknown);
     if (definition !== undefined && definition.poolId !== poolId) others.push(definition);
   }
 

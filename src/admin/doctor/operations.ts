@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
-import { asOperatingError, ignoreFailure, type OperatingError, orElse, refuse } from '../../base/errors.js';
+import { asOperatingError, type OperatingError, orElse, refuse } from '../../base/errors.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
@@ -24,6 +24,7 @@ import { isOnOtherMachine } from './machines.js';
 import { findNeighbours } from './neighbours.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type DoctorCheck } from './report.js';
 import { excludedEverywhere, uncoveredPaths } from './uncovered.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /**
  * Returns true if a bucket of this pool has the header of a repository at this address, whatever name leads to the
@@ -70,7 +71,11 @@ async function backupEvidence(
     const flaw = await keyFileFlaw(host, backup);
     if (flaw !== undefined) keyFileFlaws.set(backup.name, flaw);
   }
-  return { elsewhere, keyFileFlaws, uncovered: await uncoveredPaths(host.backups.site, backups).catch(ignoreFailure) };
+  return {
+    elsewhere,
+    keyFileFlaws,
+    uncovered: await uncoveredPaths(host.backups.site, backups).catch(ignoreAsUnknown),
+  };
 }
 
 async function mountEvidence(

@@ -5,7 +5,6 @@
  */
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { LostExtent, LostFile } from '../../engine/durability/recover/lost-file.js';
 import type { InodeRow } from '../../metadata/index/schema/inode-row.js';
 import { sameTime } from '../../engine/namespace/api/file-clock.js';
@@ -21,6 +20,7 @@ import { type CopiedTree, type BackupContext, stored } from '../../copies/backup
 import type { BackupDestination } from '../../copies/backup/destinations/destination.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /**
  * Of the points since a file last changed, this many of the oldest and of the newest are asked, and as many from
@@ -160,7 +160,7 @@ export class BackupCopies {
 
     const all = Buffer.concat(parts);
     const read = async (at: number, count: number): Promise<Buffer> => all.subarray(at - offset, at - offset + count);
-    const hasDigests = await matchesDigests(this.pool.diskSet.membership.poolId, lost, { read }).catch(ignoreFailure);
+    const hasDigests = await matchesDigests(this.pool.diskSet.membership.poolId, lost, { read }).catch(ignoreAsUnknown);
     if (hasDigests === undefined) return undefined;
     if (isProved || hasDigests || this.unverified) return all;
     this.hasUnverified = true;

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
-import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import { LostFile, countLostBytes, type LostFileId } from '../../engine/durability/recover/lost-file.js';
 import { extents } from '../../engine/durability/survey/rows.js';
 import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
@@ -18,6 +18,7 @@ import { LOST_FILES_MAX } from '../limits.js';
 import { putBack } from './put-back.js';
 import type { LostList, PutBack, ListedLoss } from './reports.js';
 import { SharedRepairs } from './shared-repairs.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export async function listLost(
   pool: Pool,
@@ -47,7 +48,7 @@ export async function repairSharers(pool: Pool, repairs: SharedRepairs): Promise
     const file = await LostFile.open({ ...pool, clock: systemClock }, id);
     for await (const lost of file.lostExtents()) await repairs.share(lost);
   };
-  for await (const id of findFilesByExtent(pool, extentsIn(repairs.blobs))) await repair(id).catch(ignoreFailure);
+  for await (const id of findFilesByExtent(pool, extentsIn(repairs.blobs))) await repair(id).catch(ignoreUntilRetry);
 }
 
 export function giveUpFiles(pool: Pool, ids: readonly LostFileId[]): Promise<{ readonly bytes: number }> {

@@ -4,8 +4,8 @@
  */
 import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
-import { asOperatingError, ignoreFailure } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
+import { asOperatingError } from '../../base/errors.js';
+import { ignoreCodes, ignoreAbsent, ignoreInCleanup } from '../../base/expected-errors.js';
 import { existsOrThrow } from '../../base/owned-files.js';
 import { removeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
 import {
@@ -90,7 +90,7 @@ export async function destroyLocal(
     await removeMemoryReplica(folders, pool);
     // A killed daemon may have used another run directory.
     for (const { socket } of [await daemonPaths(folders, pool), own]) {
-      const stats = await lstat(socket).catch(ignoreFailure);
+      const stats = await lstat(socket).catch(ignoreAbsent);
       if (stats?.isSocket() === true) await rm(socket, { force: true });
       await removeBelow(dirname(socket), {
         files: oneOf(`${literal(name)}\\.pid`),
@@ -106,7 +106,7 @@ export async function destroyLocal(
     await removeBelow(folders.state, await stateLayout(folders, pool));
     // Ostraka created the directories of these witnesses. One that is not empty stays.
     for (const { directory } of members) {
-      if (dirname(directory) === dirname(own.witness)) await rmdir(directory).catch(ignoreFailure);
+      if (dirname(directory) === dirname(own.witness)) await rmdir(directory).catch(ignoreInCleanup);
     }
 
     const configFiles = [`${literal(name)}\\.json\\.\\d+\\.new`, `${literal(name)}\\.alerts(\\.new)?`];

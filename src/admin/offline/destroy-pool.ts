@@ -6,8 +6,8 @@
 import { readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Uuid } from '../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
-import { ignoreAbsent } from '../../base/expected-errors.js';
+import { asOperatingError, OperatingError, orElse } from '../../base/errors.js';
+import { ignoreAbsent, ignoreAsUnknown } from '../../base/expected-errors.js';
 import { findDestroyRecord, writeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
 import { poolPaths, type Folders } from '../../pool/config/folders.js';
 import {
@@ -267,7 +267,7 @@ function checkMember({ poolId, members }: DestroyRecord, opened: readonly Doomed
 async function otherDefinitions(folders: Folders, except: string | undefined): Promise<PoolDefinition[]> {
   const found: PoolDefinition[] = [];
   for (const name of await definedPools(folders)) {
-    const definition = name === except ? undefined : await findDefinition(folders, name).catch(ignoreFailure);
+    const definition = name === except ? undefined : await findDefinition(folders, name).catch(ignoreAsUnknown);
     if (definition !== undefined) found.push(definition);
   }
   return found;

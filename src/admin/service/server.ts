@@ -1,10 +1,11 @@
 /** The operations behind `ostraka server`, and the operator's password. */
 import * as v from 'valibot';
 import { about, text, texts, flag } from '../../base/data/schemas.js';
-import { refuse, ignoreFailure } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { serverOptionsSchema } from '../../pool/config/server-settings.js';
 import type { ControlService, ServerControl } from '../api/host.js';
 import { nothing, operation, serviceOperation } from '../api/operation.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const serverOf = ({ server }: ControlService): ServerControl =>
   server ?? refuse('EINVAL', 'a node of a cluster is started with "ostraka serve"');
@@ -89,7 +90,7 @@ export const serverOperations = [
       if (isServer) {
         refuse('EINVAL', 'the operator of this pool is the root user of "ostraka server"', 'Change its two variables.');
       }
-      const name = request.operator?.name ?? (await operator.name().catch(ignoreFailure)) ?? 'admin';
+      const name = request.operator?.name ?? (await operator.name().catch(ignoreAsUnknown)) ?? 'admin';
       const wanted = request.operator && { ...request.operator, name };
       await operator.set(wanted);
       return { name: wanted?.name ?? null };

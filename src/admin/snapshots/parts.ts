@@ -1,8 +1,8 @@
 /** Finds the part that each partition has of a cluster's snapshot. */
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
-import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes, ignoreAsUnknown } from '../../base/expected-errors.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { findPathRow } from '../../engine/history/mirrors/tree-states.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
@@ -133,7 +133,7 @@ async function existedAt(
   { cluster, created_at: time }: SnapshotReport,
 ): Promise<boolean> {
   if (cluster !== undefined) return partition < cluster.partitions;
-  const answer = await ask(partition, { verb: 'snapshot-at', time }).catch(ignoreFailure);
+  const answer = await ask(partition, { verb: 'snapshot-at', time }).catch(ignoreAsUnknown);
   return asFields(answer).existed !== false;
 }
 

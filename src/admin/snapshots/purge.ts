@@ -1,7 +1,7 @@
 /** The operations that show what the purge of a path would do, and run it. */
 import * as v from 'valibot';
 import { about, count, flag, type Infer, text } from '../../base/data/schemas.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { storedName } from '../../base/printable.js';
 import { type Backup, isHeldByGuard } from '../../copies/backup/common/definitions.js';
@@ -18,6 +18,7 @@ import { onPath, pathFields } from './history.js';
 import { snapshotReport } from './reports.js';
 import { steps, taskPageSchema } from './task-pages.js';
 import { formatSnapshotPath } from './tasks.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** How often a purge reports its progress. */
 const POLL_MS = 200;
@@ -194,7 +195,7 @@ async function run(
     snapshots: choice.purged.length,
   });
   const ended = purges.ended(purge).then(() => true);
-  ended.catch(ignoreFailure);
+  ended.catch(ignoreReportedElsewhere);
   for (let hasEnded = false; !hasEnded;) {
     await task.pace();
     hasEnded = (await Promise.race([ended, host.clock.sleep(POLL_MS)])) === true;

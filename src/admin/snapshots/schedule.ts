@@ -2,11 +2,11 @@
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { about, integer, text } from '../../base/data/schemas.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import { operation, scoped } from '../api/operation.js';
 import { budgetChangeSchema, budgetSchema, scheduleReportSchema } from '../monitoring/api/status-report.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export const scheduleOperation = operation({
   name: 'snapshot-schedule',
@@ -37,7 +37,7 @@ export const scheduleOperation = operation({
     if (counts !== undefined || budget !== undefined) await scheduler.change(counts ?? {}, budget);
     return {
       schedule: await scheduler.schedule(),
-      budget: await scheduler.budget().catch(ignoreFailure),
+      budget: await scheduler.budget().catch(ignoreAsUnknown),
       failure: scheduler.task.failure?.message ?? null,
     };
   },

@@ -1,6 +1,6 @@
 /** Lists, compares, restores and deletes snapshots. Each of these can take long, and so is a paged task. */
 import { Buffer } from 'node:buffer';
-import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { OperatingError, orElse } from '../../base/errors.js';
 import { decodeName, unescapeName, storedName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../engine/namespace/api/modes.js';
@@ -18,6 +18,7 @@ import {
   type RestoreOmission,
   type restoreFields,
 } from './reports.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** How often a deletion measures its progress. */
 const DELETION_POLL_MS = 200;
@@ -170,7 +171,7 @@ export function deleteTask(host: OperationContext, name: string): PagedTask<neve
       await store.delete(name);
       log('info', 'a snapshot was deleted', { name });
       const released = store.released().then(() => true);
-      released.catch(ignoreFailure);
+      released.catch(ignoreReportedElsewhere);
       for (;;) {
         const freedBytes = Math.max(0, before - store.savedBytes);
         task.state = { deleted: true, done_bytes: Math.min(freedBytes, total ?? Infinity), total_bytes: total };

@@ -6,7 +6,7 @@ import * as v from 'valibot';
 import { within } from '../../base/async/waiting.js';
 import { limitWait, systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
 import { ownCaller, type AuditCaller } from '../monitoring/audit/caller.js';
 import { asFields } from '../monitoring/audit/filter.js';
@@ -15,6 +15,7 @@ import type { AnyRequest } from '../api/operation.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 import type { ControlRequest, AnswerOf, DaemonClient } from '../operations.js';
 import { joinPayload, splitPayload } from './payload.js';
+import { ignoreAbsent, ignoreOptionalStep } from '../../base/expected-errors.js';
 
 /** A responsive daemon answers `stop-progress` at once, however busy it is. */
 const SIGN_OF_LIFE_MS = 5000;
@@ -60,7 +61,7 @@ export class ControlClient implements DaemonClient {
    */
   static async connect(path: string): Promise<ControlClient | undefined> {
     const folder = dirname(path);
-    const stats = await lstat(folder).catch(ignoreFailure);
+    const stats = await lstat(folder).catch(ignoreAbsent);
     const owner = stats?.uid ?? ownUid();
     if (owner !== ownUid()) {
       throw new OperatingError('EACCES', `this directory belongs to user ${owner}`, {
@@ -124,7 +125,7 @@ export class ControlClient implements DaemonClient {
   forward(request: AnyRequest): Promise<unknown> {
     const caller = this.caller ?? { ...ownCaller(), path: this.path };
     if (this.#introduced === undefined || this.#introduced.path !== caller.path) {
-      this.#send({ ...caller, verb: 'caller' }).catch(ignoreFailure);
+      this.#send({ ...caller, verb: 'caller' }).catch(ignoreOptionalStep);
     }
     this.#introduced = caller;
     return this.#send(request);

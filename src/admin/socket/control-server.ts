@@ -12,7 +12,7 @@ import * as v from 'valibot';
 import { ConditionVariable } from '../../base/async/waiting.js';
 import { systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { callerSchema, type AuditCaller } from '../monitoring/audit/caller.js';
 import { type SerialisedError, serialiseError } from '../../base/serialised-error.js';
@@ -21,6 +21,7 @@ import type { AdminOperation, OperationCall, ParsedRequest } from '../api/operat
 import type { OperationTable, TableOperation } from '../api/table.js';
 import { CONTROL_LINE_BYTES_MAX, CONTROL_CONNECTIONS_MAX } from '../limits.js';
 import { joinPayload, splitPayload } from './payload.js';
+import { ignoreDisconnect, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** How long a closing server waits for the requests in progress. */
 const LAST_ANSWERS_MS = 1000;
@@ -56,7 +57,7 @@ export class ControlServer {
       this.#serve(socket);
     });
     // A failed accept(2), as when descriptors run out, costs that connection only.
-    server.on('error', ignoreFailure);
+    server.on('error', ignoreDisconnect);
     server.maxConnections = CONTROL_CONNECTIONS_MAX;
     return server;
   }
@@ -98,7 +99,7 @@ export class ControlServer {
    * @throws OperatingError as `open` does
    */
   async restore(): Promise<boolean> {
-    const socketFile = await lstat(this.#path).catch(ignoreFailure);
+    const socketFile = await lstat(this.#path).catch(ignoreUntilRetry);
     if (socketFile !== undefined || !this.#listening) return false;
     await ensureFolder(dirname(this.#path), true);
     // Close the old server first, because closing unlinks the path.
@@ -121,7 +122,7 @@ export class ControlServer {
     // The client has disconnected, so there is nothing to report.
     socket.on('error', () => socket.destroy());
     void this.#answerAll(socket, peer)
-      .catch(ignoreFailure)
+      .catch(ignoreDisconnect)
       .finally(() => socket.destroy());
   }
 

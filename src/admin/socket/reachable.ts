@@ -4,10 +4,10 @@
  */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { ControlServer } from './control-server.js';
 import { poolPaths, writePid, type Folders } from '../../pool/config/folders.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** How often the daemon checks that commands can still find it. */
 const REACH_INTERVAL_MS = 5000;
@@ -19,5 +19,5 @@ export function stayReachable(control: ControlServer, folders: Folders, name: st
     await writePid(folders, name);
     log('warn', 'the control socket had been deleted and was created again', { path: poolPaths(folders, name).socket });
   };
-  return repeatEvery(systemClock, REACH_INTERVAL_MS, () => restore().catch(ignoreFailure));
+  return repeatEvery(systemClock, REACH_INTERVAL_MS, () => restore().catch(ignoreUntilRetry));
 }

@@ -1,13 +1,14 @@
 /** The operations on the website configurations of buckets. */
 import * as v from 'valibot';
 import { about, flag, type Infer, text, texts } from '../../base/data/schemas.js';
-import { asOperatingError, refuse, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import { validWebsite, readWebsite, websiteSchema } from '../../frontend/s3/website/configuration.js';
 import { WEBSITE_SETTING, PRIVATE_FILES_SETTING } from '../../engine/namespace/api/access-settings.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { OperationContext } from '../api/host.js';
 import { ofBucket, operation } from '../api/operation.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** A report looks at this many keys, and names this many private ones. */
 const EXAMINED_KEYS_MAX = 10_000;
@@ -45,7 +46,7 @@ async function privateFilesOf(
     for (const { key } of page.objects) {
       examined++;
       if (examined > EXAMINED_KEYS_MAX || found.keys.length === NAMED_KEYS_MAX) return { ...found, complete: false };
-      const info = await store.head(bucket, key).catch(ignoreFailure);
+      const info = await store.head(bucket, key).catch(ignoreAsUnknown);
       if (info?.isPrivate === true) found.keys.push(key);
       found.complete &&= info !== undefined;
     }

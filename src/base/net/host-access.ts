@@ -6,8 +6,8 @@ import { isIPv6 } from 'node:net';
 import * as v from 'valibot';
 import { systemClock } from '../async/clock.js';
 import { readAuthorities } from '../crypto/authorities.js';
-import { ignoreFailure, refuse } from '../errors.js';
-import { ignoreAbsent, ignoreCodes } from '../expected-errors.js';
+import { refuse } from '../errors.js';
+import { ignoreAbsent, ignoreCodes, ignoreUntilRetry } from '../expected-errors.js';
 import { resolveUserFolders, hostFiles, type HostFiles } from '../user-folders.js';
 
 const keysSchema = v.pipe(v.string(), v.parseJson(), v.object({ id: v.string(), secret: v.string() }));
@@ -46,7 +46,9 @@ export function followEndpoint(cluster: string, hostId: string, first: string): 
     const nowMs = systemClock.monotonicMs();
     if (nowMs - readMs >= LIST_REREAD_MS) {
       readMs = nowMs;
-      endpoint = endpoint.then(async (last) => (await currentEndpoint(cluster, hostId).catch(ignoreFailure)) ?? last);
+      endpoint = endpoint.then(
+        async (last) => (await currentEndpoint(cluster, hostId).catch(ignoreUntilRetry)) ?? last,
+      );
     }
     return { url: new URL(await endpoint) };
   };

@@ -4,8 +4,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { isIP, isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
-import { ignoreFailure } from '../errors.js';
 import { withoutBrackets } from './proxies.js';
+import { ignoreOptionalStep } from '../expected-errors.js';
 
 /** The bundles of Debian, Fedora, SUSE and Alpine. */
 const BUNDLES = [
@@ -30,7 +30,7 @@ function readEach(paths: readonly string[], read: (path: string) => string[]): s
     try {
       return read(path);
     } catch (thrown) {
-      ignoreFailure(thrown);
+      ignoreOptionalStep(thrown);
       return [];
     }
   });

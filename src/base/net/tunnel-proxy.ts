@@ -4,8 +4,8 @@ import { createServer } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { limitWait, systemClock } from '../async/clock.js';
-import { ignoreFailure } from '../errors.js';
 import { CONNECT_MS } from './limits.js';
+import { ignoreDisconnect } from '../expected-errors.js';
 
 export interface TunnelProxy {
   readonly url: string;
@@ -46,7 +46,7 @@ export async function startTunnelProxy(
     });
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  server.on('error', ignoreFailure);
+  server.on('error', ignoreDisconnect);
   const { port } = server.address() as AddressInfo;
   return {
     url: `http://127.0.0.1:${port}`,

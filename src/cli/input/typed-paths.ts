@@ -2,8 +2,9 @@
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { encodeName, nameFromStored } from '../../base/printable.js';
+import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
 /** The placeholders of the parameters whose values may be paths. */
 const PATH_PLACEHOLDER = /\b(DIR|NEWDIR|DIRECTORY|FILE|PATH|MOUNTPOINT|DISK|OLD|ARCHIVE|COPY)\b|<ADDRESS>/;
@@ -20,7 +21,7 @@ export function expandHome(path: string): string {
 export async function ownArguments(): Promise<string[]> {
   const decoded = process.argv.slice(2);
   if (!decoded.some((word) => word.includes('\ufffd'))) return decoded;
-  const commandLine = await readFile('/proc/self/cmdline', 'latin1').catch(ignoreFailure);
+  const commandLine = await readFile('/proc/self/cmdline', 'latin1').catch(ignoreOptionalStep);
   const exact = commandLine?.split('\0').slice(-decoded.length - 1, -1) ?? [];
   return decoded.map((word, at) => {
     const name = nameFromStored(exact[at] ?? '');

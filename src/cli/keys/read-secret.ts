@@ -3,12 +3,13 @@ import { realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { NewSlot } from '../../base/crypto/key-slots.js';
 import { Secret } from '../../base/crypto/secret.js';
-import { ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors.js';
+import { OperatingError, orElse, refuse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { shellWordForMessage } from '../../base/printable.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import { readSavedBytes, readSecretText, STANDARD_INPUT } from '../input/saved-file.js';
 import type { KeyContext } from './key-context.js';
+import { ignoreAsUnknown, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** A shorter passphrase gets a warning. */
 const SHORT_PASSPHRASE_BYTES = 12;
@@ -25,7 +26,7 @@ export function isTyped({ output }: KeyContext, file: string | undefined): file 
 
 /** Warns if other users can read a file that holds a secret. */
 export async function warnOfReaders({ output }: KeyContext, file: string): Promise<void> {
-  const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
+  const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreAsUnknown);
   if (found?.isFile() === true && (found.mode & 0o044) !== 0) {
     output.warning(`other users can read the key file. Protect it: chmod 600 ${shellWordForMessage(resolve(file))}`);
   }
@@ -78,7 +79,7 @@ export async function checkKeyFilePlace(
   file: string,
   { directories, mountpoint }: PoolPlaces,
 ): Promise<void> {
-  const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
+  const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreAsUnknown);
   if (found?.isFile() !== true) return;
   const path = await realpath(file).catch(orElse(resolve(file)));
   const isBelow = async (directory: string): Promise<boolean> => {
@@ -98,7 +99,7 @@ export async function checkKeyFilePlace(
         hint,
       });
     }
-    const disk = await stat(directory).catch(ignoreFailure);
+    const disk = await stat(directory).catch(ignoreAsUnknown);
     if (disk?.dev === found.dev) sharing ??= directory;
   }
   if (sharing !== undefined) {
@@ -180,7 +181,7 @@ export async function pathToRemember(file: string | undefined): Promise<string> 
   const path = file === undefined || file === STANDARD_INPUT ? undefined : resolve(file);
   if (path !== undefined && !PER_PROCESS_PATH.test(path)) {
     // A missing file is reported when it is read.
-    const found = await stat(path).catch(ignoreFailure);
+    const found = await stat(path).catch(ignoreReportedElsewhere);
     if (found === undefined || found.isFile()) return path;
   }
   return refuse('EINVAL', 'only the path of a regular key file can be remembered', 'Give --key-file FILE.');

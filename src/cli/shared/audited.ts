@@ -4,7 +4,7 @@
  */
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { createCipher } from '../../base/crypto/message-cipher.js';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import { AdminLog, beginAdminAction, type AuditedFailure } from '../../admin/monitoring/audit/admin-log.js';
 import type { AuditResult } from '../../admin/monitoring/audit/line.js';
@@ -12,6 +12,7 @@ import { poolPaths } from '../../pool/config/folders.js';
 import { definitionPath, isPoolName, readDefinition } from '../../pool/config/pool-definition.js';
 import { ownCaller } from '../../admin/monitoring/audit/caller.js';
 import type { CommandContext } from './context.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 type Details = Readonly<Record<string, unknown>>;
 
@@ -32,7 +33,7 @@ export function beginAction(
   const action = beginAdminAction(systemClock, ownCaller(), operation, details);
   return async (outcome) => {
     if (!isPoolName(pool) || !(await exists(definitionPath(folders, pool)))) return;
-    const definition = await readDefinition(folders, pool).catch(ignoreFailure);
+    const definition = await readDefinition(folders, pool).catch(ignoreAsUnknown);
     const keys = context.unlocked?.poolId === definition?.poolId ? context.unlocked?.keys : undefined;
     // Without the key, the line of an encrypted pool is not sealed. Only its error message could name something in the
     // pool.

@@ -3,8 +3,8 @@
  * them in a cluster of the scope "all", and otherwise for partition 0 unless the command has `--all`.
  */
 import type { DaemonClient } from '../../admin/operations.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
+import { refuse } from '../../base/errors.js';
+import { ignoreCodes, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
 import type { CommandContext } from './context.js';
@@ -40,7 +40,7 @@ export interface Cluster {
 /** Returns the cluster that the pool's definition on this machine names. */
 async function definedCluster({ folders }: CommandContext, pool: string | undefined): Promise<string | undefined> {
   if (pool === undefined || !isPoolName(pool)) return undefined;
-  const definition = await findDefinition(folders, pool).catch(ignoreFailure);
+  const definition = await findDefinition(folders, pool).catch(ignoreReportedElsewhere);
   return definition?.cluster?.name;
 }
 
@@ -54,7 +54,7 @@ async function clusterOf(
   pool: string | undefined,
 ): Promise<Cluster | undefined> {
   const { remote } = context;
-  const ignore = remote === undefined && WORKS_WITHOUT_NODE.test(title) ? ignoreFailure : ignoreNoScope;
+  const ignore = remote === undefined && WORKS_WITHOUT_NODE.test(title) ? ignoreReportedElsewhere : ignoreNoScope;
   if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(ignore);
 
   const cluster = await definedCluster(context, pool);
@@ -84,7 +84,7 @@ export async function firstPartition(
 
   // A pool may itself have a name that ends in ".0".
   const [own, base] = await Promise.all(
-    [`${name}.0`, name].map((each) => findDefinition(context.folders, each).catch(ignoreFailure)),
+    [`${name}.0`, name].map((each) => findDefinition(context.folders, each).catch(ignoreReportedElsewhere)),
   );
   return own === undefined && base?.cluster?.name === name ? name : undefined;
 }

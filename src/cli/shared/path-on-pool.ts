@@ -4,8 +4,8 @@ import { resolve, isAbsolute, join, posix } from 'node:path';
 import type { FileReference } from '../../admin/api/paths.js';
 import type { DaemonClient, ControlRequest, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse, orElse } from '../../base/errors.js';
-import { ignoreAbsent } from '../../base/expected-errors.js';
+import { asOperatingError, OperatingError, refuse, orElse } from '../../base/errors.js';
+import { ignoreAbsent, ignoreAsUnknown } from '../../base/expected-errors.js';
 import { exists } from '../../base/owned-files.js';
 import { encodeName } from '../../base/printable.js';
 import { respell } from '../../base/values/spellings.js';
@@ -174,7 +174,7 @@ async function onMount(
 async function serves(client: DaemonClient, device: number): Promise<boolean> {
   const { mountpoint } = await client.request({ verb: 'status' });
   if (mountpoint === null) return false;
-  const root = await stat(mountpoint).catch(ignoreFailure);
+  const root = await stat(mountpoint).catch(ignoreAsUnknown);
   return root?.dev === device;
 }
 

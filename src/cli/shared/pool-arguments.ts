@@ -7,7 +7,7 @@
  */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import type { Folders } from '../../pool/config/folders.js';
 import {
@@ -25,6 +25,7 @@ import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import { isSameDiskPlace } from '../../pool/members/store-disks.js';
 import type { CommandContext } from './context.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
 const LITERAL_NAME = new Set(['init', 'mount-helper']);
@@ -94,7 +95,7 @@ export async function findPoolsAtPath(folders: Folders, path: string): Promise<P
   const found: PoolDefinition[] = [];
   for (const name of await definedPools(folders)) {
     if (mount !== undefined && name !== mount.source) continue;
-    const definition = await findDefinition(folders, name).catch(ignoreFailure);
+    const definition = await findDefinition(folders, name).catch(ignoreAsUnknown);
     if (definition === undefined) continue;
     if (definition.lastMountpoint === path || (mount !== undefined && (await hasMoved(folders, definition, mount)))) {
       found.push(definition);
@@ -109,7 +110,7 @@ export async function findPoolsAtPath(folders: Folders, path: string): Promise<P
  */
 async function hasMoved(folders: Folders, definition: PoolDefinition, mount: MountEntry): Promise<boolean> {
   const { poolStatus } = await import('../../admin/client/pool-status.js');
-  const status = await poolStatus(folders, definition).catch(ignoreFailure);
+  const status = await poolStatus(folders, definition).catch(ignoreAsUnknown);
   return status?.mountpoint === mount.mountpoint;
 }
 

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { readFile, stat } from 'node:fs/promises';
 import { systemClock, type Cancel, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, isErrno, orElse, refuse } from '../../base/errors.js';
+import { asOperatingError, isErrno, orElse, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { printable } from '../../base/printable.js';
 import { timeoutFactor, type EtcdSettings } from '../../pool/config/etcd-settings.js';
@@ -17,6 +17,7 @@ import { EtcdStore } from './etcd-store.js';
 import { expectStraySockets } from '../../base/async/stray-sockets.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { RoutedStore } from './routed-store.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface EtcdOptions {
   readonly clock?: Clock;
@@ -89,7 +90,7 @@ function followMembersFile(settings: EtcdSettings, clock: Clock, use: (urls: str
     use(urlsIn(settings, await readFile(membersFile, 'utf8')));
     usedStamp = stamp;
   };
-  return repeatEvery(clock, ETCD_MEMBERS_REREAD_MS, () => follow().catch(ignoreFailure));
+  return repeatEvery(clock, ETCD_MEMBERS_REREAD_MS, () => follow().catch(ignoreUntilRetry));
 }
 
 /** Returns the members of the first etcd, and the means to reach others with the same credentials. */

@@ -1,7 +1,6 @@
 /** The connection to one member of etcd, with its token. */
 import { ChannelCredentials, Client, connectivityState, Metadata } from '@grpc/grpc-js';
 import { type Cancel, limitWait, type Clock } from '../../base/async/clock.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { serverIdentityOptions, createTrustContext } from '../../base/net/trust.js';
 import { ETCD_PROBE_MS, ETCD_RENEWAL_STREAM_MS } from '../limits.js';
 import type { EtcdAccess, Credentials } from './credentials.js';
@@ -14,6 +13,7 @@ import {
   type EtcdFailure,
 } from './etcd-errors.js';
 import { describeGrpcMethod, type Method, type Responses } from './messages.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 const CHANNEL_OPTIONS = {
   // A new connection must not reuse the socket of the one that hung.
@@ -221,7 +221,7 @@ export class Endpoint {
     this.#idleRenewals = undefined;
     kept?.cancelExpiry();
     kept?.stream.ending.abort();
-    kept?.stream.responses.next().catch(ignoreFailure);
+    kept?.stream.responses.next().catch(ignoreInCleanup);
   }
 
   endWatches(): void {

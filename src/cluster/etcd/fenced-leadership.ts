@@ -1,13 +1,14 @@
 /** A leadership whose every transaction requires that the leader's key is still the one that its node created (I9). */
 import type { Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { type OperatingError } from '../../base/errors.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
 import type { RevisionCondition, KeyValueStore, KeyValueOperation, KeyValueOutcome } from '../api/key-value.js';
 import { leaderKey } from '../api/keys.js';
 import type { PartitionLeadership } from '../api/leadership.js';
 import { RegularRead } from '../api/regular-read.js';
 import { LEADERSHIP_CONFIRM_MS } from '../limits.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface LeadershipOptions {
   readonly kv: KeyValueStore;
@@ -37,7 +38,7 @@ class FencedLeadership implements PartitionLeadership {
     this.lost = new Promise((resolve) => (this.#announce = resolve));
     const regular = new RegularRead(kv, clock);
     this.#stopConfirming = repeatEvery(clock, LEADERSHIP_CONFIRM_MS, () =>
-      regular.ifDue(() => this.confirm()).catch(ignoreFailure),
+      regular.ifDue(() => this.confirm()).catch(ignoreUntilRetry),
     );
   }
 

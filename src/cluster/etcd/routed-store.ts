@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
-import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import type {
   RevisionCondition,
   EndpointStatus,
@@ -18,6 +18,7 @@ import type {
 import { CONFIG_KEY, LOG_ETCDS_KEY, partitionOfKey } from '../api/keys.js';
 import { decodeLogEtcds, findLogEtcd } from '../api/log-etcds.js';
 import { LOG_ETCDS_REREAD_MS } from '../limits.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 const countSchema = v.pipe(v.string(), v.parseJson(), v.object({ partitions: v.number() }));
 
@@ -151,7 +152,7 @@ class LogEtcdClients implements LogEtcds {
     if (known !== undefined) return Object.assign(known, fresh).store;
     const store = new ForwardingStore(() => {
       if (!this.#closed && this.clock.monotonicMs() - this.#readMs >= LOG_ETCDS_REREAD_MS) {
-        this.#read().catch(ignoreFailure);
+        this.#read().catch(ignoreUntilRetry);
       }
       return fresh.client;
     });

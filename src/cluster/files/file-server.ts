@@ -6,7 +6,7 @@ import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import * as v from 'valibot';
 import { PendingWork } from '../../base/async/in-flight.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Describe } from '../../frontend/api/mount.js';
 import type { Namespace } from '../../engine/namespace/api/namespace.js';
@@ -16,6 +16,7 @@ import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX } from './limits.js';
 import { MountCalls } from './mount-calls.js';
 import { FILES_VERSION, type FileCallAnswer, type MountHello } from './protocol.js';
 import { serialiseError } from '../../base/serialised-error.js';
+import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 export interface FileServerOptions {
   /** The Unix socket. */
@@ -70,7 +71,7 @@ class Connection {
       .then(() => this.#calls?.end());
     socket.on('error', () => socket.destroy());
     void this.#serve()
-      .catch(ignoreFailure)
+      .catch(ignoreDisconnect)
       .finally(() => socket.destroy());
   }
 

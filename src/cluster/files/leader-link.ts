@@ -6,7 +6,7 @@ import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { BACKOFF } from '../peers/limits.js';
 import type { Peers } from '../peers/peers.js';
@@ -14,6 +14,7 @@ import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX, LEADER_WAIT_MS } from './limits
 import { FILES_SERVICE, FILES_VERSION, type FileCallAnswer, type FileCalls, type MountHello } from './protocol.js';
 import { reviveError } from '../../base/serialised-error.js';
 import { MessageStream } from '../../base/async/message-stream.js';
+import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 /** Encodes a call. It copies the arguments, which may lie in the memory of a kernel request. */
 export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: Parameters<FileCalls[Name]>): Buffer {
@@ -35,7 +36,7 @@ export class LeaderSession {
   ) {
     this.#messages = new MessageStream(socket, FILE_MESSAGE_BYTES_MAX);
     void this.#receive()
-      .catch(ignoreFailure)
+      .catch(ignoreDisconnect)
       .finally(() => socket.destroy());
     socket.on('close', () => {
       this.#ended = true;

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../base/async/awaitable.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import type { Describe } from '../../frontend/api/mount.js';
@@ -19,6 +19,7 @@ import type {
 } from '../../engine/namespace/api/namespace.js';
 import { LISTED_ENTRIES_MAX, OPEN_FILES_MAX } from './limits.js';
 import type { ChangingCalls, RepeatableCalls, SentCaller } from './protocol.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 type Served<Calls> = {
   readonly [Name in keyof Calls]: Calls[Name] extends (...given: infer Given) => infer Result
@@ -135,7 +136,7 @@ export class MountCalls {
   /** Closes the files that the mount has left open. No call may be running. */
   async end(): Promise<void> {
     for (const chosen of [...this.#open.keys()]) {
-      await (async () => this.repeatable.release(chosen))().catch(ignoreFailure);
+      await (async () => this.repeatable.release(chosen))().catch(ignoreInCleanup);
     }
   }
 

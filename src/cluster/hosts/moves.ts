@@ -5,7 +5,7 @@
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import * as v from 'valibot';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { isLoopbackHost } from '../../base/net/proxies.js';
 import { changeDefinition, findDefinition } from '../../pool/config/pool-definition.js';
 import { formatListen } from '../../pool/config/s3-settings.js';
@@ -24,6 +24,7 @@ import {
   writeHost,
 } from './machine/host.js';
 import { configureStore } from './machine/pools.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const placeSchema = v.object({ host: hostEntries.host, port: hostEntries.port });
 /** `from` is the place in etcd's list. */
@@ -42,7 +43,7 @@ export function writeMoves({ files }: Host, moves: readonly HostMove[]): Promise
 /** Debian resolves a machine's own name to a loopback address, so a host with a name listens on all addresses. */
 export async function chooseBindAddress(host: string): Promise<string> {
   if (isIP(host) !== 0) return host;
-  const found = await lookup(host, { all: true }).catch(ignoreFailure);
+  const found = await lookup(host, { all: true }).catch(ignoreAsUnknown);
   if (found === undefined) {
     refuse(
       'EINVAL',

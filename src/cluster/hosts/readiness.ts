@@ -1,6 +1,6 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { listPartitions, readRegistry, type ClusterRegistry } from '../registry/registry.js';
@@ -17,6 +17,7 @@ import type { Host } from './machine/host.js';
 import { ETCD_START_MS, POLL_MS } from './machine/limits.js';
 import { partitionStates } from './machine/pools.js';
 import { findProcess } from './machine/processes.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 interface Wanted {
   /** A rebuild must not wait for etcd, which takes no member while another is down. */
@@ -53,7 +54,7 @@ export function checkEtcdStarts(connection: HostConnection): Promise<void> {
 export async function releaseWarnings(host: Host): Promise<string[]> {
   if (!(await hasEtcdData(host))) return [];
   // The supervisor reports a missing etcd, and may have another PATH.
-  const installed = await installedRelease().catch(ignoreFailure);
+  const installed = await installedRelease().catch(ignoreReportedElsewhere);
   return installed === undefined ? [] : stepBackWarnings(host, installed);
 }
 

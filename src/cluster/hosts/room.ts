@@ -4,7 +4,7 @@ import { POOL_FREE_BYTES_MIN } from '../../admin/monitoring/limits.js';
 import type { DaemonClient } from '../../admin/operations.js';
 import { onHost } from '../../admin/partition-answers.js';
 import { must } from '../../base/assert.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import { type Code, parseCode } from '../../base/values/code.js';
 import { formatBytes } from '../../base/values/readable.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
@@ -14,6 +14,7 @@ import { type HostRecord, presentHosts } from '../registry/hosts.js';
 import type { HostConnection } from './machine/connection.js';
 import { RETIREMENT_MARGIN } from './machine/limits.js';
 import { askPool } from './machine/pools.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export const ROOM_HINT = 'Add disks or a host, or delete data, and run the command again.';
 
@@ -24,7 +25,7 @@ async function shardBytesOn(
   other: HostRecord,
 ): Promise<number> {
   const ask = (client: DaemonClient): Promise<StatusReport> => onHost(client, other.name).request({ verb: 'status' });
-  const store = await askPool(host, host.cluster, ask).catch(ignoreFailure);
+  const store = await askPool(host, host.cluster, ask).catch(ignoreAsUnknown);
   return store?.used_bytes ?? partitions.reduce((sum, each) => sum + (findHostStore(each, other)?.shard_bytes ?? 0), 0);
 }
 

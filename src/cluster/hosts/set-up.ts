@@ -5,7 +5,7 @@
 import { readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import { tryPort } from '../../base/net/ports.js';
 import { parseCode } from '../../base/values/code.js';
 import { checkCodeFitsDisks } from '../../pool/config/code.js';
@@ -42,6 +42,7 @@ import { finishRemoval, releaseDead } from './removal.js';
 import { awaitsRecovery, refuseWithoutData } from './returning.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { isHostStore, findHostStore, listHostStores } from '../registry/host-stores.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 function recordOf({ id, name, host, port, secret, zone }: Host, { code, disks }: PreparedStore): HostRecord {
   return { id, name, host, port, secret, zone, code, disks, state: 'active' };
@@ -328,7 +329,7 @@ interface Joining {
 /** Makes the running host's store a part of the cluster. Resolves with false if the cluster waits for more hosts. */
 export async function completeJoin(connection: HostConnection, joining: Joining): Promise<boolean> {
   const { host } = connection;
-  const registry = await findRegistry(connection.kv).catch(ignoreFailure);
+  const registry = await findRegistry(connection.kv).catch(ignoreAsUnknown);
   await awaitServices(connection, { ignoresEtcd: registry !== undefined });
 
   let isFormed: boolean = false;

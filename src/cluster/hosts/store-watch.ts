@@ -4,11 +4,11 @@ import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { DaemonClient } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
 import { within } from '../../base/async/waiting.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { storePool } from '../../pool/config/partition-name.js';
 import type { Host } from './machine/host.js';
 import { HEALTHY_STORE_MS, STORE_ANSWER_MS, USAGE_REPORT_MS } from './machine/limits.js';
 import { askPool } from './machine/pools.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 interface Answer {
   readonly status: StatusReport;
@@ -30,7 +30,7 @@ export class HostStoreWatch {
     if (this.#good !== undefined && nowMs - this.#askedMs < HEALTHY_STORE_MS) return this.#good.status;
 
     this.#askedMs = nowMs;
-    const asking = askPool(host, storePool(host.cluster), (client) => this.#ask(client)).catch(ignoreFailure);
+    const asking = askPool(host, storePool(host.cluster), (client) => this.#ask(client)).catch(ignoreAsUnknown);
     const answer = await within(systemClock, STORE_ANSWER_MS, asking);
     this.#good = answer?.status.health === 'good' ? answer : undefined;
     return answer?.status;

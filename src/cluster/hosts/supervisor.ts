@@ -13,8 +13,8 @@ import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ConditionVariable, within } from '../../base/async/waiting.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
+import { allSettled, asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes, ignoreInCleanup, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 import type { Log } from '../../base/log.js';
 import { steady } from '../../base/tasks/backoff.js';
 import { Task } from '../../base/tasks/task.js';
@@ -305,7 +305,7 @@ class Supervisor {
     const { cluster } = this.host;
     if (!this.#isEncrypted || !this.started.has(cluster)) return;
     // Another task reports that etcd does not answer.
-    const slots = await findSlots(this.connection).catch(ignoreFailure);
+    const slots = await findSlots(this.connection).catch(ignoreReportedElsewhere);
     if (slots === undefined) return;
     await this.storedKey.verify(slots).catch((thrown: unknown) => {
       const { code, message } = asOperatingError(thrown);
@@ -478,7 +478,7 @@ export async function superviseHost(
   ending.abort();
   await allSettled(supervisor.tasks.map((task) => task.stop()));
   supervisor.admission?.close().closeAllConnections();
-  const revoking = supervisor.lease?.revoke().catch(ignoreFailure);
+  const revoking = supervisor.lease?.revoke().catch(ignoreInCleanup);
   await within(systemClock, ROUND_MS, Promise.resolve(revoking));
   connection.close();
   await stopServices(host).catch((thrown: unknown) =>

@@ -3,12 +3,13 @@
  * format.
  */
 import { Buffer } from 'node:buffer';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import type { ListedPage, ObjectClient } from '../../data/disk/object/object-client.js';
 import { decodeRegistryRecord, encodeRegistryRecord } from '../registry/records.js';
 import { manifestSchema, type CheckpointManifest } from './layout.js';
 import { CHECKPOINT_PART_BYTES } from './limits.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 export type ConnectStore = (address: string) => Promise<ObjectClient>;
 
@@ -128,8 +129,8 @@ export async function* readParts(
   try {
     for (const address of stores) await connect(address).then((client) => clients.push(client), note);
     const asked = clients.map((client) => readCheckpointManifest(client, name, signal).then(() => client));
-    for (const each of asked) each.catch(ignoreFailure);
-    let preferred = await Promise.any(asked).catch(ignoreFailure);
+    for (const each of asked) each.catch(ignoreReportedElsewhere);
+    let preferred = await Promise.any(asked).catch(ignoreReportedElsewhere);
     for (let part = 0; part < parts; part++) {
       let content: Buffer | undefined;
       for (const client of clients.toSorted((a, b) => Number(b === preferred) - Number(a === preferred))) {

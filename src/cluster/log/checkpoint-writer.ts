@@ -1,10 +1,11 @@
 /** Chooses the stores for a run of a checkpoint, and writes the run to them. */
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import { deleteRun, groupIntoParts, writeManifest, writePart } from './checkpoint-objects.js';
 import type { CheckpointRun } from './layout.js';
 import { checkSignal, exportRun, type RunAccess, type RunContent } from './run-rows.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** Orders stores so that each zone has one before any has two. */
 export function acrossZones(stores: readonly PoolMember[]): PoolMember[] {
@@ -69,7 +70,7 @@ export async function writeRun(options: RunWriting): Promise<CheckpointRun> {
       failed(address, error);
       // A full store gets its space back. If this fails too, a later checkpoint removes the parts.
       void deleteRun(client, name)
-        .catch(ignoreFailure)
+        .catch(ignoreUntilRetry)
         .finally(() => client.close());
     };
     await Promise.all(

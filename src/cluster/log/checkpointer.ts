@@ -13,7 +13,7 @@ import { PendingWork } from '../../base/async/in-flight.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { undecidedEpoch } from '../../engine/durability/space/older-index.js';
@@ -47,6 +47,7 @@ import {
 import { dueMerges, type Merge } from './run-chains.js';
 import { fullContent, incrementAfter, mergedContent, type RunContent } from './run-rows.js';
 import { RunStores, type RunStoresOptions } from './run-stores.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface CheckpointerOptions extends RunStoresOptions, Pick<CatchUpOptions, 'partition' | 'replica'> {
   readonly kv: KeyValueStore;
@@ -156,7 +157,7 @@ export class Checkpointer {
       this.#compactor.retryIfDue();
     };
     const enable = (): Promise<void> => {
-      const enabling = this.#enableIncrements().catch(ignoreFailure);
+      const enabling = this.#enableIncrements().catch(ignoreUntilRetry);
       this.#background.track(enabling);
       return enabling;
     };
@@ -175,7 +176,7 @@ export class Checkpointer {
     if (this.#automatic || !this.#mayAttempt(this.#takes) || !this.#isDue()) return;
     this.#automatic = true;
     void this.renew()
-      .catch(ignoreFailure)
+      .catch(ignoreUntilRetry)
       .finally(() => {
         this.#automatic = false;
         this.#appender.room.open();
@@ -355,7 +356,7 @@ export class Checkpointer {
     attempts.inputs = merge.runs;
     await this.#attempt("a merge of the checkpoint's runs", attempts, () => this.#merge(merge, attempts)).catch(
       (thrown: unknown) => {
-        ignoreFailure(thrown);
+        ignoreUntilRetry(thrown);
         // A large merge that keeps failing takes at most half of the time.
         attempts.notBeforeMs += clock.monotonicMs() - startMs;
       },
@@ -385,7 +386,7 @@ export class Checkpointer {
     } catch (error) {
       if (!reading.failed) throw error;
       // A full run has replaced them meanwhile.
-      if (!runs.every((run) => hasRun(this.#checkpoint.runs, run))) return ignoreFailure(error);
+      if (!runs.every((run) => hasRun(this.#checkpoint.runs, run))) return ignoreUntilRetry(error);
       this.#needsFullRun ||= ++attempts.unreadable >= UNREADABLE_MERGES_MAX;
       throw error;
     }

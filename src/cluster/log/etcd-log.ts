@@ -5,7 +5,7 @@ import { must } from '../../base/assert.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
-import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
 import type { AuditedPart, AuditOptions } from '../../metadata/quorum/api/audit.js';
@@ -27,6 +27,7 @@ import { logPoint } from './layout.js';
 import { ROLLBACK_CHECK_MS } from './limits.js';
 import { auditLog } from './log-audit.js';
 import { readCheckedLog } from './rollback-check.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 const ONLY_VOTER = 'etcd is the only voter of a partition, and cannot be removed or replaced';
 
@@ -67,7 +68,7 @@ class EtcdLog implements QuorumLog, ExternalLog {
     const regular = new RegularRead(options.kv, options.clock);
     // A rollback halts the cluster, which ends the leadership.
     this.#stopChecking = repeatEvery(options.clock, ROLLBACK_CHECK_MS, () =>
-      regular.ifDue(() => readCheckedLog(options)).catch(ignoreFailure),
+      regular.ifDue(() => readCheckedLog(options)).catch(ignoreUntilRetry),
     );
     if (this.#openedFull === undefined) checkpointer.start();
     else options.whenFull?.opened(this.#openedFull);

@@ -14,7 +14,7 @@ import { within } from '../../base/async/waiting.js';
 import { must } from '../../base/assert.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, isErrno, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, isErrno, type OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
 import type { Membership } from '../../data/disk/identity/membership.js';
@@ -28,6 +28,7 @@ import type { PartitionLogState, StoredPoint } from './layout.js';
 import { MARK_CLOSE_MS, MARK_INTERVAL_MS, MARKS_KEPT_MAX } from './limits.js';
 import { markKey, readMarks } from './mark-objects.js';
 import { halt, hasForked, lacksPoint, readCheckedLog, sameHead, type CheckedLogSource } from './rollback-check.js';
+import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** Some stores mishandle empty objects. */
 const MARK_CONTENT = Buffer.from('\n');
@@ -129,7 +130,7 @@ export class HighWaterMarks {
       ({ role, number }) => role === 'data' && disks.disk(number) !== undefined,
     );
     // The pool's own requests report a store that fails. The time limit of a step bounds the calls that wait for it.
-    await Promise.all(online.map(({ directory }) => this.#reach(directory, position).catch(ignoreFailure)));
+    await Promise.all(online.map(({ directory }) => this.#reach(directory, position).catch(ignoreReportedElsewhere)));
   }
 
   #admit(address: string, call: 'create' | 'delete'): Promise<void> | undefined {
@@ -193,7 +194,7 @@ export class HighWaterMarks {
       store.position = point.position;
       if (keys.length >= MARKS_KEPT_MAX) {
         const outdated = keys.splice(0);
-        await client.delete(outdated).catch(ignoreFailure);
+        await client.delete(outdated).catch(ignoreUntilRetry);
       }
       keys.push(key);
     } finally {

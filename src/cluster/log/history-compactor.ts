@@ -4,10 +4,11 @@
  * alone for long.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { COMPACTION_HINT, type KeyValueStore } from '../api/key-value.js';
 import { CHECKPOINT_BACKOFF, UNCOMPACTED_MS_MAX } from './limits.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface EtcdCompactorOptions {
   readonly kv: Pick<KeyValueStore, 'compact' | 'isCompacted'>;
@@ -64,7 +65,7 @@ export class HistoryCompactor {
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (error.code === 'EACCES') {
-        await this.#handleRefusal(pending.first, pending.last).catch(ignoreFailure);
+        await this.#handleRefusal(pending.first, pending.last).catch(ignoreUntilRetry);
       } else {
         this.trouble = new OperatingError(error.code, `etcd's history could not be compacted: ${error.message}`, {
           hint: error.hint,

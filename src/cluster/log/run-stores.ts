@@ -3,7 +3,7 @@
  * can need.
  */
 import { PendingWork } from '../../base/async/in-flight.js';
-import { ignoreFailure, OperatingError, asOperatingError } from '../../base/errors.js';
+import { OperatingError, asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
@@ -15,6 +15,7 @@ import { hasRun } from './checkpoint-record.js';
 import { acrossZones, storesNeeded, writeRun } from './checkpoint-writer.js';
 import type { CheckpointRun } from './layout.js';
 import { checkSignal, type RunAccess, type RunContent } from './run-rows.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface RunStoresOptions extends RunAccess {
   readonly disks: Pick<DiskSet, 'membership' | 'disk'>;
@@ -143,7 +144,7 @@ export class RunStores {
         this.#comparing.set(directory, undefined);
         const pruned = withStore(connect, directory, (client) => this.#prune(directory, client, kept))
           .catch((thrown: unknown) => {
-            if (signal?.aborted === true) return ignoreFailure(thrown);
+            if (signal?.aborted === true) return ignoreUntilRetry(thrown);
             this.#hasLeftovers = true;
             const { code, message } = asOperatingError(thrown);
             return this.options.log('warn', `deleting old checkpoints in ${directory} failed: ${message}`, { code });

@@ -27,7 +27,7 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { createCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { packageVersion } from '../../base/package-root.js';
 import { Task } from '../../base/tasks/task.js';
 import type { KeyValueStore } from '../api/key-value.js';
@@ -76,6 +76,12 @@ import { RECORDS_SERVICE } from './whole/node-records.js';
 import { STORE_SERVICE, storeSocket, WholeClusterService } from './whole/whole-cluster.js';
 import { listNodeVersions, refuseOutdatedNodes } from '../registry/releases.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
+import {
+  ignoreInCleanup,
+  ignoreOptionalStep,
+  ignoreReportedElsewhere,
+  ignoreUntilRetry,
+} from '../../base/expected-errors.js';
 
 /** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
 const MEMBER_CHECK_MS = 500;
@@ -162,7 +168,7 @@ export class ClusterNode {
     try {
       await this.#open();
     } catch (error) {
-      await this.stop().catch(ignoreFailure);
+      await this.stop().catch(ignoreInCleanup);
       throw error;
     }
   }
@@ -258,9 +264,11 @@ export class ClusterNode {
       () => heartbeats.close(),
       watchForDeadLeaders({ kv, view, self, silenceMs, clock: systemClock, log }),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () =>
-        placer.update(view.failure ? undefined : view.registry).catch(ignoreFailure),
+        placer.update(view.failure ? undefined : view.registry).catch(ignoreUntilRetry),
       ),
-      repeatEvery(systemClock, MEMBER_CHECK_MS, () => rememberFeatures(kv, view.registry, self).catch(ignoreFailure)),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () =>
+        rememberFeatures(kv, view.registry, self).catch(ignoreUntilRetry),
+      ),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => this.#stopUnlessMember(view)),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => router.followCluster()),
       repeatEvery(systemClock, DEFINITIONS_MS, () => this.#updateDefinitions()),
@@ -323,7 +331,7 @@ export class ClusterNode {
       this.#checkMembership(view);
     } catch (error) {
       this.#options.log('warn', `stopping: ${asOperatingError(error).message}`);
-      this.stop().catch(ignoreFailure);
+      this.stop().catch(ignoreInCleanup);
     }
   }
 
@@ -385,7 +393,7 @@ export class ClusterNode {
     const round = (): Promise<void> =>
       this.#openPartitions({ self, kv, view, presence, standby, disk, mayStandIn, log });
     const opening = round();
-    this.#closers.push(() => opening.catch(ignoreFailure).then(() => this.#growth?.stop()));
+    this.#closers.push(() => opening.catch(ignoreReportedElsewhere).then(() => this.#growth?.stop()));
     await opening;
     this.#growth = new Task(
       { name: 'growth', what: 'opening a new partition', effect: 'writes', everyMs: MEMBER_CHECK_MS, step: round },
@@ -417,7 +425,7 @@ export class ClusterNode {
         definition: await readDefinition(folders, pool),
       });
       const definition = await readDefinition(folders, pool);
-      const hasReplica = await hasPartitionReplica(folders, definition).catch(ignoreFailure);
+      const hasReplica = await hasPartitionReplica(folders, definition).catch(ignoreReportedElsewhere);
       const replica = new Replica({
         folders,
         pool,
@@ -444,7 +452,7 @@ export class ClusterNode {
     await writePid(folders, definition.name);
     const control = await ControlServer.open(paths.socket, operations, (call) => this.#handle(partition, call));
     this.#controls.push(control);
-    await linkSocket(folders, definition).catch(ignoreFailure);
+    await linkSocket(folders, definition).catch(ignoreOptionalStep);
 
     const stopChecks = stayReachable(control, folders, definition.name, log);
     this.#controlClosers.push(async () => {
@@ -459,7 +467,7 @@ export class ClusterNode {
     const { folders, cluster } = this.#options;
     const { kv, view } = must(this.#components, 'the node is running');
     for (const partition of listPartitions(view)) {
-      await updateDefinition(folders, kv, cluster, partition).catch(ignoreFailure);
+      await updateDefinition(folders, kv, cluster, partition).catch(ignoreUntilRetry);
     }
   }
 

@@ -2,8 +2,8 @@
 import { rm } from 'node:fs/promises';
 import { systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
+import { OperatingError } from '../../base/errors.js';
+import { ignoreCodes, ignoreInCleanup } from '../../base/expected-errors.js';
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { PARTITIONS_MAX } from '../../pool/config/limits.js';
@@ -53,7 +53,7 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
       created.push(partition);
     }
   } catch (error) {
-    for (const partition of created) await abandonPartition({ kv, name, partition }).catch(ignoreFailure);
+    for (const partition of created) await abandonPartition({ kv, name, partition }).catch(ignoreInCleanup);
     throw error;
   }
 

@@ -11,7 +11,7 @@ import { mountSocket } from '../../admin/client/node-mount-client.js';
 import { ControlServer } from '../../admin/socket/control-server.js';
 import { systemClock } from '../../base/async/clock.js';
 import { text, flag, count } from '../../base/data/schemas.js';
-import { ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
+import { isErrno, OperatingError } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { connectEtcd } from '../etcd/connect.js';
 import { LeaderLink } from '../files/leader-link.js';
@@ -29,6 +29,7 @@ import type { StrayFiles } from '../../frontend/fuse/stray-files.js';
 import { closeAll, type Closing } from '../../pool/pool.js';
 import { LAZY_LIMIT_MS } from '../../pool/process/limits.js';
 import { takeLocalLock } from './partition/local-lock.js';
+import { ignoreInCleanup, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** The wait between attempts to reach etcd and a leader, when no command waits for the mount. */
 const RETRY_MS = 1000;
@@ -99,17 +100,19 @@ export class NodeMount {
   async start(beforeMount: () => void): Promise<{ readonly ended: Promise<void> }> {
     try {
       const { closed } = await this.#mount(beforeMount);
-      const ended = closed.then(() => this.#stopping?.catch(ignoreFailure)).then(() => closeAll(this.#closers));
+      const ended = closed
+        .then(() => this.#stopping?.catch(ignoreReportedElsewhere))
+        .then(() => closeAll(this.#closers));
       return { ended };
     } catch (error) {
-      await closeAll(this.#closers).catch(ignoreFailure);
+      await closeAll(this.#closers).catch(ignoreInCleanup);
       throw error;
     }
   }
 
   /** @throws OperatingError EBUSY if the mount is in use and `lazy` is false */
   async stop(lazy: boolean): Promise<void> {
-    if (lazy) await this.#stopping?.catch(ignoreFailure);
+    if (lazy) await this.#stopping?.catch(ignoreReportedElsewhere);
     this.#stopping ??= this.#unmount(lazy).finally(() => (this.#stopping = undefined));
     await this.#stopping;
   }

@@ -13,7 +13,7 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ConditionVariable } from '../../base/async/waiting.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, OperatingError, orElse } from '../../base/errors.js';
 import { planLeaders } from '../registry/leader-plan.js';
 import { resign, type NodeSession } from '../registry/node-session.js';
 import { listReplicaHolders, isRelieved, isUpToDate, lineOfSuccession } from '../registry/replica-plan.js';
@@ -21,6 +21,7 @@ import type { LeaderProcess } from './leader-process.js';
 import type { Presence } from './presence.js';
 import type { Replica } from './replica.js';
 import type { Standby } from './standby.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 const STEP_MS = 100;
 /** While nothing is about to change, a role wakes when the registry changes, and otherwise this often. */
@@ -252,7 +253,7 @@ export class PartitionRole {
 
       if (session !== undefined && view.failure === undefined) {
         // An earlier process of this node left the key, or the answer to a campaign was lost.
-        if (leader?.node === self) await resign(kv, partition, leader.revision).catch(ignoreFailure);
+        if (leader?.node === self) await resign(kv, partition, leader.revision).catch(ignoreInCleanup);
         if (leader === undefined && this.#shouldCampaign(vacantMs)) {
           const outcome = await session.campaign(partition).catch(asOperatingError);
           this.#refusal = outcome instanceof OperatingError ? outcome : undefined;
@@ -291,7 +292,7 @@ export class PartitionRole {
       this.#failedMs = systemClock.monotonicMs();
     }
     this.#failure = failure;
-    await resign(kv, partition, term.revision).catch(ignoreFailure);
+    await resign(kv, partition, term.revision).catch(ignoreInCleanup);
     await view.refresh();
   }
 

@@ -11,7 +11,7 @@ import type { S3Settings } from '../../pool/config/s3-settings.js';
 import { launchWorker } from '../../pool/process/launch-worker.js';
 import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
 import { S3Runner, type S3RunnerOptions } from '../../admin/servers/s3-runner.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface RouterServiceOptions
   extends
@@ -72,7 +72,7 @@ export class RouterService extends S3Runner {
         throw error;
       }
       // The change is made, and the view learns of it by its watch too.
-      await view.refresh().catch(ignoreFailure);
+      await view.refresh().catch(ignoreUntilRetry);
     } finally {
       this.#changesInProgress--;
     }

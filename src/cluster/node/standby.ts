@@ -4,8 +4,8 @@
  */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { LeaderProcess, type LeaderProcessOptions } from './leader-process.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 const CHECK_MS = 1000;
 /** A process that ends while it waits, as under a lack of memory, is not replaced sooner than this after its start. */
@@ -27,7 +27,7 @@ export class Standby {
         this.#keep(new LeaderProcess(options));
       } catch (thrown) {
         // `take` reports the failure if it persists.
-        ignoreFailure(thrown);
+        ignoreReportedElsewhere(thrown);
       }
     });
   }

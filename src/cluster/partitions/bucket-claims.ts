@@ -5,7 +5,6 @@
  */
 import { Buffer } from 'node:buffer';
 import { Mutex } from '../../base/async/mutex.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Buckets } from '../../engine/namespace/api/object-store.js';
@@ -13,6 +12,7 @@ import type { BucketNames } from '../../engine/objects/bucket-store.js';
 import type { StoredValue } from '../api/key-value.js';
 import type { PartitionLeadership } from '../api/leadership.js';
 import { hasLayout, parsePrimaryPartition, type BucketMap } from './bucket-map.js';
+import { ignoreInCleanup, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface BucketClaimsOptions {
   readonly map: BucketMap;
@@ -35,14 +35,14 @@ export class BucketClaims implements BucketNames {
       try {
         return await create();
       } catch (error) {
-        await this.#release(name).catch(ignoreFailure);
+        await this.#release(name).catch(ignoreInCleanup);
         throw error;
       }
     });
   }
 
   async release(name: string): Promise<void> {
-    await this.#changing.enqueue(() => this.#release(name)).catch(ignoreFailure);
+    await this.#changing.enqueue(() => this.#release(name)).catch(ignoreUntilRetry);
   }
 
   /** Makes the map agree with the partition's buckets, after a crash or the loss of etcd. */

@@ -6,7 +6,7 @@ import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import { PendingWork } from '../../base/async/in-flight.js';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import { Hold, unreachable } from '../peers/hold.js';
 import { CompatibleStream } from '../peers/older-framing.js';
@@ -15,6 +15,7 @@ import { listenLocally } from '../peers/wire.js';
 import { CALL_RESENDS_MAX, CALLS_MAX, IDLE_CALL_MS, IDLE_CALLS_MAX, MESSAGE_BYTES_MAX } from './limits.js';
 import { reviveError, serialiseError, type SerialisedError } from '../../base/serialised-error.js';
 import { MessageStream } from '../../base/async/message-stream.js';
+import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 export const CALL_SERVICE = 'partition';
 
@@ -69,7 +70,7 @@ export async function serveCalls<M extends Methods<M>>(
   const server = createServer((socket) => {
     sockets.add(socket.on('error', () => socket.destroy()).on('close', () => sockets.delete(socket)));
     void serve(socket)
-      .catch(ignoreFailure)
+      .catch(ignoreDisconnect)
       .finally(() => socket.destroy());
   });
   await listenLocally(server, path);

@@ -4,7 +4,6 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Semaphore } from '../../base/async/semaphore.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
 import {
@@ -15,6 +14,7 @@ import {
   type ObjectStore,
 } from '../../engine/namespace/api/object-store.js';
 import { COPY_RANGE_BYTES } from './limits.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** A smaller object arrives with its description, and so cannot change in between. */
 const INLINE_BYTES_MAX = 64 * 1024;
@@ -106,7 +106,7 @@ async function* readRanges(
 ): AsyncGenerator<Buffer, void, undefined> {
   const read = (at: number): Promise<Buffer> | undefined => {
     const range = at < end ? source.read({ ...name, start: at, end: Math.min(at + COPY_RANGE_BYTES, end) }) : undefined;
-    range?.catch(ignoreFailure);
+    range?.catch(ignoreReportedElsewhere);
     return range;
   };
   for (let at = start, next = read(at); next !== undefined;) {

@@ -6,7 +6,7 @@
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import type { AccountStore } from '../../engine/objects/accounts/account-store.js';
 import type { Tables } from '../../engine/objects/accounts/account-tables.js';
 import type { KeyValueStore } from '../api/key-value.js';
@@ -15,6 +15,7 @@ import type { PartitionLeadership } from '../api/leadership.js';
 import { RegularRead, watchKeys } from '../api/regular-read.js';
 import type { AccountNotices } from '../registry/account-notices.js';
 import { ACCOUNTS_POLL_MS } from './limits.js';
+import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 const ACCOUNTS_KEY = `${partitionPrefix(0)}accounts`;
 
@@ -94,7 +95,7 @@ export class CopiedAccounts {
   follow(kv: KeyValueStore, clock: Clock): Cancel {
     const regular = new RegularRead(kv, clock);
     const ending = new AbortController();
-    const poll = (): Promise<void> => regular.ifDue(() => this.refresh()).catch(ignoreFailure);
+    const poll = (): Promise<void> => regular.ifDue(() => this.refresh()).catch(ignoreUntilRetry);
     const stopPolling = repeatEvery(clock, ACCOUNTS_POLL_MS, poll);
     const keys = { start: ACCOUNTS_KEY, end: `${ACCOUNTS_KEY}\0` };
     void watchKeys({ kv, clock, ...keys, signal: ending.signal }, () => regular.expire());
@@ -109,7 +110,7 @@ export class CopiedAccounts {
     await this.#reading;
     this.#nextRead = undefined;
     const read = this.notices.revision(() => readRevision(this.leadership));
-    this.#reading = read.catch(ignoreFailure);
+    this.#reading = read.catch(ignoreReportedElsewhere);
     return read;
   }
 

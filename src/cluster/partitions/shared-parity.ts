@@ -3,10 +3,10 @@
  * and a recovery needs all partitions, so none survives more than the weakest index (I7).
  */
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { Code } from '../../base/values/code.js';
 import type { Peers } from '../peers/peers.js';
 import { listPartitions } from '../registry/registry.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 const POLL_MS = 1000;
 
@@ -41,7 +41,7 @@ export function spreadParity(
       told.set(partition, m);
       tellOne(partition, { k, m }).catch((thrown: unknown) => {
         // The cluster's status reports a partition that cannot be changed.
-        ignoreFailure(thrown);
+        ignoreReportedElsewhere(thrown);
         told.delete(partition);
       });
     }

@@ -5,11 +5,11 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { OwnerId } from '../../metadata/index/schema/quota-row.js';
 import type { OwnerQuotas } from '../../engine/namespace/transactions/owner-quotas.js';
 import type { QuotaCount } from '../../engine/namespace/transactions/quotas.js';
 import { USAGE_CALLS_PER_POLL, USAGE_POLL_MS } from './limits.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export type PartitionUsage = ReadonlyMap<OwnerId, QuotaCount>;
 
@@ -31,7 +31,8 @@ export function followUsage(
   const asking = new Set<number>();
   const update = async (partition: number): Promise<void> => {
     asking.add(partition);
-    const usage = quotas.rows.size === 0 ? new Map<OwnerId, QuotaCount>() : await ask(partition).catch(ignoreFailure);
+    const usage =
+      quotas.rows.size === 0 ? new Map<OwnerId, QuotaCount>() : await ask(partition).catch(ignoreUntilRetry);
     if (usage !== undefined) quotas.elsewhere.set(partition, usage);
     asking.delete(partition);
   };

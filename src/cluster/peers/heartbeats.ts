@@ -2,10 +2,10 @@
 import type { Socket } from 'node:net';
 import type { Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { NodeAddress } from '../api/cluster-view.js';
 import type { Peers } from './peers.js';
 import { HEARTBEAT_SERVICE } from './wire.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 interface Link {
   socket?: Socket;
@@ -31,7 +31,7 @@ export class Heartbeats {
     const nowMs = this.peers.clock.monotonicMs();
     const link = this.#links.get(node.name);
     if (link === undefined) {
-      this.#open(node, { heardMs: nowMs, askedMs: nowMs }).catch(ignoreFailure);
+      this.#open(node, { heardMs: nowMs, askedMs: nowMs }).catch(ignoreUntilRetry);
       return undefined;
     }
     link.askedMs = nowMs;

@@ -6,7 +6,7 @@ import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Clock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import {
   FIRST_LINE_BYTES_MAX,
@@ -26,6 +26,7 @@ import {
   type SocketOf,
   TLS_OPTIONS,
 } from './wire.js';
+import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 export interface PeerListenerOptions {
   readonly host: string;
@@ -73,7 +74,7 @@ class Listener implements PeerListener {
     this.#server = createServer({ ...TLS_OPTIONS, pskCallback });
     this.#server.maxConnections = PEER_CONNECTIONS_MAX;
     this.#server.on('connection', (socket: Socket) => this.#accept(socket));
-    this.#server.on('secureConnection', (socket) => void this.#serve(socket).catch(ignoreFailure));
+    this.#server.on('secureConnection', (socket) => void this.#serve(socket).catch(ignoreDisconnect));
     this.#server.on('tlsClientError', (error, socket) => this.#refuse(error, socket));
   }
 
@@ -140,7 +141,7 @@ class Listener implements PeerListener {
       return sendHeartbeats(peer, clock, heartbeatMs);
     }
     const path = service === undefined ? undefined : this.options.socketOf(Number(partition), service);
-    const local = path === undefined ? undefined : await connectLocally(path, true).catch(ignoreFailure);
+    const local = path === undefined ? undefined : await connectLocally(path, true).catch(ignoreDisconnect);
     if (local === undefined || peer.destroyed) {
       local?.destroy();
       peer.resume().end(`${NOT_SERVED}\n`);

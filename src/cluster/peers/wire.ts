@@ -2,7 +2,8 @@
 import { once } from 'node:events';
 import { chmod, rm } from 'node:fs/promises';
 import { connect, type Server, type Socket } from 'node:net';
-import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError } from '../../base/errors.js';
+import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 /** OpenSSL's SSL_OP_NO_TICKET. With a session ticket, a removed node could connect without the current secret. */
 const NO_TICKETS = 0x4000;
@@ -34,7 +35,7 @@ export async function listenLocally(server: Server, path: string): Promise<void>
     server.close();
     throw asOperatingError(error, { path });
   }
-  server.on('error', ignoreFailure);
+  server.on('error', ignoreDisconnect);
 }
 
 /** Connects to a Unix socket. A later error closes the socket, and needs no listener. @throws OperatingError */

@@ -5,7 +5,7 @@
 import { PendingWork } from '../../base/async/in-flight.js';
 import type { Clock } from '../../base/async/clock.js';
 import { listLayoutMembers, findKeyPartition, type BucketLayout } from '../../base/data/bucket-layout.js';
-import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
+import { refuse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Bucket, ObjectStore, UploadTotals } from '../../engine/namespace/api/object-store.js';
@@ -24,6 +24,7 @@ import { Primary } from './primary.js';
 import type { RangeCall, RangeCalls, RangeContext } from './protocol.js';
 import { wholeStore } from './whole-store.js';
 import { encodeRangeAnswer, decodeRangeAnswer, type RangeCallAnswer, type RangeQuestion } from './wire.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface BucketRangesOptions {
   readonly dependencies: RangeDependencies;
@@ -102,7 +103,7 @@ export class BucketRanges {
     const work =
       layout?.primary === partition && layout.move !== undefined ? this.#primary.run(name) : this.#member.follow(name);
     this.#busy.add(name);
-    this.#background.track(work.catch(ignoreFailure).finally(() => this.#busy.delete(name)));
+    this.#background.track(work.catch(ignoreUntilRetry).finally(() => this.#busy.delete(name)));
   }
 
   async #run({ name, argument }: RangeQuestion): Promise<unknown> {

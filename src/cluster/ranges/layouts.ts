@@ -6,7 +6,7 @@
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import { listLayoutHolders, isSplit, wholeLayout, type BucketLayout } from '../../base/data/bucket-layout.js';
-import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
+import { isErrno, refuse } from '../../base/errors.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import type { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
@@ -15,6 +15,7 @@ import type { StoredValue } from '../api/key-value.js';
 import type { PartitionLeadership } from '../api/leadership.js';
 import { parsePrimaryPartition, type BucketMap } from '../partitions/bucket-map.js';
 import { BACKOFF } from './limits.js';
+import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** A bucket's layout with its revision in the bucket map. */
 export interface LayoutEntry {
@@ -103,7 +104,7 @@ export class Layouts {
     splitBuckets.setLayout(bucket.directory, layout, partition);
     if (!isSplit(layout)) quotas.elsewhere.delete(bucket.directory);
     // A partition that cannot write must still serve reads. It saves the layout before it deletes any row.
-    if (isSplit(layout) || layout.primary === partition) await copies.saveLayout(name).catch(ignoreFailure);
+    if (isSplit(layout) || layout.primary === partition) await copies.saveLayout(name).catch(ignoreUntilRetry);
     return entry;
   }
 
@@ -140,7 +141,7 @@ export class Layouts {
         await this.find(layout.name);
         break;
       } catch (thrown) {
-        ignoreFailure(thrown);
+        ignoreReportedElsewhere(thrown);
         if (isErrno(thrown, 'ESTALE')) throw thrown;
         checkRunning();
       }

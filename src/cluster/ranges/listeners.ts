@@ -4,11 +4,12 @@
 import type { Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { listLayoutMembers } from '../../base/data/bucket-layout.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import type { EventRow, EventOutbox } from '../../engine/namespace/api/outbox.js';
 import { LISTEN_EVENTS_MAX, LISTEN_IDLE_MS, LISTEN_POLL_MS } from './limits.js';
 import type { RangeContext } from './protocol.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** Collects events for the listeners of other partitions. The outbox bounds their number. */
 export class RemoteListeners {
@@ -56,7 +57,7 @@ async function listen(
   );
   const stop = await dependencies.outbox.listen(bucket, hear);
   const stopPolling = repeatEvery(clock, LISTEN_POLL_MS, async () => {
-    const batches = await Promise.all([...ids].map(([each, id]) => call(each, 'events', id).catch(ignoreFailure)));
+    const batches = await Promise.all([...ids].map(([each, id]) => call(each, 'events', id).catch(ignoreAsUnknown)));
     for (const event of batches.flat()) hear(event);
     if (others().some((each) => !ids.has(each))) hear();
   });

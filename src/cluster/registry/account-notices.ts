@@ -7,10 +7,10 @@
  * prevent the revocation of a key, so partition 0 then waits until all answers have expired.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { ACCOUNTS_NOTICE_KEY } from '../api/keys.js';
 import { ACCOUNTS_TRUST_MS } from '../limits.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export class AccountNotices {
   #last: { readonly notice: number; readonly revision: number; readonly askedMs: number } | undefined;
@@ -28,7 +28,7 @@ export class AccountNotices {
     const expiredMs = clock.monotonicMs() + 2 * ACCOUNTS_TRUST_MS;
     const used = ((await kv.logEtcds?.all()) ?? []).filter(({ partitions }) => partitions.length > 0);
     const notice = { put: ACCOUNTS_NOTICE_KEY, value: new Uint8Array(0) };
-    const outcomes = await Promise.all(used.map((each) => each.kv.transact([], [notice]).catch(ignoreFailure)));
+    const outcomes = await Promise.all(used.map((each) => each.kv.transact([], [notice]).catch(ignoreAsUnknown)));
     const hasMissedAnEtcd = outcomes.includes(undefined);
     if (hasMissedAnEtcd) await clock.sleep(Math.max(0, expiredMs - clock.monotonicMs()));
   }

@@ -7,12 +7,12 @@ import { connect } from 'node:net';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { Deferred, within } from '../../base/async/waiting.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { NodeAddress } from '../api/cluster-view.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import type { NodeRecord } from './records.js';
 import type { ClusterRegistry } from './registry.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** How often a node sends a heartbeat and looks at those of others, and how often it reads a silent node's lease. */
 const HEARTBEATS_PER_LEASE = 12;
@@ -113,7 +113,7 @@ export async function endDeadLeaders(options: DeadLeaderOptions, checking = new 
   const names = new Set(alive.get(options.self)?.upToDate.flatMap((partition) => leaders.get(partition)?.node ?? []));
   const check = async (name: string): Promise<void> => {
     checking.add(name);
-    await endIfDead(options, name).catch(ignoreFailure);
+    await endIfDead(options, name).catch(ignoreUntilRetry);
     checking.delete(name);
   };
   await Promise.all([...names].filter((name) => name !== options.self && !checking.has(name)).map(check));

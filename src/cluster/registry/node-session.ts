@@ -5,10 +5,10 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import type { KeyValueStore, Lease } from '../api/key-value.js';
 import { ALIVE_PREFIX, leaderKey, ROLLBACK_KEY } from '../api/keys.js';
 import { encodeRegistryRecord, type AliveRecord } from './records.js';
+import { ignoreInCleanup, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** Several renewals in a row may fail before the lease ends. */
 const RENEWALS_PER_LEASE = 6;
@@ -81,11 +81,11 @@ export class NodeSession {
   /** Ends the lease. If etcd cannot be told, the lease expires by itself. */
   async close(): Promise<void> {
     this.#end();
-    await this.#lease.revoke().catch(ignoreFailure);
+    await this.#lease.revoke().catch(ignoreInCleanup);
   }
 
   async #renew(): Promise<void> {
-    const renewed = await this.#lease.renew().catch(ignoreFailure);
+    const renewed = await this.#lease.renew().catch(ignoreUntilRetry);
     if (renewed === false) this.#end();
     else if (renewed === true && !this.ended.aborted) this.#extend();
   }

@@ -11,7 +11,7 @@ import { Buffer } from 'node:buffer';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { type OperatingError } from '../../base/errors.js';
 import type { RevisionCondition, KeyValueStore, KeyValueOperation, KeyValueOutcome } from '../api/key-value.js';
 import { fenceKey, notedStampKey, partitionOfKey, stampKey } from '../api/keys.js';
 import type { PartitionLeadership } from '../api/leadership.js';
@@ -19,6 +19,7 @@ import { fencedLeadership, type LeadershipOptions } from '../etcd/fenced-leaders
 import { listTouchedKeys, mixedKeys } from '../etcd/routed-store.js';
 import { STAMP_CHECK_MS } from '../limits.js';
 import { haltOperations, rollbackError } from './rollback.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 type OpenLeadership = ReturnType<typeof fencedLeadership>;
 
@@ -75,7 +76,7 @@ class SplitLeadership implements PartitionLeadership {
     );
     await this.#readStamp();
     const check = (): Promise<void> =>
-      this.#stamping.enqueue(async () => this.#note(await this.#readStamp())).catch(ignoreFailure);
+      this.#stamping.enqueue(async () => this.#note(await this.#readStamp())).catch(ignoreUntilRetry);
     this.#stopChecking = repeatEvery(this.options.clock, STAMP_CHECK_MS, check);
   }
 

@@ -3,9 +3,9 @@
  * calls.
  */
 import type { Socket } from 'node:net';
-import { ignoreFailure } from '../../base/errors.js';
 import { HOP_HEADERS } from '../../frontend/s3/http/hop.js';
 import { LeaderConnection, type ResponseHead } from './leader-connection.js';
+import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 export interface TransferSockets {
   /** Carries the calls between the leader and the worker. */
@@ -54,14 +54,14 @@ export class DirectLink {
       for (;;) await this.relay(await this.leader.readHead());
     };
     void relayAll()
-      .catch(ignoreFailure)
+      .catch(ignoreDisconnect)
       .then(() => this.#control.destroy());
   }
 
   /** Runs `send` if the worker asks for the body of an upload. */
   async upload(send: (worker: LeaderConnection) => Promise<void>): Promise<void> {
     const { body } = this;
-    const goAhead = await body.read(1).catch(ignoreFailure);
+    const goAhead = await body.read(1).catch(ignoreDisconnect);
     if (goAhead === undefined || body.socket.destroyed) return;
     await send(body);
     body.socket.end();

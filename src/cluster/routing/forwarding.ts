@@ -5,7 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { freePiece } from '../../base/data/chunk-queue.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, OperatingError, refuse } from '../../base/errors.js';
 import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import { ClusterError, findClusterSummary } from '../../frontend/s3/api/partition.js';
@@ -17,6 +17,7 @@ import type { ConnectionPool } from './connection-pool.js';
 import { DirectLink, type DirectTransfers } from './direct-link.js';
 import type { LeaderConnection, ResponseHead } from './leader-connection.js';
 import { READ_RESENDS_MAX, REDIRECTIONS_MAX } from './limits.js';
+import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 /** A body that is read as the leader takes it. */
 export interface ForwardedBody {
@@ -268,7 +269,7 @@ export class Forwarding {
   /** Passes on a stream of events until the leader ends it. The client then connects again. */
   async *#endless(): AsyncGenerator<Uint8Array, void, undefined> {
     for (;;) {
-      const piece = await this.#connection?.read(Infinity).catch(ignoreFailure);
+      const piece = await this.#connection?.read(Infinity).catch(ignoreDisconnect);
       if (piece === undefined) break;
       yield piece;
     }

@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net';
 import type { Clock } from '../../base/async/clock.js';
 import { closeDescriptor } from '../../base/async/descriptors.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';
 import { channelOver } from '../../frontend/s3/direct/protocol.js';
@@ -14,6 +14,7 @@ import { openListener } from '../../frontend/s3/workers/listening-socket.js';
 import { type LaunchedWorker, SupervisedWorker } from '../../frontend/s3/workers/supervised-worker.js';
 import type { DirectTransfers, TransferSockets } from './direct-link.js';
 import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS, TRANSFERS_PER_WORKER_MAX } from './limits.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** What a transfer worker tells its node. */
 export interface NodeCalls {
@@ -101,7 +102,7 @@ export class TransferWorkers implements DirectTransfers {
   async close(): Promise<void> {
     this.#pausedUntilMs = Infinity;
     for (const { process } of this.#workers.values()) {
-      const child = await process.catch(ignoreFailure);
+      const child = await process.catch(ignoreReportedElsewhere);
       child?.kill();
       await child?.exited;
     }

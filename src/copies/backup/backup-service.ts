@@ -5,7 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { Mutex } from '../../base/async/mutex.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse, orElse } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, refuse, orElse } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { Task, TaskStatus } from '../../base/tasks/task.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
@@ -51,6 +51,7 @@ import { isBackupDue } from './common/schedule.js';
 import { sentBases } from './common/sent-bases.js';
 import { Verification } from './run/verification.js';
 import { partAddress } from './transfer/part-address.js';
+import { ignoreAsUnknown, ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 type Restored = Pick<RunResult, 'incomplete'>;
 
@@ -174,7 +175,7 @@ export class BackupService implements CopiesReporter {
       connection?.removeEventListener('abort', end);
       this.#performing.delete(work);
     });
-    this.#performing.set(work, result.catch(ignoreFailure));
+    this.#performing.set(work, result.catch(ignoreReportedElsewhere));
     return result;
   }
 
@@ -193,7 +194,7 @@ export class BackupService implements CopiesReporter {
 
     work.signal.throwIfAborted();
     const result = act().finally(() => this.#owners.delete(name));
-    this.#owners.set(name, { work, ended: result.catch(ignoreFailure) });
+    this.#owners.set(name, { work, ended: result.catch(ignoreReportedElsewhere) });
     return result;
   }
 
@@ -229,11 +230,11 @@ export class BackupService implements CopiesReporter {
       if (backup.isAway === true) await this.definitions.update(name, { isAway: undefined });
       try {
         const result = await use(destination);
-        await this.#recordPlace(name, destination).catch(ignoreFailure);
+        await this.#recordPlace(name, destination).catch(ignoreUntilRetry);
         return result;
       } catch (thrown) {
         // A disk that has hung or gone must not be asked again.
-        if (isErrno(thrown, 'ENOSPC')) await this.#recordPlace(name, destination).catch(ignoreFailure);
+        if (isErrno(thrown, 'ENOSPC')) await this.#recordPlace(name, destination).catch(ignoreUntilRetry);
         throw thrown;
       }
     });
@@ -319,7 +320,7 @@ export class BackupService implements CopiesReporter {
     } finally {
       const packs = opened.flatMap(({ suspects = [] }) => [...suspects]);
       if (isIncomplete || packs.length > 0) {
-        await this.#recordSuspects(access, { packs, isIncomplete }, work).catch(ignoreFailure);
+        await this.#recordSuspects(access, { packs, isIncomplete }, work).catch(ignoreUntilRetry);
       }
     }
   }
@@ -466,7 +467,7 @@ export class BackupService implements CopiesReporter {
       const names = await this.definitions.names();
       if (!names.includes(name)) noSuchBackup(name);
       // A definition that cannot be read must be removable too.
-      const backup = await this.definitions.get(name).catch(ignoreFailure);
+      const backup = await this.definitions.get(name).catch(ignoreAsUnknown);
       const all = this.site.pool.namespace.snapshots.all();
       const kept = all.filter(
         (snapshot) => keepsSnapshots || (backup !== undefined && isHeldByGuard(backup, snapshot)),
@@ -529,12 +530,12 @@ export class BackupService implements CopiesReporter {
     };
     const totalLoss = { at, newest: true, files: null, points: [], unrepaired_objects: 0 };
     const fields = isGone ? { ...failure, lastGood: undefined, damage: totalLoss } : failure;
-    await this.definitions.update(backup.name, fields).catch(ignoreFailure);
+    await this.definitions.update(backup.name, fields).catch(ignoreUntilRetry);
   }
 
   /** A pool that is read-only can check its backup too, but keeps the record only in memory. */
   #recordOf(backup: Backup): BackupRecord {
-    return new BackupRecord(backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
+    return new BackupRecord(backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreUntilRetry));
   }
 
   check(name: string, how: Parameters<Verification['onRequest']>[0], work: AbortableWork): Promise<BackupCheckResult> {
@@ -622,7 +623,7 @@ export class BackupService implements CopiesReporter {
     const backups = await this.definitions.readable();
     for (const backup of backups.filter(({ awaySeconds }) => awaySeconds !== undefined)) {
       // A disk that hangs must not hold up the other backups.
-      void this.perform(undefined, (work) => this.#watchDisk(backup, work)).catch(ignoreFailure);
+      void this.perform(undefined, (work) => this.#watchDisk(backup, work)).catch(ignoreReportedElsewhere);
     }
 
     for (const backup of backups) await this.#idleRuns.saveIfChanged(backup);
@@ -637,7 +638,7 @@ export class BackupService implements CopiesReporter {
       this.#scheduled.add(name);
       const hasNewDisk = this.#changedDisks.delete(name);
       void this.perform(undefined, (work) => this.#runUnlessIdle(name, hasNewDisk, work))
-        .catch(ignoreFailure)
+        .catch(ignoreReportedElsewhere)
         .finally(() => this.#scheduled.delete(name));
     }
   }

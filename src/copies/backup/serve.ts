@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { Uuid } from '../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { TreeTransfer } from '../../metadata/index/schema/mirror-rows.js';
 import { PRESENT_FILES } from '../../engine/namespace/api/present-files.js';
@@ -37,6 +37,7 @@ import { isOccupied } from './restore/restore.js';
 import { isAmong, shown, type BackupContext, stored, type BackupWork } from './common/site.js';
 import { machineMark } from './ssh/machine-mark.js';
 import { applyStream, writeStream } from './streams.js';
+import { ignoreAsUnknown, ignoreDisconnect, ignoreOptionalStep } from '../../base/expected-errors.js';
 
 const PROGRESS_MS = 500;
 /**
@@ -113,7 +114,7 @@ export class ServedSession {
 
   #report(thrown: unknown): void {
     const { code, message, hint } = asOperatingError(thrown);
-    this.#channel.send({ kind: 'error', code, message, hint }).catch(ignoreFailure);
+    this.#channel.send({ kind: 'error', code, message, hint }).catch(ignoreDisconnect);
   }
 
   async #next(): Promise<Exclude<protocol.SshRequest, { kind: 'ping' }> | Buffer | undefined> {
@@ -282,7 +283,7 @@ export class ServedSession {
     }
     expired += await this.#expire(path, keep);
     const missing = await site.mirrors.knownMissing(stored(path), received.snapshot);
-    const freeBytes = await this.#freeBytes(path).catch(ignoreFailure);
+    const freeBytes = await this.#freeBytes(path).catch(ignoreAsUnknown);
     return { expired, notes, missing, freeBytes, machine: await machineMark() };
   }
 
@@ -410,7 +411,7 @@ export class ServedSession {
     let definitions: string | undefined;
     if (isReceived || options.confinedTo === undefined) {
       const read = isReceived ? keptDefinitions : exportDefinitions;
-      definitions = await read(site, snapshot, path, request.accounts).catch(ignoreFailure);
+      definitions = await read(site, snapshot, path, request.accounts).catch(ignoreOptionalStep);
     }
     const barriers = await barriersAbove(
       openSavedState(site, snapshot),
@@ -442,7 +443,7 @@ export class ServedSession {
 
   async #check(path: readonly string[], { state, since }: RequestOf<'check'>): Promise<protocol.StateChecked> {
     // The directory may have been replaced between the two states.
-    const increment = await this.#outgoing(path, state, { path: [] }, since).catch(ignoreFailure);
+    const increment = await this.#outgoing(path, state, { path: [] }, since).catch(ignoreOptionalStep);
     const outgoing: OutgoingTransfer = increment ?? (await this.#outgoing(path, state, { path: [] }));
     const problems: string[] = [];
     let { missing } = outgoing;

@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { totalLength } from '../../base/data/bytes.js';
 import { integer, text, uuid } from '../../base/data/schemas.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
 import type { TreeTransfer, TreeState } from '../../metadata/index/schema/mirror-rows.js';
 import { pathText } from '../../engine/history/mirrors/tree-states.js';
@@ -21,6 +21,7 @@ import { StreamReader, StreamWriter } from './stream/stream-format.js';
 import { describeIncomplete, type ReceiveResult, type SendResult } from './common/results.js';
 import { recordSent } from './common/sent-bases.js';
 import { shown, type BackupContext, stored, type BackupWork } from './common/site.js';
+import { ignoreAsUnknown, ignoreInCleanup, ignoreOptionalStep } from '../../base/expected-errors.js';
 
 interface Streamed {
   readonly outgoing: OutgoingTransfer;
@@ -156,7 +157,7 @@ export async function sendStream(
   // A pool that has become read-only must still let its files out.
   if (!isPresentState(snapshot)) {
     const tree = checksum(Buffer.from(shown(path))).toString('hex');
-    await recordSent(site.pool.index, tree, [since, snapshot]).catch(ignoreFailure);
+    await recordSent(site.pool.index, tree, [since, snapshot]).catch(ignoreOptionalStep);
   }
 
   let sentBytes = 0;
@@ -218,9 +219,9 @@ export async function receive(
       const { code, message, hint } = asOperatingError(thrown);
       // Nothing of an altered stream is kept, unless it continues a transfer whose earlier part was sound.
       if (code === 'EBADMSG' && isSamePosition(from, START)) {
-        await site.mirrors.abort(stored(into)).catch(ignoreFailure);
+        await site.mirrors.abort(stored(into)).catch(ignoreInCleanup);
       }
-      const token = await resumeToken(site, into).catch(ignoreFailure);
+      const token = await resumeToken(site, into).catch(ignoreAsUnknown);
       if (token === undefined) throw thrown;
       const ways =
         'What has arrived is kept out of sight. Discard it with --abort, send the whole stream again, ' +

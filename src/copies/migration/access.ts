@@ -1,8 +1,9 @@
 /** Describes how to reach a source, and finds its keys. The command loads this file too. */
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
 import { CREDENTIALS_MARGIN_MS, CREDENTIALS_REREAD_MS } from '../../data/disk/s3/limits.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export const PROFILE_NAME = /^[\w.@+-]{1,128}$/;
 
@@ -72,7 +73,7 @@ export async function renewedKeys(access: SourceAccess, clock: Clock): Promise<(
   let dueSeconds = Math.min(nextSeconds(), keys.expiresSeconds ?? Infinity);
   let renewing: Promise<Keys> | undefined;
   const renew = async (): Promise<Keys> => {
-    const found = await loadSourceKeys(access, clock).then(checked).catch(ignoreFailure);
+    const found = await loadSourceKeys(access, clock).then(checked).catch(ignoreUntilRetry);
     // Permanent keys show that the daemon has another profile of this name than the command.
     if (found?.sessionToken !== undefined) keys = found;
     dueSeconds = nextSeconds();

@@ -3,7 +3,7 @@
  * rules. The rules come last, because a half-copied history shows an old version as the current one.
  */
 import type { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, refuse, type OperatingError } from '../../base/errors.js';
 import { storedBlocks } from '../../frontend/s3/access/bucket-rules.js';
 import { LIFECYCLE_SETTING } from '../../engine/namespace/api/lifecycle.js';
 import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
@@ -33,6 +33,7 @@ import {
 import { Refusal, type MigrationSource } from './source.js';
 import type { MigrationTally } from './tally.js';
 import { verifyCurrent } from './verification.js';
+import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
 export interface RunRequest {
   readonly bucket: string;
@@ -162,7 +163,7 @@ export class BucketRun {
         yield batch;
       }
     }
-    const stopCounting = source.clock.after(COUNT_AFTER_MS, () => void this.#count(from).catch(ignoreFailure));
+    const stopCounting = source.clock.after(COUNT_AFTER_MS, () => void this.#count(from).catch(ignoreOptionalStep));
     await this.#copy(pairedKeys(batches(), store, bucket), copier).finally(stopCounting);
     this.#hasOwnObjects = copier.hasOwnObjects;
     report.total_versions = report.done_versions;

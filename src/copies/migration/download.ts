@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { freeChunk } from '../../base/data/free-chunk.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, OperatingError, refuse } from '../../base/errors.js';
 import { CHECKSUM_ALGORITHMS, type ChecksumAlgorithm } from '../../frontend/s3/api/exchange.js';
 import { PARTS_MAX } from '../../frontend/s3/calls/limits.js';
 import { hexToBase64 } from '../../frontend/s3/hashing/digest-set.js';
@@ -18,6 +18,7 @@ import { storedTags, type Mutable } from './history.js';
 import { MISSING_PARTS_MAX } from './limits.js';
 import { NULL_ID, childText, type SourceBucket, type SourceVersion } from './listings.js';
 import { responseEtag, responseHeader, Refusal, type SourceRequest } from './source.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** No later run can carry the item either. */
 export class LeftOut extends OperatingError {
@@ -183,7 +184,7 @@ export class SourceDownload {
       } catch (thrown) {
         crashOnBug(thrown);
         if (!(thrown instanceof Refusal && thrown.status === 403)) continue;
-        const head = await this.head().catch(ignoreFailure);
+        const head = await this.head().catch(ignoreAsUnknown);
         if (head === undefined) return false;
         refuse('EACCES', `the keys may not read the ${part} of objects at the source`, thrown.hint);
       }

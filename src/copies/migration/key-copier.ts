@@ -4,7 +4,7 @@
  */
 import type { Semaphore } from '../../base/async/semaphore.js';
 import { must } from '../../base/assert.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import { percentEncode } from '../../base/values/percent-encoding.js';
 import type { Hasher } from '../../frontend/s3/hashing/hasher.js';
 import { copiedDescription } from '../../frontend/s3/calls/metadata.js';
@@ -57,6 +57,7 @@ import {
 import { grantsToOthers } from './settings.js';
 import { responseEtag, responseHeader, ifAbsent, Refusal } from './source.js';
 import type { MigrationTally } from './tally.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface KeyCopierOptions {
   readonly store: ObjectStore;
@@ -231,7 +232,7 @@ export class KeyCopier {
 
   async #isReadable(version: SourceVersion): Promise<boolean> {
     return (
-      (await new SourceDownload(this.#options.from, version).checkReadable().then(() => true, ignoreFailure)) === true
+      (await new SourceDownload(this.#options.from, version).checkReadable().then(() => true, ignoreAsUnknown)) === true
     );
   }
 

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { inParallel } from '../../base/async/in-parallel.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import { parseQuery } from '../../frontend/s3/protocol/request-uri.js';
 import { parseTimestamp } from '../../frontend/s3/protocol/timestamp.js';
 import type { XmlElement } from '../../frontend/s3/protocol/xml.js';
@@ -12,6 +12,7 @@ import type { Bucket, ListedVersion, ObjectStore, VersionListing } from '../../e
 import { parseVersionId } from '../../engine/namespace/api/version-ids.js';
 import { KEY_VERSIONS_MAX, PAGE_ENTRIES, RUNS_MAX, SHORT_PAGE_ENTRIES } from './limits.js';
 import { responseEtag, responseHeader, ifAbsent, Refusal, type SourceRequest, type MigrationSource } from './source.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 export const NULL_ID = 'null';
 const PROBES_AT_ONCE = 8;
@@ -329,7 +330,7 @@ export async function* sourceKeys(
   for (let reading: Promise<Page> | undefined = readPage(bucket, fixed); reading !== undefined;) {
     const { entries, next }: Page = await reading;
     reading = next && readPage(bucket, { ...fixed, ...next });
-    reading?.catch(ignoreFailure);
+    reading?.catch(ignoreReportedElsewhere);
     const all = bucket.source.isSeaweedfs ? await withHiddenObjects(bucket, entries, previous) : entries;
     previous = entries.at(-1)?.key ?? previous;
     for (const entry of all) {

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { TaskStatus } from '../../base/tasks/task.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
@@ -24,6 +24,7 @@ import { finishedMs, readMigrationRecord, updateRecord } from './record.js';
 import { isMigrationRunning } from './progress.js';
 import type { Migration, MigrationProblem } from './reports.js';
 import { MigrationTally } from './tally.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface MigrationOptions {
   readonly pool: Pool;
@@ -243,7 +244,7 @@ export class MigrationService {
     tally.forgetExplained();
     const last = { ...report, ...end, ended_at: toMs(clock.now()) };
     const save = async (): Promise<void> => updateRecord(pool.namespace.objects, report.bucket, { last });
-    if (!report.dry_run && this.#runs.get(report.bucket)?.abort === abort) await save().catch(ignoreFailure);
+    if (!report.dry_run && this.#runs.get(report.bucket)?.abort === abort) await save().catch(ignoreUntilRetry);
     Object.assign(report, last);
     abort.abort(new OperatingError('ECANCELED', 'the run has ended'));
     const fields = {

@@ -1,6 +1,6 @@
 /** Reads the settings of a bucket at the source, and converts each to the form in which this pool stores it. */
 import * as v from 'valibot';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { PUBLIC_BLOCKS } from '../../frontend/s3/access/bucket-rules.js';
 import { LIFECYCLE_SETTING } from '../../engine/namespace/api/lifecycle.js';
 import { storedCors } from '../../frontend/s3/cors/configuration.js';
@@ -19,6 +19,7 @@ import type { DefaultRetention } from '../../engine/namespace/api/object-store.j
 import { LeftOut } from './download.js';
 import { childText } from './listings.js';
 import { Refusal, type MigrationSource } from './source.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface SettingsContext {
   readonly source: MigrationSource;
@@ -97,7 +98,7 @@ export async function readSourceProtection(at: At): Promise<SourceProtection> {
 /** MinIO has no ACLs, and other servers can switch them off. */
 export async function mayHaveAcls(at: At): Promise<boolean> {
   if (at.source.isMinio) return false;
-  const controls = await documentOf(at, 'ownershipControls', 'OwnershipControls').catch(ignoreFailure);
+  const controls = await documentOf(at, 'ownershipControls', 'OwnershipControls').catch(ignoreAsUnknown);
   return childText(controls?.all('Rule')[0], 'ObjectOwnership') !== 'BucketOwnerEnforced';
 }
 

@@ -5,7 +5,7 @@
 import { setMaxListeners } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse, type ErrnoName } from '../../base/errors.js';
+import { asOperatingError, OperatingError, refuse, type ErrnoName } from '../../base/errors.js';
 import { httpFailure, readBody } from '../../base/net/http.js';
 import { CONNECT_MS } from '../../base/net/limits.js';
 import { checkCopied } from '../../base/net/shared-reads.js';
@@ -18,6 +18,7 @@ import { readXml, type XmlElement } from '../../frontend/s3/protocol/xml.js';
 import { renewedKeys, type SourceAccess } from './access.js';
 import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, REDIRECTS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
 import { redirected } from './redirects.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface SourceRequest {
   readonly method?: 'HEAD';
@@ -137,7 +138,7 @@ export class MigrationSource {
     this.isMinio ||= /^minio/i.test(responseHeader(response, 'server') ?? '');
     this.isSeaweedfs ||= /^seaweedfs/i.test(responseHeader(response, 'server') ?? '');
     if (status >= 200 && status < 300) return response;
-    const document = await readXml(await this.#body(response), 'Error', this.clock).catch(ignoreFailure);
+    const document = await readXml(await this.#body(response), 'Error', this.clock).catch(ignoreAsUnknown);
     const field = (name: string): string | undefined => document?.all(name)[0]?.text;
     const region = [field('Region'), responseHeader(response, 'x-amz-bucket-region')].find((each) =>
       /^[\w-]{1,63}$/.test(each ?? ''),

@@ -6,7 +6,7 @@
  * attempts that a dead target gets.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
@@ -25,6 +25,7 @@ import {
   WINDOW_EVENTS,
 } from './limits.js';
 import type { EventSender } from './sender.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** One step reads this many rows, which take about a millisecond. */
 const READ_ROWS = 512;
@@ -109,7 +110,7 @@ export class TargetDelivery {
     await this.#task.stop();
     this.#sender?.close();
     await Promise.all(this.#sending);
-    await this.#trim().catch(ignoreFailure);
+    await this.#trim().catch(ignoreUntilRetry);
     this.#options.tasks.remove(this.#task);
   }
 

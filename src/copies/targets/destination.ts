@@ -6,7 +6,7 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import type { Clock } from '../../base/async/clock.js';
 import { computeMd5 } from '../../base/crypto/md5.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { readBody } from '../../base/net/http.js';
 import { sha256 } from '../../base/net/signing.js';
 import { retry } from '../../base/tasks/backoff.js';
@@ -40,6 +40,7 @@ import { type ReplicatedObject, copyLock, copyTags, inForce, isUnsupportedByTarg
 import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BACKOFF, PART_BYTES, PARTS_MAX, SILENCE_MS } from './limits.js';
 import { Watchdog } from './sender.js';
 import { StreamedBody } from './streamed-body.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 type Headers = Readonly<Record<string, string>>;
 
@@ -167,7 +168,7 @@ export class ReplicationDestination {
   }
 
   async #abortUpload(key: string, uploadId: string): Promise<void> {
-    await this.#ask({ method: 'DELETE', key, query: { uploadId } }).catch(ignoreFailure);
+    await this.#ask({ method: 'DELETE', key, query: { uploadId } }).catch(ignoreInCleanup);
   }
 
   /** Makes sure that a copy has the tags and the lock of its source, and returns what the target cannot hold. */

@@ -7,13 +7,14 @@ import { setMaxListeners } from 'node:events';
 import { jetstream } from '@nats-io/jetstream';
 import { connect, credsAuthenticator, type NatsConnection, type NodeConnectionOptions } from '@nats-io/transport-node';
 import type { Clock } from '../../base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import { serverIdentityOptions, createTrustContext } from '../../base/net/trust.js';
 import { buildEventMessage, eventSequencer } from '../../frontend/s3/events/message.js';
 import type { EventRow } from '../../engine/namespace/api/outbox.js';
 import { type TargetAccess, natsSubject, natsUrl } from './access.js';
 import { SILENCE_MS } from './limits.js';
 import { type EventSender, Watchdog } from './sender.js';
+import { ignoreInCleanup, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** Events that share one round trip to the server. */
 const BATCH = 64;
@@ -86,7 +87,7 @@ export class NatsSender implements EventSender {
 
   #disconnect(link: Promise<Link> | undefined): void {
     if (this.#link === link) this.#link = undefined;
-    link?.then(({ connection }) => connection.close().catch(natsFailure)).catch(ignoreFailure);
+    link?.then(({ connection }) => connection.close().catch(natsFailure)).catch(ignoreInCleanup);
   }
 
   async #connect(): Promise<Link> {
@@ -117,7 +118,7 @@ export class NatsSender implements EventSender {
         if (status.type === 'error') link.refusal = status.error;
       }
     };
-    watch().catch(natsFailure).catch(ignoreFailure);
+    watch().catch(natsFailure).catch(ignoreReportedElsewhere);
     return link;
   }
 

@@ -2,7 +2,7 @@
  * Copies the versions that a queue names to an S3 target, and records each copy in the version's row. A row of the
  * queue only says where to look: what is sent follows from the version and its row, so a repeated one sends nothing.
  */
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { isTransient, errorHttpStatus } from '../../data/disk/s3/failures.js';
 import { objectTags } from '../../frontend/s3/protocol/tags.js';
@@ -19,6 +19,7 @@ import { type ReplicationDestination, VersionFailure } from './destination.js';
 import { MESSAGE_CHARACTERS_MAX, NEWER_VERSIONS, SCAN_VERSIONS } from './limits.js';
 import { lacksCopy } from './scan.js';
 import type { EventSender } from './sender.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** With these, a server refuses one version rather than all. */
 const REFUSALS: ReadonlySet<number | undefined> = new Set([400, 409, 411, 413, 414, 431, 501]);
@@ -172,7 +173,7 @@ export class Replicator implements EventSender {
     const takesOthers = this.#accepted > (this.#denied.get(name.key) ?? Infinity);
     this.#denied.set(name.key, this.#begun);
     if (!takesOthers) {
-      const probeAnswer = await this.#options.destination.isVersioned().catch(ignoreFailure);
+      const probeAnswer = await this.#options.destination.isVersioned().catch(ignoreAsUnknown);
       if (probeAnswer === undefined) throw outcome;
     }
     return this.#attempt(name, id, true);

@@ -1,11 +1,11 @@
 /** Searches a replicated bucket for versions that lack a copy, and queues their keys. It reads only this pool. */
-import { ignoreFailure } from '../../base/errors.js';
 import { objectTags } from '../../frontend/s3/protocol/tags.js';
 import type { Bucket, ListedVersion, ObjectStore } from '../../engine/namespace/api/object-store.js';
 import { findReplicationRule, readOutboxRules, type TargetRow } from '../../engine/namespace/api/outbox.js';
 import { admits, rulesForScan } from '../../engine/objects/outbox/rules.js';
 import type { TargetQueues, VersionName } from '../../engine/objects/outbox/target-queues.js';
 import { SCAN_VERSIONS } from './limits.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** `unmarked` means that the version lacks a copy, but that its row does not say so yet. */
 export async function lacksCopy(
@@ -51,7 +51,7 @@ export async function scanStep(store: ObjectStore, queues: TargetQueues, name: s
   if (bucket !== undefined) {
     for (const listed of listing?.versions ?? []) {
       // The delivery of its key reports a version that cannot be read.
-      const verdict = await lacksCopy({ store, queues }, queue.target, bucket, listed).catch(ignoreFailure);
+      const verdict = await lacksCopy({ store, queues }, queue.target, bucket, listed).catch(ignoreReportedElsewhere);
       if (verdict !== false) keys.add(listed.key);
       if (verdict === 'unmarked') unmarked.push({ bucket, key: listed.key, version: listed.version });
     }

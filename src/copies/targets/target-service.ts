@@ -6,7 +6,7 @@ import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { readAuthorities } from '../../base/crypto/authorities.js';
 import { randomIdText } from '../../base/data/ids.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { isSameStore, parseStoreAddress } from '../../data/disk/s3/address.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
@@ -19,6 +19,7 @@ import { PARALLEL } from './limits.js';
 import { scanStep } from './scan.js';
 import type { EventSender } from './sender.js';
 import type { TargetReport } from './target-report.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface TargetServiceOptions {
   readonly pool: Pick<Pool, 'namespace' | 'index' | 'secrets'>;
@@ -196,7 +197,7 @@ export class TargetService {
     for (const target of pool.namespace.outbox.targets()) {
       const { name, kind, address, buckets, dropped, failed } = target;
       const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
-      const [oldest] = (await this.#queues.read(name, first, 1).catch(ignoreFailure)) ?? [];
+      const [oldest] = (await this.#queues.read(name, first, 1).catch(ignoreAsUnknown)) ?? [];
       const held =
         refusal && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: refusal.message } : null;
       const lagMs = toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity);

@@ -9,8 +9,8 @@
 import { Buffer } from 'node:buffer';
 import { basename, dirname } from 'node:path';
 import type { Clock, Random } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
+import { asOperatingError, isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes, ignoreInCleanup, ignoreUntilRetry } from '../../base/expected-errors.js';
 import { KiB, MiB } from '../../base/limits.js';
 import { checksum } from '../../base/native/checksums.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
@@ -84,7 +84,7 @@ export class DirectoryClient implements VersionedClient {
   async create(key: string, content: readonly Uint8Array[], options: WriteOptions = {}): Promise<void> {
     const { clock, random } = this.options;
     await this.held.checkMounted();
-    this.#cleaned ??= this.#removeTemporary('').catch(ignoreFailure);
+    this.#cleaned ??= this.#removeTemporary('').catch(ignoreUntilRetry);
     await this.#cleaned;
     const stem = checksum(Buffer.from(key)).toString('hex');
     for (let attempt = 1; ; attempt++) {
@@ -97,7 +97,7 @@ export class DirectoryClient implements VersionedClient {
         return await this.held.checkMounted();
       } catch (thrown) {
         const { code } = asOperatingError(thrown);
-        await this.#unlink(temporary).catch(ignoreFailure);
+        await this.#unlink(temporary).catch(ignoreInCleanup);
         await this.held.checkReadable();
         const disk = this.address;
         if (code === 'ENOSPC' || code === 'EDQUOT') {
@@ -211,7 +211,7 @@ export class DirectoryClient implements VersionedClient {
       if (parent !== '') {
         await held
           .call('delete', parent, (io, disk) => io.removeDirectory(disk, parent))
-          .then(() => this.#listing.note(parent, false), ignoreFailure);
+          .then(() => this.#listing.note(parent, false), ignoreInCleanup);
       }
     }
   }

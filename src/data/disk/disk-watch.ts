@@ -14,7 +14,7 @@
  */
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
-import { asOperatingError, ignoreFailure, type ErrnoName } from '../../base/errors.js';
+import { asOperatingError, type ErrnoName } from '../../base/errors.js';
 import { TRIAL_MS } from '../../base/limits.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { DiskHealth, Disk } from './device/disk.js';
@@ -41,6 +41,7 @@ import {
 } from './limits.js';
 import { isStoreAddress } from './identity/disk-opener.js';
 import { diskError } from './device/disk-error.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 /** A probe may wait behind queued calls, each of which may take DISK_STALL_MS before the disk itself gives up. */
 const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;
@@ -216,7 +217,7 @@ export class WatchedDisk implements SetMember {
     this.#reserve = undefined;
     this.slow = false;
     this.#noteFailure(error);
-    this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+    this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreInCleanup);
     this.#host.changed(this);
   }
 
@@ -249,11 +250,11 @@ export class WatchedDisk implements SetMember {
     this.#earlierErrors = this.errors;
     this.#disk = undefined;
     this.#reserve?.end();
-    if (disk) this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+    if (disk) this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreInCleanup);
     const checking = this.#checking ?? Promise.resolve();
     // An attempt to bring back a disk that stalled probably hangs as well. If it ever succeeds, it closes the disk
     // itself.
-    if (this.#reason?.code === 'ETIMEDOUT') await this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreFailure);
+    if (this.#reason?.code === 'ETIMEDOUT') await this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreInCleanup);
     else await checking;
     await this.#closing;
   }
@@ -296,7 +297,7 @@ export class WatchedDisk implements SetMember {
       return;
     }
     if (this.#closed) {
-      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreInCleanup);
       return;
     }
     // A disk that failed returns as suspect. A disk that was merely absent does not.
@@ -335,7 +336,7 @@ export class WatchedDisk implements SetMember {
       return true;
     } catch (error) {
       if (asOperatingError(error).code === 'EROFS' && this.#host.wantsReadOnly) return false;
-      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreInCleanup);
       throw error;
     }
   }

@@ -11,7 +11,7 @@ import { compareSlotLists, sameSlots, type KeySlotList } from '../../base/crypto
 import { isAuthentic, isProven, newestAuthentic, signSlots, type SlotContent } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Uuid } from '../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { Disk } from './device/disk.js';
@@ -21,6 +21,7 @@ import { ENCRYPTION_FEATURE } from './identity/features.js';
 import type { PoolMember } from './identity/membership.js';
 import { inspectSuperblock, readSuperblock, writeKeySlots } from './identity/superblock-file.js';
 import type { Superblock } from './identity/superblock.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface PoolKeySlotsOptions {
   readonly diskSet: DiskSet;
@@ -66,7 +67,7 @@ export class PoolKeySlots {
   static async open(options: PoolKeySlotsOptions): Promise<PoolKeySlots> {
     const { diskSet, keys, leader, readOnly } = options;
     const found = await Promise.all(
-      diskSet.members().map(async ({ disk }) => disk && readSuperblock(disk).catch(ignoreFailure)),
+      diskSet.members().map(async ({ disk }) => disk && readSuperblock(disk).catch(ignoreAsUnknown)),
     );
     const lists = found.map((superblock) => superblock?.keySlots);
     const list = newestAuthentic(keys, diskSet.membership.poolId, lists);
@@ -124,7 +125,7 @@ export class PoolKeySlots {
   async inspect(disk: Disk): Promise<FileInspection> {
     const { damage, rewrite } = await inspectSuperblock(disk);
     const fault = await this.#writing.enqueue(async () => {
-      const superblock = await readSuperblock(disk).catch(ignoreFailure);
+      const superblock = await readSuperblock(disk).catch(ignoreAsUnknown);
       return superblock && this.#faultOf(superblock);
     });
     if (fault === undefined) return { damage, rewrite };
@@ -175,7 +176,7 @@ export class PoolKeySlots {
   /** A disk that returns to a pool without a majority may hold a later change. */
   async #onDiskArrived(disk: Disk): Promise<void> {
     const { keys, leader } = this.#options;
-    const found = (await readSuperblock(disk).catch(ignoreFailure))?.keySlots;
+    const found = (await readSuperblock(disk).catch(ignoreAsUnknown))?.keySlots;
     if (found !== undefined && isAuthentic(keys, this.#poolId, found) && compareSlotLists(found, this.#list) > 0) {
       this.#list = found;
     }

@@ -4,7 +4,7 @@
  */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { DecodeError } from '../../base/data/bytes.js';
-import { asOperatingError, refuse, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
 import { type Committed, readOnlyError } from '../../metadata/index/api/index-store.js';
 import { type InodeRow, ROOT_INO } from '../../metadata/index/schema/inode-row.js';
@@ -39,6 +39,7 @@ import type { QuotaLimits } from '../namespace/tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
 import { buildStatfs } from '../namespace/content/space.js';
 import { PublicComponents } from './public-components.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** The pauses before each request to the kernel to forget a file whose size it has wrong. */
 const FORGET_AFTER_MS = [1, 5, 50, 500];
@@ -76,7 +77,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     this.gate.undecided = await isUndecided(this.metadataStore.index);
     const root = await Promise.resolve()
       .then(() => this.metadataStore.inode(ROOT_INO))
-      .catch(ignoreFailure);
+      .catch(ignoreAsUnknown);
     await this.metadataStore.clockWatch.notBefore(root?.ctime.seconds ?? 0);
     await this.objects.load();
     await this.outbox.load();

@@ -1,6 +1,6 @@
 /** Creates, configures and deletes buckets. All bucket rows stay in memory, because every request needs one. */
 import type { Clock, Time } from '../../base/async/clock.js';
-import { OperatingError, ignoreFailure } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import { KeyReader } from '../../metadata/index/kv/keys.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { deletedUserKey } from '../../metadata/index/schema/account-rows.js';
@@ -39,6 +39,7 @@ import type { MountVersions } from './mount-versions.js';
 import type { Multipart } from './multipart.js';
 import type { ObjectChanges } from './object-changes.js';
 import { withVersioning } from './versioning-rules.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 export interface BucketStoreOptions {
   readonly metadataStore: MetadataStore;
@@ -170,7 +171,7 @@ export class BucketStore implements Buckets {
     if (bucket.versioning === versioned.versioning) return bucket;
     // The files of an existing directory can only be prepared once it is a bucket.
     return this.setVersioning(bucket, versioning).catch(async (error: unknown) => {
-      await this.delete(bucket, true).catch(ignoreFailure);
+      await this.delete(bucket, true).catch(ignoreInCleanup);
       throw error;
     });
   }

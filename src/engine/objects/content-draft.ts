@@ -10,7 +10,7 @@ import { totalLength } from '../../base/data/bytes.js';
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, refuse, OperatingError } from '../../base/errors.js';
+import { asOperatingError, refuse, OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { keyAfter } from '../../metadata/index/kv/keys.js';
 import { inodeStorageClass, withClass } from '../../metadata/index/schema/class-rows.js';
@@ -42,6 +42,7 @@ import type { DraftBuffers } from './draft-buffers.js';
 import { summariseObject } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
 import type { SharedBlobs, SmallObject } from './shared-blobs.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface DraftOptions extends Pick<
   NamespaceDependencies,
@@ -425,7 +426,7 @@ export class ContentDraft implements OwnDraft {
     if (active === undefined) return;
     active.holds--;
     // Settling removes the inode unless it has a link. If that fails, `ActiveInodes` tries again later.
-    await activeInodes.settle(active)?.catch(ignoreFailure);
+    await activeInodes.settle(active)?.catch(ignoreUntilRetry);
   }
 }
 

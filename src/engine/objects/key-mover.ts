@@ -6,7 +6,7 @@
  */
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { within } from '../../base/async/waiting.js';
-import { asOperatingError, ignoreFailure, type ErrnoName } from '../../base/errors.js';
+import { asOperatingError, type ErrnoName } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Ino } from '../namespace/api/namespace.js';
@@ -18,6 +18,7 @@ import { findFreePath, type KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { ESCAPED_KEYS_DIRECTORY, pastPrefix } from './keys.js';
 import type { ObjectChanges } from './object-changes.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** A lock, a quota or a binding that cannot update the kernel's caches keeps a key where it is. */
 const REFUSALS: ReadonlySet<ErrnoName> = new Set(['EPERM', 'EDQUOT', 'EROFS', 'ENOENT']);
@@ -60,7 +61,7 @@ export class KeyMover {
     if (this.#freed.size === 0 && !this.#triesAll) return;
     if (!(await this.#hasEscapedKeys(bucket))) return;
     this.#task.run();
-    await within(this.#options.clock, KEY_MOVE_DELAY_MS, this.#task.settled().catch(ignoreFailure));
+    await within(this.#options.clock, KEY_MOVE_DELAY_MS, this.#task.settled().catch(ignoreReportedElsewhere));
   }
 
   #step(): Promise<void> {

@@ -9,7 +9,7 @@
 import { LRUCache } from 'lru-cache';
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Time } from '../../base/async/clock.js';
-import { ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { isErrno, OperatingError, refuse } from '../../base/errors.js';
 import type { DirentRow } from '../../metadata/index/schema/dirent-row.js';
 import {
   changedInode,
@@ -47,6 +47,7 @@ import {
 } from './key-places.js';
 import { ESCAPED_KEYS_DIRECTORY, isText } from './keys.js';
 import { withSoftRetention } from './versioning-rules.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** Abandons a transaction until there is a copy of this file. */
 class CopyNeeded extends OperatingError {
@@ -137,7 +138,7 @@ export class MountVersions {
     if (version === 0 || version < this.#durableBelow || !index.writable) return;
     await index.durable().then(() => {
       this.#durableBelow = Math.max(this.#durableBelow, counters.nextIno);
-    }, ignoreFailure);
+    }, ignoreUntilRetry);
   }
 
   #attempt<T>(transact: () => Awaitable<T>): Awaitable<T> {

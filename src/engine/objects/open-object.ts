@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer';
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { decodeLocationRow } from '../../metadata/index/schema/blob-rows.js';
 import { sliceExtent, type Extent } from '../../metadata/index/schema/extent-row.js';
@@ -36,6 +36,7 @@ import {
 import { DirectRange, type RangeSource } from '../namespace/read/direct-range.js';
 import { BlobGone, type Fetched, type FetchHint } from '../namespace/read/fetcher.js';
 import { LocatedRange } from '../namespace/read/located-range.js';
+import { ignoreOptionalStep, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 const PIECE_BYTES = 1 * MiB;
 const ZEROS = Buffer.alloc(PIECE_BYTES);
@@ -124,7 +125,8 @@ export class OpenObject implements ObjectReader {
     return new LocatedRange(
       {
         ...this.#rangeSource(),
-        sourceOf: async ({ blob }, bytes) => activity.during(() => this.#sourceOf(blob, bytes).catch(ignoreFailure)),
+        sourceOf: async ({ blob }, bytes) =>
+          activity.during(() => this.#sourceOf(blob, bytes).catch(ignoreOptionalStep)),
       },
       start,
       end,
@@ -240,6 +242,6 @@ export class OpenObject implements ObjectReader {
     active.holds--;
     active.readers--;
     // If the removal of a deleted file fails, `ActiveInodes` tries it again later.
-    await this.#options.activeInodes.settle(active)?.catch(ignoreFailure);
+    await this.#options.activeInodes.settle(active)?.catch(ignoreUntilRetry);
   }
 }

@@ -6,11 +6,12 @@
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Deferred } from '../../base/async/waiting.js';
 import type { BlobId } from '../../base/data/ids.js';
-import { allSettled, ignoreFailure } from '../../base/errors.js';
+import { allSettled } from '../../base/errors.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { SHARED_BLOB_OBJECTS_MAX, SHARED_BLOB_WAIT_MS, SHARED_BLOBS_IN_FLIGHT, SHARED_OBJECT_SHARE } from './limits.js';
+import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
 export interface SharedBlobsOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'writer'> {
   readonly storage: Pick<Storage, 'blobBytesMax' | 'hasStores'>;
@@ -80,7 +81,7 @@ export class SharedBlobs {
   async #storeTogether(objects: readonly SmallObject[], storageClass: number): Promise<boolean> {
     const { writer, metadataStore } = this.options;
     const parts = objects.map(({ data }) => data);
-    const stored = await writer.gather(parts, storageClass).catch(ignoreFailure);
+    const stored = await writer.gather(parts, storageClass).catch(ignoreOptionalStep);
     if (stored === undefined) return false;
     const { blob } = stored.location;
     try {
@@ -94,7 +95,7 @@ export class SharedBlobs {
       });
       return true;
     } catch (thrown) {
-      ignoreFailure(thrown);
+      ignoreOptionalStep(thrown);
       await writer.abandon(stored);
       return false;
     }

@@ -1,10 +1,10 @@
 /** Sends the content of files and objects in such a way that a browser runs none of it. */
-import { ignoreFailure } from '../../base/errors.js';
 import { percentEncode } from '../../base/values/percent-encoding.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import { parseRange } from '../s3/operations/ranges.js';
 import type { ServedFile } from './api/route.js';
 import { INERT_HEADERS } from './responses.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 /**
  * The types that are shown in the browser, by extension. An image element runs no script of an SVG, and the sandbox
@@ -59,7 +59,7 @@ export async function contentResponse(
       close: () => content.close(),
     };
   } catch (error) {
-    await content.close().catch(ignoreFailure);
+    await content.close().catch(ignoreInCleanup);
     throw error;
   }
 }

@@ -7,7 +7,7 @@ import { readdir, readlink } from 'node:fs/promises';
 import { Deferred, within } from '../../base/async/waiting.js';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
-import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { crashOnBug, OperatingError, orElse } from '../../base/errors.js';
 import { fuseUnmount } from '../../base/native/native-fuse.js';
 import type { Outdated } from '../../engine/namespace/api/object-change-feed.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
@@ -21,6 +21,7 @@ import { loadLibrary } from './library.js';
 import { OpenFiles } from './open-files.js';
 import { Paths } from './paths.js';
 import { Server } from './server.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 const DEVICE = '/dev/fuse';
 const DESCRIPTORS = '/proc/self/fd';
@@ -256,6 +257,6 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
   };
   const mount = new NativeMount(request, { mountpoint, entry, fd, server, files, options, end });
   if ((await Promise.race([server.connected, mount.ended.then(() => 'ended')])) !== 'ended') return mount;
-  await fuseUnmount(mountpoint, true, request.byHelper ?? !mayMount()).catch(ignoreFailure);
+  await fuseUnmount(mountpoint, true, request.byHelper ?? !mayMount()).catch(ignoreInCleanup);
   throw new OperatingError('EPROTO', `${mountpoint}: the connection ended before it was used`, { path: mountpoint });
 }

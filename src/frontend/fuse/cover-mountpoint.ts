@@ -7,11 +7,12 @@
  * afterwards is moved aside.
  */
 import { constants, open, type FileHandle } from 'node:fs/promises';
-import { ignoreFailure, orElse } from '../../base/errors.js';
+import { orElse } from '../../base/errors.js';
 import { belowMounts } from '../../base/native/native-fuse.js';
 import { lockUntilUnmounted, withoutTemporaryLock, withoutUserLock } from './mountpoint-lock.js';
 import { cleanStaleMount, isStaleMount, mayMount } from './stale-mount.js';
 import { hiddenFiles, holdsFiles, moveStrayFiles, type StrayFiles } from './stray-files.js';
+import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
 export type StrayFilesHandler = (found: StrayFiles) => Promise<void>;
 
@@ -40,7 +41,7 @@ export async function coverMountpoint<T>(options: CoverOptions, mount: () => Pro
 /** Only a descriptor from before the mount leads a user to the directory below it. */
 async function coverAsUser<T>({ mountpoint, onStrayFiles }: CoverOptions, mount: () => Promise<T>): Promise<T> {
   if ((await cleanStaleMount(mountpoint)) > 0) await lockUntilUnmounted(mountpoint);
-  const bare = await open(mountpoint, constants.O_DIRECTORY).catch(ignoreFailure);
+  const bare = await open(mountpoint, constants.O_DIRECTORY).catch(ignoreOptionalStep);
   // The binding explains what is wrong with the mount point.
   if (bare === undefined) return mount();
   try {
@@ -73,6 +74,6 @@ export function coversFiles(mountpoint: string): Promise<boolean> {
 export async function moveCoveredFiles(mountpoint: string, onStrayFiles: StrayFilesHandler): Promise<void> {
   if (!(await coversFiles(mountpoint))) return;
   const move = (bare: string): Promise<StrayFiles | undefined> => moveStrayFiles(mountpoint, { bare, beside: bare });
-  const found = await withoutTemporaryLock(mountpoint, () => belowMounts(mountpoint, move)).catch(ignoreFailure);
+  const found = await withoutTemporaryLock(mountpoint, () => belowMounts(mountpoint, move)).catch(ignoreOptionalStep);
   if (found !== undefined) await onStrayFiles(found);
 }

@@ -12,7 +12,7 @@ import { writeFile } from 'node:fs/promises';
 import { Deferred } from '../../base/async/waiting.js';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
-import { asOperatingError, crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, errnoNumber, OperatingError } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native/native-fuse.js';
 import type { CachedContent } from '../../engine/namespace/files/takeover.js';
@@ -53,6 +53,7 @@ import {
 } from './session/snapshot-directory.js';
 import { IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
 import { cleanStaleMount, MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
+import { ignoreDisconnect, ignoreInCleanup, ignoreOptionalStep } from '../../base/expected-errors.js';
 
 interface Control {
   readonly files: readonly ControlFile[];
@@ -153,9 +154,9 @@ export class FuseMount implements Mount {
   readonly #byHelper: boolean;
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.
-    await this.invalidateInode(ino, true).catch(ignoreFailure);
+    await this.invalidateInode(ino, true).catch(ignoreDisconnect);
     if (this.#frontEnd.kernel.prunes) {
-      await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
+      await this.#notifications.send(encodePrune(ino)).catch(ignoreDisconnect);
     } else if (this.#namespace.staleFile?.(ino) !== undefined) {
       this.#evictions.add(ino);
     }
@@ -164,7 +165,7 @@ export class FuseMount implements Mount {
    * The evictions of inodes by name. They have their own queue, because the search for a file's hard links may take
    * long.
    */
-  readonly #evictions = new Invalidations((ino) => this.#evictByName(ino).catch(ignoreFailure));
+  readonly #evictions = new Invalidations((ino) => this.#evictByName(ino).catch(ignoreDisconnect));
   readonly #namespace: FuseMountOptions['namespace'];
   readonly #outdated: OutdatedCaches | undefined;
   #isClosed = false;
@@ -222,7 +223,7 @@ export class FuseMount implements Mount {
     }
     if (objectChanges !== undefined) {
       objectChanges.flushKernel = async (ino) => {
-        await this.invalidateInode(ino, true).catch(ignoreFailure);
+        await this.invalidateInode(ino, true).catch(ignoreDisconnect);
         await this.#frontEnd.awaitWriteBack(ino);
       };
     }
@@ -246,9 +247,9 @@ export class FuseMount implements Mount {
       },
       awaitsInvalidation: (ino) => this.#invalidations.has(ino),
       // Invalidation is the only way to make the kernel write back.
-      dropPages: (ino) => this.invalidateInode(ino, true).catch(ignoreFailure),
-      dropAttributes: (ino) => this.invalidateInode(ino, false).catch(ignoreFailure),
-      dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(ignoreFailure),
+      dropPages: (ino) => this.invalidateInode(ino, true).catch(ignoreDisconnect),
+      dropAttributes: (ino) => this.invalidateInode(ino, false).catch(ignoreDisconnect),
+      dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(ignoreDisconnect),
       notify: async (message) => (this.#handedOver || this.#isClosed ? 0 : this.#notifications.send(message)),
       protocolMinorMax: options.protocolMinorMax,
       ...(options.state !== undefined && { state: options.state }),
@@ -263,7 +264,7 @@ export class FuseMount implements Mount {
     this.#isClosed = true;
     this.#channel.close();
     // An unmount uncovers the dead mount that may have stayed below this one (cover-mountpoint.ts).
-    if ((await this.place()) === undefined) await cleanStaleMount(this.mountpoint).catch(ignoreFailure);
+    if ((await this.place()) === undefined) await cleanStaleMount(this.mountpoint).catch(ignoreInCleanup);
   }
 
   /** Resolves once the kernel has agreed on the protocol. */
@@ -287,7 +288,9 @@ export class FuseMount implements Mount {
     // A mount that no table shows keeps the pool in use, and programs must not write into the bare mount point
     // meanwhile.
     const restored =
-      before === undefined || this.#byHelper ? undefined : await restoreMount(before, this.#fd).catch(ignoreFailure);
+      before === undefined || this.#byHelper
+        ? undefined
+        : await restoreMount(before, this.#fd).catch(ignoreOptionalStep);
     this.#recordEntry(restored);
     if (restored === undefined && (await this.#endsWithin(END_LIMIT_MS))) return this.closed;
     const state = restored === undefined ? `; it is no longer at ${this.mountpoint}` : '';
@@ -333,7 +336,7 @@ export class FuseMount implements Mount {
     const messages = [SNAPSHOTS_INO, CONTROL_INO].map((ino) => encodeInvalidateInode(ino, 0, 0));
     if (name !== undefined) messages.unshift(encodeInvalidateEntry(...name, false));
     for (const message of messages) {
-      if (!this.#handedOver && !this.#isClosed) await this.#notifications.send(message).catch(ignoreFailure);
+      if (!this.#handedOver && !this.#isClosed) await this.#notifications.send(message).catch(ignoreDisconnect);
     }
   }
 
@@ -442,9 +445,9 @@ export class FuseMount implements Mount {
     if (this.#entry === undefined || !mayMount()) return;
     const folder = `/sys/class/bdi/${this.#entry.device}`;
     if (readAheadBytes > 0) {
-      await writeFile(`${folder}/read_ahead_kb`, String(readAheadBytes / KiB)).catch(ignoreFailure);
+      await writeFile(`${folder}/read_ahead_kb`, String(readAheadBytes / KiB)).catch(ignoreOptionalStep);
     }
-    if (dirtyBytesMax > 0) await writeFile(`${folder}/max_bytes`, String(dirtyBytesMax)).catch(ignoreFailure);
+    if (dirtyBytesMax > 0) await writeFile(`${folder}/max_bytes`, String(dirtyBytesMax)).catch(ignoreOptionalStep);
   }
 
   connection(): KernelConnection {
@@ -556,7 +559,7 @@ export async function mountFuse(options: FuseMountOptions): Promise<FuseMount> {
     await mount.ready;
   } catch (thrown) {
     crashOnBug(thrown);
-    await fuseUnmount(mountpoint, true, byHelper).catch(ignoreFailure);
+    await fuseUnmount(mountpoint, true, byHelper).catch(ignoreInCleanup);
     mount.abort();
     throw new OperatingError('EPROTO', `${mountpoint}: ${String(thrown)}`, { path: mountpoint, cause: thrown });
   }

@@ -5,9 +5,9 @@
 import { readlink } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import { resultWithin } from '../../base/async/clock.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { probePath } from '../../base/native/native-fuse.js';
 import { mountTable } from './mount-table.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** The kernel's limit on the links in one path. */
 const LINKS_MAX = 40;
@@ -38,7 +38,7 @@ export async function pathResolver(): Promise<(path: string) => Promise<Physical
       if (!probes.has(mount.id)) probes.set(mount.id, answers(mount.mountpoint));
       if ((await probes.get(mount.id)) !== true) return undefined;
     }
-    return readlink(path).catch(ignoreFailure);
+    return readlink(path).catch(ignoreAsUnknown);
   }
 
   return async (given) => {

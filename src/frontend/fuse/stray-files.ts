@@ -5,8 +5,9 @@
 import { Buffer } from 'node:buffer';
 import { mkdtemp, open, readdir, rename, rmdir } from 'node:fs/promises';
 import { basename, dirname, join, relative, sep } from 'node:path';
-import { asOperatingError, ignoreFailure, orElse } from '../../base/errors.js';
+import { asOperatingError, orElse } from '../../base/errors.js';
 import { findMountOfPath, mountTable, type MountEntry } from './mount-table.js';
+import { ignoreAsUnknown, ignoreInCleanup } from '../../base/expected-errors.js';
 
 /** A mount point with more directories than this is taken for one that is in use. */
 const EMPTY_DIRECTORIES_MAX = 10_000;
@@ -18,7 +19,7 @@ async function listEmptyTree(path: string): Promise<string[] | undefined> {
   for (const directory of directories) {
     const listing = readdir(directory, { withFileTypes: true });
     // A subdirectory that cannot be read may hold files.
-    const entries = directory === path ? await listing : await listing.catch(ignoreFailure);
+    const entries = directory === path ? await listing : await listing.catch(ignoreAsUnknown);
     if (entries === undefined) return undefined;
     for (const entry of entries) {
       if (!entry.isDirectory()) return undefined;
@@ -47,7 +48,7 @@ export async function findBindMountBelow(mountpoint: string): Promise<MountEntry
 export async function removeEmptyDirectories(path: string): Promise<void> {
   const [, ...directories] = (await listEmptyTree(path)) ?? [];
   // The lock reports what is left.
-  for (const directory of directories.reverse()) await rmdir(directory).catch(ignoreFailure);
+  for (const directory of directories.reverse()) await rmdir(directory).catch(ignoreInCleanup);
 }
 
 /** @throws the first error, after all other entries were moved */
@@ -107,7 +108,7 @@ export async function moveStrayFiles(
     const outcome = `They have been moved to ${shown}. Copy what you need, and remove that directory.`;
     return { message: describeStrayFiles(mountpoint, outcome), areHidden: false };
   } catch (thrown) {
-    if (folder !== undefined) await rmdir(folder).catch(ignoreFailure);
+    if (folder !== undefined) await rmdir(folder).catch(ignoreInCleanup);
     return hiddenFiles(mountpoint, asOperatingError(thrown).code);
   }
 }

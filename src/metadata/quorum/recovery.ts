@@ -11,7 +11,7 @@
  * starts again.
  */
 import { AssertionError, must } from '../../base/assert.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { plural } from '../../base/plural.js';
 import type { Disk } from '../../data/disk/device/disk.js';
@@ -30,6 +30,7 @@ import type { PreparedVoter } from './voters/voter-link.js';
 import { readVoter, surveyVoter, type VoterImage } from './files/voter-reader.js';
 import { writePromise } from './files/voter-writer.js';
 import { LOG_BATCH_BYTES_MAX, RECOVERY_ATTEMPTS_MAX } from './limits.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 interface Present {
   readonly number: number;
@@ -89,7 +90,9 @@ class Attempt {
       if (names === undefined) this.reasons.set(voter.number, 'its quorum files are gone');
       return names;
     });
-    const others = await Promise.all((this.options.others ?? []).map((disk) => surveyVoter(disk).catch(ignoreFailure)));
+    const others = await Promise.all(
+      (this.options.others ?? []).map((disk) => surveyVoter(disk).catch(ignoreAsUnknown)),
+    );
     const seen = [...surveyed.map((voter) => voter.value), ...others.filter((names) => names !== undefined)];
     this.highest = Math.max(0, ...seen.map(highestNamedEpoch));
     this.#waitsFor = this.options.lineage?.conflict;

@@ -9,10 +9,11 @@
 import { chmod, lstat, mkdir, open, readlink, rename, rm, statfs, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { systemRandom } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, OperatingError, orElse } from '../../base/errors.js';
 import { newUuid } from '../../base/data/ids.js';
 import { createTemporary, makePrivateDirectory, otherOwner } from '../../base/owned-files.js';
 import { resolveUserFolders, type Folders } from '../../base/user-folders.js';
+import { ignoreAsUnknown, ignoreInCleanup, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** statfs(2)'s f_type of tmpfs. */
 export const TMPFS_MAGIC = 0x01021994;
@@ -64,8 +65,8 @@ export async function ensureFolder(
 export async function ensureStateFolder(path: string): Promise<void> {
   const owner = await otherOwner(dirname(path));
   if (owner !== undefined) {
-    await makePrivateDirectory(path).catch(ignoreFailure);
-    const found = await lstat(path).catch(ignoreFailure);
+    await makePrivateDirectory(path).catch(ignoreReportedElsewhere);
+    const found = await lstat(path).catch(ignoreAsUnknown);
     if (found?.isDirectory() === true && found.uid === owner.uid) return;
   }
   await ensureFolder(path, true);
@@ -110,11 +111,11 @@ export async function replacePrivateFile(path: string, text: string): Promise<vo
  * it.
  */
 async function moveForeignAside(path: string): Promise<void> {
-  const ownerOf = async (name: string): Promise<number | undefined> => (await lstat(name).catch(ignoreFailure))?.uid;
+  const ownerOf = async (name: string): Promise<number | undefined> => (await lstat(name).catch(ignoreAsUnknown))?.uid;
   if (ownUid() !== 0 || ((await ownerOf(path)) ?? 0) === 0) return;
   const aside = `${path}-${newUuid(systemRandom)}`;
   // If the rename fails, `ensureFolder` reports the owner.
-  await rename(path, aside).catch(ignoreFailure);
+  await rename(path, aside).catch(ignoreReportedElsewhere);
   // Another of root's daemons had already replaced the directory, and its journal is in there. Undo the rename.
   if ((await ownerOf(aside)) === 0) await rename(aside, path);
 }
@@ -190,7 +191,7 @@ export async function linkSocket(folders: Folders, pool: PoolIdentity): Promise<
  * The daemon calls this when it stops. A link that cannot be removed is harmless, because a dangling link is ignored.
  */
 export async function unlinkSocket(folders: Folders, pool: PoolIdentity): Promise<void> {
-  await rm(socketLink(folders, pool), { force: true }).catch(ignoreFailure);
+  await rm(socketLink(folders, pool), { force: true }).catch(ignoreInCleanup);
 }
 
 /**
@@ -202,6 +203,6 @@ export async function daemonPaths(folders: Folders, pool: PoolIdentity): Promise
   const socket = await readlink(socketLink(folders, pool)).catch(orElse(own.socket));
   const run = dirname(socket);
   // A killed daemon leaves the link behind, and after a reboot its target directory may belong to any user.
-  const [folder, there] = await Promise.all([run, socket].map((path) => lstat(path).catch(ignoreFailure)));
+  const [folder, there] = await Promise.all([run, socket].map((path) => lstat(path).catch(ignoreAsUnknown)));
   return folder?.uid === ownUid() && there !== undefined ? poolPaths({ ...folders, run }, pool.name) : own;
 }

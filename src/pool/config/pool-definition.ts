@@ -9,7 +9,7 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { integer, uuid } from '../../base/data/schemas.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { createTemporary, prepareFile } from '../../base/owned-files.js';
 import { type Code, formatCode } from '../../base/values/code.js';
@@ -24,6 +24,7 @@ import { readJsonFile, type JsonFile } from './json-file.js';
 import { s3SettingsSchema, websiteSettingsSchema, type S3Settings, type WebsiteSettings } from './s3-settings.js';
 import { serverSettingsSchema } from './server-settings.js';
 import { settingsSchema } from './settings.js';
+import { ignoreInCleanup, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
 
@@ -183,7 +184,7 @@ export function addDefinition(folders: Folders, definition: PoolDefinition): Pro
     try {
       await syncFolder(folders.config);
     } catch (error) {
-      await rm(file).catch(ignoreFailure);
+      await rm(file).catch(ignoreInCleanup);
       throw error;
     }
   };
@@ -307,7 +308,7 @@ export function changeDefinition(
  * @throws OperatingError EBUSY if another process keeps the lock too long
  */
 export async function withConfigLock<T>(folders: Folders, action: () => Promise<T>): Promise<T> {
-  const folder = await openNativeDirectory(folders.config).catch(ignoreFailure);
+  const folder = await openNativeDirectory(folders.config).catch(ignoreReportedElsewhere);
   try {
     // A missing or read-only directory needs no lock. The action reports the problem if it matters.
     if (folder !== undefined) await takeLock(folder);

@@ -6,13 +6,14 @@ import { mkdir, stat, statfs } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { systemClock } from '../../base/async/clock.js';
 import { within } from '../../base/async/waiting.js';
-import { ignoreFailure, orElse } from '../../base/errors.js';
+import { orElse } from '../../base/errors.js';
 import { isStoreAddress, withDirectory } from '../../data/disk/identity/disk-opener.js';
 import { readSuperblock, STATE_DIRECTORY } from '../../data/disk/identity/superblock-file.js';
 import { placeOpener } from '../../data/disk/places.js';
 import { replacePrivateFile, type Folders } from './folders.js';
 import { STATE_FREE_BYTES_MIN, STATE_PROBE_MS } from './limits.js';
 import { changeDefinition, dataPlaces, findDefinition } from './pool-definition.js';
+import { ignoreAsUnknown, ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** Each start writes this file, so its time tells which disk has the newest state. */
 const MARK = 'in-use';
@@ -23,14 +24,14 @@ export const isOnDisk = (stateFolder: string): boolean => basename(stateFolder) 
  * Returns the directories for one pool. It touches no disk, and leaves a damaged definition for its caller to report.
  */
 export async function foldersOfPool(folders: Folders, name: string): Promise<Folders> {
-  const server = (await findDefinition(folders, name).catch(ignoreFailure))?.server;
+  const server = (await findDefinition(folders, name).catch(ignoreReportedElsewhere))?.server;
   return server === undefined ? folders : { ...folders, state: server.stateFolder };
 }
 
 /** Returns the state directory that was used last on one of these disks, if any has one. */
 export async function newestState(disks: readonly string[]): Promise<string | undefined> {
   const folders = disks.filter((disk) => !isStoreAddress(disk)).map((disk) => join(disk, STATE_DIRECTORY));
-  const marks = await Promise.all(folders.map((folder) => stat(join(folder, MARK)).catch(ignoreFailure)));
+  const marks = await Promise.all(folders.map((folder) => stat(join(folder, MARK)).catch(ignoreAsUnknown)));
   const times = marks.map((mark) => mark?.mtimeMs ?? -Infinity);
   return marks.some(Boolean) ? folders[times.indexOf(Math.max(...times))] : undefined;
 }
@@ -52,7 +53,7 @@ async function claim(disk: string, poolId: string): Promise<boolean> {
  * reports the cause.
  */
 export async function settleState(folders: Folders, name: string): Promise<Folders> {
-  const definition = await findDefinition(folders, name).catch(ignoreFailure);
+  const definition = await findDefinition(folders, name).catch(ignoreReportedElsewhere);
   const present = definition?.server?.stateFolder;
   if (definition === undefined || present === undefined) return folders;
   const disks = isOnDisk(present) ? dataPlaces(definition.members).filter((disk) => !isStoreAddress(disk)) : [];
@@ -62,7 +63,7 @@ export async function settleState(folders: Folders, name: string): Promise<Folde
     const stateFolder = join(disk, STATE_DIRECTORY);
     if (stateFolder !== present) {
       await changeDefinition(folders, name, (now) => ({ ...now, server: { ...now.server, stateFolder } })).catch(
-        ignoreFailure,
+        ignoreUntilRetry,
       );
     }
     return { ...folders, state: stateFolder };

@@ -17,7 +17,7 @@
 import { within } from '../../base/async/waiting.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import { ignoreFailure, orElse } from '../../base/errors.js';
+import { orElse } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { takesWrites } from '../../data/disk/disk-set.js';
@@ -41,6 +41,7 @@ import {
 } from '../members/rebuild-obstacles.js';
 import type { CountedContents, DiskContents } from './disk-contents.js';
 import type { JobRunner } from './jobs.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface DeadDisksOptions extends Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'classes' | 'space' | 'gate'>;
@@ -399,7 +400,7 @@ export class DeadDisks implements DeadShards {
       const fileSystem = shared.get(member.number);
       if (member.role !== 'data' || disk === undefined) continue;
       if (disk.remote !== true && fileSystem === undefined) continue;
-      const asking = disk.capacity().catch(ignoreFailure);
+      const asking = disk.capacity().catch(ignoreAsUnknown);
       const capacity = await within(this.#options.clock, SHARED_CAPACITY_MS, asking);
       // The health reports the disk.
       if (capacity === undefined) return undefined;

@@ -3,7 +3,7 @@
  * deduplicated, it also counts the saving again when the amount of data has changed.
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import type { Task } from '../../base/tasks/task.js';
 import { Pace } from '../../engine/durability/jobs/pace.js';
 import { PACE_SHARE } from '../../engine/durability/limits.js';
@@ -12,6 +12,7 @@ import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 export interface DedupStarterOptions extends Pick<ServiceDependencies, 'index' | 'clock' | 'tasks'> {
   readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity' | 'gate'>;
@@ -102,6 +103,6 @@ export class DedupStarter {
       if (mustEnd()) refuse('ECANCELED', 'the count was interrupted');
       sinceMs = clock.monotonicMs();
     });
-    await counting.catch(ignoreFailure);
+    await counting.catch(ignoreReportedElsewhere);
   }
 }

@@ -9,7 +9,7 @@ import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../data/disk/disk-set.js';
@@ -32,6 +32,7 @@ import type { KeptBlobs } from '../../engine/namespace/content/kept-blobs.js';
 import { renameDurably } from '../config/folders.js';
 import type { EffectiveSettings } from '../config/settings.js';
 import { type ComparisonOptions, equalsIndex } from './index-comparison.js';
+import { ignoreAbsent, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 export interface BackupJobsOptions extends Pick<ServiceDependencies, 'index' | 'diskSet' | 'clock' | 'log'> {
   readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
@@ -267,13 +268,13 @@ export class BackupJobs {
     const before = this.completeStamp;
     const write = (): Promise<BackupResult> =>
       this.#writeOnWorkingDisks(() => new Counted(undefined, clock, checkRunning), true);
-    let result = await write().catch(ignoreFailure);
+    let result = await write().catch(ignoreUntilRetry);
     checkRunning();
     if (result === undefined || this.completeStamp === before) {
       if (this.#refusal?.code !== 'ENOSPC') throw this.#incomplete();
       // The oldest backups are worth less than a pool that can free its space.
       await this.#expire(result === undefined ? 1 : 2, result?.name);
-      result = await write().catch(ignoreFailure);
+      result = await write().catch(ignoreUntilRetry);
       if (result === undefined || this.completeStamp === before) throw this.#incomplete();
     }
     const { name } = result;
@@ -419,7 +420,7 @@ function exportPath({ path }: JobOptions): string {
  * @throws OperatingError EINVAL
  */
 async function checkReplaceable(path: string): Promise<void> {
-  const found = await stat(path).catch(ignoreFailure);
+  const found = await stat(path).catch(ignoreAbsent);
   if (found !== undefined && !found.isFile()) {
     throw new OperatingError('EINVAL', `${path} is not a regular file: give a file name, or "-" for standard output`, {
       path,

@@ -2,12 +2,12 @@
  * Tells the storage layer how much room the next index backup needs. A full pool frees the space of repacked blobs only
  * after a backup (I14), so users must not be able to take that room (I18).
  */
-import { ignoreFailure } from '../../base/errors.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { backupBytes, listBackups } from '../../engine/durability/recover/index-backups.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { BACKUP_BYTES_PER_INODE, BACKUP_GROWTH, BACKUP_SHARE_OF_DATA } from '../limits.js';
 import type { BackupJobs } from './index-backup-job.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface IndexBackupRoomOptions extends Pick<ServiceDependencies, 'diskSet' | 'storage' | 'clock'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore'>;
@@ -51,8 +51,8 @@ export class IndexBackupRoom {
       .map((member) => member.disk)
       .filter((disk) => disk !== undefined);
     for (const disk of onlineDisks) {
-      const [newest] = (await listBackups(disk, clock.now().seconds).catch(ignoreFailure)) ?? [];
-      const bytes = newest && (await backupBytes(disk, newest.name).catch(ignoreFailure));
+      const [newest] = (await listBackups(disk, clock.now().seconds).catch(ignoreAsUnknown)) ?? [];
+      const bytes = newest && (await backupBytes(disk, newest.name).catch(ignoreAsUnknown));
       largestBytes = Math.max(largestBytes, bytes ?? 0);
     }
     return largestBytes;

@@ -7,7 +7,7 @@
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { within } from '../../base/async/waiting.js';
-import { ignoreFailure, orElse } from '../../base/errors.js';
+import { orElse } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
@@ -38,6 +38,7 @@ import { ConversionStarter } from './conversion-starter.js';
 import { DedupStarter, type DedupStarterOptions } from './dedup-starter.js';
 import type { JobRunner } from './jobs.js';
 import type { LastPasses } from './last-passes.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** The initial delay, which lets the mount and the first reads go first. */
 const FIRST_PAUSE_MS = 3000;
@@ -375,7 +376,7 @@ export class Services {
     const { namespace, index } = this.#options;
     // In a full pool, the last commits may need the collector and an index backup. Closing the namespace reports their
     // failure.
-    if (namespace.status().dirtyBytes > 0 && index.writable) await namespace.syncAll().catch(ignoreFailure);
+    if (namespace.status().dirtyBytes > 0 && index.writable) await namespace.syncAll().catch(ignoreReportedElsewhere);
     this.#stopped = true;
     await Promise.all([this.#options.jobs.stop(), this.#tasks.stop(), this.renewal.stop()]);
     await this.#collector.stop();
@@ -428,7 +429,7 @@ export class Services {
       if (this.#sweepWanted) this.#sweeping = this.#sweep();
       else if (this.#arePostponedDue) this.#sweeping = this.#search(freePostponed);
       else return;
-      await within(this.#options.clock, SWEEP_FIRST_MS, this.#sweeping.catch(ignoreFailure));
+      await within(this.#options.clock, SWEEP_FIRST_MS, this.#sweeping.catch(ignoreReportedElsewhere));
     });
     await this.#sweeping?.finally(() => (this.#sweeping = undefined));
   }

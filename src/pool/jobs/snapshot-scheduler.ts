@@ -6,7 +6,7 @@ import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { tryDecode } from '../../base/data/bytes.js';
-import { asOperatingError, ignoreFailure, isErrno, orElse } from '../../base/errors.js';
+import { asOperatingError, isErrno, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task, TaskGate } from '../../base/tasks/task.js';
@@ -31,6 +31,7 @@ import {
 } from './snapshot-schedule.js';
 import type { Schedule, ScheduleChange } from './snapshot-schedule.js';
 import { SnapshotSize } from './snapshot-size.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /**
  * The clock is polled, because a timer would miss its jumps and a suspended machine. A failed round is repeated at this
@@ -127,7 +128,7 @@ export class SnapshotScheduler {
       this.keeper?.reset();
     });
     this.task.run();
-    await this.task.settled().catch(ignoreFailure);
+    await this.task.settled().catch(ignoreReportedElsewhere);
   }
 
   /** Returns undefined if a damaged budget stays as it is. */

@@ -4,10 +4,11 @@
  */
 import { access, readdir, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { ignoreFailure, orElse } from '../../base/errors.js';
+import { orElse } from '../../base/errors.js';
 import { hostOfPrefix } from '../../base/net/host-access.js';
 import { type MountEntry, findMountOfPath, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** Encryption on LVM on RAID on partitions is four levels deep. The bound only guards against a cycle. */
 const STACK_DEPTH_MAX = 16;
@@ -96,7 +97,7 @@ export async function physicalDevices(fileSystem: string, sysfs: string): Promis
   const major = (device >>> 8) & 0xfff;
   const minor = (device & 0xff) | ((device >>> 12) & 0xfff00);
   if (major !== 0) return devicesBelow([join(sysfs, 'dev/block', `${major}:${minor}`)], 0);
-  const dataset = await sourceOfDevice('zfs', device).catch(ignoreFailure);
+  const dataset = await sourceOfDevice('zfs', device).catch(ignoreAsUnknown);
   return dataset === undefined ? [] : [`ZFS pool ${dataset.split('/', 1).join('')}`];
 }
 
@@ -138,7 +139,7 @@ async function devicesBelow(links: readonly string[], depth: number): Promise<st
   if (depth >= STACK_DEPTH_MAX) return [];
   const found = new Set<string>();
   for (const link of links) {
-    const node = await realpath(link).catch(ignoreFailure);
+    const node = await realpath(link).catch(ignoreAsUnknown);
     if (node === undefined) continue;
     const isPartition = await access(join(node, 'partition')).then(() => true, orElse(false));
     const whole = isPartition ? dirname(node) : node;

@@ -1,7 +1,7 @@
 /** Reads the superblocks of directories without locking or changing anything. The pool need not be open. */
 import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { Capacity } from '../../data/disk/device/disk.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
 import { isNewer, type Membership } from '../../data/disk/identity/membership.js';
@@ -11,6 +11,7 @@ import type { Superblock } from '../../data/disk/identity/superblock.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { openPlace, readCapacity } from '../../data/disk/places.js';
 import { sharingDevices } from './devices.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 export interface Inspected {
   readonly directory: string;
@@ -54,7 +55,7 @@ export function newestMembership(found: readonly Inspected[]): Membership | unde
  */
 export async function lockOwner(directory: string, poolId: string): Promise<number | undefined> {
   if (isStoreAddress(directory)) return undefined;
-  const opened = await openNativeDirectory(directory).catch(ignoreFailure);
+  const opened = await openNativeDirectory(directory).catch(ignoreAsUnknown);
   try {
     if (opened === undefined || (await readSuperblock(opened)).membership.poolId !== poolId) return undefined;
     const file = await opened.open(LOCK_FILE);

@@ -18,7 +18,7 @@ import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
 import { must } from '../../base/assert.js';
 import type { Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
@@ -35,6 +35,7 @@ import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextStepAround, type Chooses, type DeadMembers } from './voter-placement.js';
 import { SUBCODES } from '../../base/subcodes.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 
 export interface MembershipChangerOptions extends Pick<
   ServiceDependencies,
@@ -310,7 +311,7 @@ export class MembershipChanger {
         await this.#removeIfEmpty(number);
       } catch (error) {
         // Restore the witness's state. If that fails too, the first error is the one to report.
-        if (inUse) await this.#setState(number, 'active').catch(ignoreFailure);
+        if (inUse) await this.#setState(number, 'active').catch(ignoreInCleanup);
         throw error;
       }
       return !this.membership.members.some((member) => member.number === number);

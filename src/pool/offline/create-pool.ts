@@ -9,7 +9,7 @@ import { systemRandom } from '../../base/async/clock.js';
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import { createSlot, type NewSlot } from '../../base/crypto/key-slots.js';
 import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, OperatingError, orElse } from '../../base/errors.js';
 import { newUuid } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
@@ -42,6 +42,7 @@ import { indexRisks } from '../members/index-risks.js';
 import { isSameDiskPlace, splitZones, tryStores } from '../members/store-disks.js';
 import { describeZoneLoss } from '../members/zone-loss.js';
 import { previewCodes, sizeWarnings, type SpacePreview } from './space-preview.js';
+import { ignoreAsUnknown, ignoreInCleanup } from '../../base/expected-errors.js';
 
 export interface CreateOptions {
   readonly folders: Folders;
@@ -264,7 +265,7 @@ async function parseZones(
   const zones = new Map<string, string>();
   const places = disks.map(({ directory }) => directory);
   for (const { place: directory, label } of splitZones(given, places)) {
-    const found = await stat(directory).catch(ignoreFailure);
+    const found = await stat(directory).catch(ignoreAsUnknown);
     const disk = disks.find(
       (each) =>
         isSameDiskPlace(each.directory, directory) ||
@@ -286,7 +287,7 @@ async function parseZones(
  * is removed.
  */
 async function checkOwnWitness(path: string): Promise<void> {
-  await rmdir(path).catch(ignoreFailure);
+  await rmdir(path).catch(ignoreInCleanup);
   const there = await lstat(path).then(() => true, orElse(false));
   if (there) {
     throw new OperatingError('ENOTEMPTY', 'a witness of another pool with this name already exists', {
@@ -365,7 +366,7 @@ async function write(
     await addDefinition(folders, definition);
   } catch (error) {
     // If the definition could not be removed again, its disks must stay too.
-    const known = await findDefinition(folders, definition.name).catch(ignoreFailure);
+    const known = await findDefinition(folders, definition.name).catch(ignoreAsUnknown);
     if (known?.poolId === definition.poolId) {
       const { code, message } = asOperatingError(error);
       throw new OperatingError(
@@ -378,7 +379,7 @@ async function write(
       );
     }
     // Undo in reverse order. If that fails too, the first error is the one to report.
-    for (const action of undo.reverse()) await action().catch(ignoreFailure);
+    for (const action of undo.reverse()) await action().catch(ignoreInCleanup);
     throw error;
   }
 }

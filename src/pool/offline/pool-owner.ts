@@ -5,7 +5,7 @@
  */
 import { access, constants, lstat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, OperatingError, orElse } from '../../base/errors.js';
 import { otherOwner, prepareFile } from '../../base/owned-files.js';
 import { shellWordForMessage } from '../../base/printable.js';
 import { ownUid, poolPaths, type Folders } from '../config/folders.js';
@@ -14,6 +14,7 @@ import { LOCK_FILE, openNativeDirectory } from '../../data/disk/device/native-di
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { workingFiles } from '../../metadata/index/sqlite/working-files.js';
 import { DISK_LAYOUT, listOwn } from './own-files.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /**
  * If root adds a disk to a user's pool, this makes the user its owner. It never gives the directory away, because a
@@ -67,12 +68,12 @@ export async function refuseFilesOfRoot(folders: Folders, { name, poolId, member
   const replica = join(working, poolId);
   const local = [join(working, '..'), working, replica, ...(await workingFiles(replica).catch(orElse([])))];
   const denied = await Promise.all([
-    ...disks.map((disk) => deniedOn(disk).catch(ignoreFailure)),
+    ...disks.map((disk) => deniedOn(disk).catch(ignoreAsUnknown)),
     ...local.map((path) => access(path, constants.W_OK).then(() => undefined, orElse(path))),
   ]);
   for (const path of denied) {
     if (path === undefined) continue;
-    const found = await lstat(path).catch(ignoreFailure);
+    const found = await lstat(path).catch(ignoreAsUnknown);
     if (found?.uid !== 0) continue;
     const places = [...disks, folders.config, folders.state].map(shellWordForMessage).join(' ');
     throw new OperatingError('EACCES', `files of pool "${name}" belong to root, and this user may not open them`, {

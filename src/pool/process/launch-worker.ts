@@ -2,9 +2,10 @@
 import { spawn } from 'node:child_process';
 import { Socket } from 'node:net';
 import { getPriority, setPriority } from 'node:os';
-import { crashOnBug, ignoreFailure } from '../../base/errors.js';
+import { crashOnBug } from '../../base/errors.js';
 import type { LaunchedWorker } from '../../frontend/s3/workers/supervised-worker.js';
 import { daemonCommand, daemonEnvironment } from './launch.js';
+import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /**
  * The normal scheduling priority. It is read before the daemon raises the priority of its event loop, which a worker
@@ -33,7 +34,7 @@ export async function launchWorker(
   // Without descriptors, Node gives the child no streams.
   const socket = pid === undefined ? undefined : child.stdio[3];
   if (pid === undefined || !(socket instanceof Socket)) return failed;
-  failed.catch(ignoreFailure);
+  failed.catch(ignoreReportedElsewhere);
   try {
     setPriority(pid, NORMAL_PRIORITY);
   } catch (error) {

@@ -9,9 +9,9 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { ignoreFailure } from '../../base/errors.js';
 import { SERVICE_STATUS_INTERVAL_MS, SIGNS_OF_LIFE_PER_LIMIT } from './limits.js';
 import type { ServiceManager } from './service-manager.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** The daemon, as the watchdog sees it. */
 export interface WatchedDaemon {
@@ -33,7 +33,7 @@ export function startWatchdog(
   const { watchdogMs } = manager;
   const status = async (): Promise<void> => {
     // If the status cannot be read now, the next update tries again.
-    const summary = await watched.summary().catch(ignoreFailure);
+    const summary = await watched.summary().catch(ignoreUntilRetry);
     if (summary !== undefined) manager.status(summary);
   };
   const sign = async (): Promise<void> => {

@@ -7,10 +7,11 @@ import { closeSync, fstatSync, ftruncateSync, openSync, readSync, rmSync, statSy
 import { stat } from 'node:fs/promises';
 import pino from 'pino';
 import { systemClock } from '../../base/async/clock.js';
-import { crashOnBug, ignoreFailure } from '../../base/errors.js';
+import { crashOnBug } from '../../base/errors.js';
 import { KiB, MiB } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { printable, printableJson } from '../../base/printable.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** The shortest interval between identical messages. A failing disk can fail thousands of times a second. */
 const REPEAT_MS = 1000;
@@ -74,7 +75,7 @@ export function journalLine(
  */
 async function isJournal(env: NodeJS.ProcessEnv): Promise<boolean> {
   if (env.JOURNAL_STREAM === undefined) return false;
-  const found = await stat('/proc/self/fd/2').catch(ignoreFailure);
+  const found = await stat('/proc/self/fd/2').catch(ignoreAsUnknown);
   return found !== undefined && env.JOURNAL_STREAM === `${found.dev}:${found.ino}`;
 }
 

@@ -13,7 +13,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { systemRandom } from '../../base/async/clock.js';
 import { createCipher, type MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { asOperatingError, errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, errnoName, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import {
   MOUNT_STATE_BYTES,
@@ -28,6 +28,7 @@ import type { Folders, PoolIdentity } from '../config/folders.js';
 import { adoptSharedPath, sharedPath } from '../config/shared-files.js';
 import { takesListeners, type KeptListeners } from './kept-listeners.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR } from './key-descriptor.js';
+import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
 /** The environment variable that passes the connection's descriptor across execve(2). */
 const CONNECTION = 'OSTRAKA_CONNECTION';
@@ -209,7 +210,7 @@ export async function keepGhosts(
   const stored = (row: InodeRow): Buffer =>
     cipher?.seal(encodeInode(row), Buffer.from(String(row.ino))) ?? encodeInode(row);
   const lines = ghosts.slice(0, GHOSTS_MAX).map((row) => `${row.ino} ${stored(row).toString('base64')}\n`);
-  await writeFile(await sharedPath(folders, pool, 'ghosts'), lines.join(''), { mode: 0o600 }).catch(ignoreFailure);
+  await writeFile(await sharedPath(folders, pool, 'ghosts'), lines.join(''), { mode: 0o600 }).catch(ignoreOptionalStep);
 }
 
 /** Reads and deletes the file that `keepGhosts` wrote. */

@@ -6,13 +6,14 @@ import { Buffer } from 'node:buffer';
 import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { POSITION_MAX } from '../../base/crypto/key-shares.js';
-import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
+import { asOperatingError, isErrno } from '../../base/errors.js';
 import { replacePrivateFile, type Folders } from '../config/folders.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { readWhole } from '../../data/disk/device/media.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { SHARE_FILE_BYTES_MAX } from '../limits.js';
+import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const SHARE_FILE = 'ostraka.share';
 /**
@@ -64,7 +65,7 @@ export function machineShareFile(path: string): ShareFile {
     name: path,
     read: () => read().catch(fail),
     write: (text) => replacePrivateFile(path, text).catch(fail),
-    fileSystem: () => (identified ??= identify().catch(ignoreFailure)),
+    fileSystem: () => (identified ??= identify().catch(ignoreAsUnknown)),
   };
 }
 

@@ -6,7 +6,7 @@ import type { Buffer } from 'node:buffer';
 import { Mutex } from '../../base/async/mutex.js';
 import { SharedKey } from '../../base/crypto/key-shares.js';
 import type { DiskNumber } from '../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { describeDamage, type FileInspection } from '../../data/disk/device/media.js';
@@ -23,6 +23,7 @@ import {
   type SharePlace,
   type Shares,
 } from './share-files.js';
+import { ignoreAsUnknown, ignoreOptionalStep, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 const placesOf = (members: readonly SetMember[]): SharePlace[] =>
   members.flatMap(({ member, disk }) => (disk === undefined ? [] : [diskPlace(member, disk)]));
@@ -93,7 +94,7 @@ export class ShareKeeper {
       ...placesOf(members),
       ...(this.diskSet.membership.k === 1 ? secondPlacesOf(members) : []),
     ];
-    const found = await Promise.all(places.map((place) => readShares(place).catch(ignoreFailure)));
+    const found = await Promise.all(places.map((place) => readShares(place).catch(ignoreAsUnknown)));
     for (const id of new Set(found.flatMap((shares) => [...(shares?.keys() ?? [])]))) {
       const key = await SharedKey.recover(
         id,
@@ -109,7 +110,7 @@ export class ShareKeeper {
     if (where === 'machine' || this.machine?.isTemporary !== true || this.isWholeOnEachDisk) return;
     // The pool has outgrown a code with one data shard, so no disk may keep two shares.
     for (const { disk } of this.diskSet.members().filter(takesWrites)) {
-      if (disk !== undefined) await this.#writing.enqueue(() => removeShares(disk, 'second')).catch(ignoreFailure);
+      if (disk !== undefined) await this.#writing.enqueue(() => removeShares(disk, 'second')).catch(ignoreUntilRetry);
     }
   }
 
@@ -150,7 +151,7 @@ export class ShareKeeper {
     const [place] = placesOf(this.diskSet.members().filter((each) => each.disk === disk));
     if (place === undefined || this.keys.size === 0) return { damage: undefined, rewrite: () => Promise.resolve() };
     const isIntact = await this.#writing.enqueue(async () => {
-      await dropShareCache(disk).catch(ignoreFailure);
+      await dropShareCache(disk).catch(ignoreOptionalStep);
       return (await this.#completed(place)) === undefined;
     });
     return {

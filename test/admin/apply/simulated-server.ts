@@ -8,13 +8,13 @@ import type { AnswerOf, ControlRequest } from '../../../src/admin/operations.js'
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { Deferred } from '../../../src/base/async/waiting.js';
 import { uuid } from '../../../src/base/data/schemas.js';
-import { ignoreFailure } from '../../../src/base/errors.js';
 import { DAY_MS } from '../../../src/base/limits.js';
 import { createSchedules } from '../../../src/daemon/schedules.js';
 import { check } from '../../../src/engine/durability/check/check.js';
 import { newPoolSettings } from '../../../src/pool/config/settings.js';
 import { World } from '../../simulation/world/world.js';
 import { askHost } from '../ask.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 export interface Outcome {
   readonly findings: ApplyFinding[];

@@ -8,7 +8,6 @@ import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { ignoreFailure } from '../../../src/base/errors.js';
 import { MERGE_RUNS } from '../../../src/cluster/log/limits.js';
 import { openPartitionReplica } from '../../../src/cluster/node/partition/follow.js';
 import type { Pool } from '../../../src/pool/pool.js';
@@ -19,6 +18,7 @@ import { run } from '../../support/run.js';
 import { markdownTable } from '../reports/markdown.js';
 import { median } from '../reports/report.js';
 import { filledPartition, FOLDERS, meterCheckpoints, OBJECT_BYTES, settleCheckpoint } from './filled-partition.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 const INCREMENT_PUTS = 256;
 const WRITERS = 64;

@@ -8,7 +8,7 @@ import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import { createCipher } from '../../../src/base/crypto/message-cipher.js';
 import { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { newUuid } from '../../../src/base/data/ids.js';
-import { asOperatingError, ignoreFailure } from '../../../src/base/errors.js';
+import { asOperatingError } from '../../../src/base/errors.js';
 import { textPrefixEnd, type RevisionCondition, type WatchedChange } from '../../../src/cluster/api/key-value.js';
 import { leaderKey, ROLLBACK_KEY } from '../../../src/cluster/api/keys.js';
 import type { PartitionLeadership } from '../../../src/cluster/api/leadership.js';
@@ -36,6 +36,7 @@ import { MemoryStores } from '../../data/disk/object/memory-store.js';
 import { ProcessClock, VirtualTime } from '../../simulation/world/virtual-time.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
 import { ModelClient, ModelEtcd, type Link } from './model-etcd.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 const LOG_BYTES_MAX = 60_000;
 /** Most keys change rarely, so that a later write does not hide a row that a run lacks. */

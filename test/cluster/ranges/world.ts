@@ -7,7 +7,7 @@ import { deserialize, serialize } from 'node:v8';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import { wholeLayout, type BucketLayout } from '../../../src/base/data/bucket-layout.js';
-import { ignoreFailure, OperatingError, refuse } from '../../../src/base/errors.js';
+import { OperatingError, refuse } from '../../../src/base/errors.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
 import { BucketMap, parsePrimaryPartition } from '../../../src/cluster/partitions/bucket-map.js';
@@ -22,6 +22,7 @@ import { BucketRig, owner } from '../../engine/objects/fixture.js';
 import { ProcessClock, VirtualTime } from '../../simulation/world/virtual-time.js';
 import { findViolation, type Action, type Operation } from '../../support/cluster/linearizability.js';
 import { ModelClient, ModelEtcd } from '../log/model-etcd.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 const NAME = 'photos';
 const ENTRY = `buckets/${NAME}`;

@@ -1,6 +1,6 @@
 /** Sets up a pool with a backup in a store in memory, damages either of them, and restores the backup. */
 import { must } from '../../../src/base/assert.js';
-import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
+import { OperatingError } from '../../../src/base/errors.js';
 import type { BackupSettings } from '../../../src/copies/backup/backup-service.js';
 import { restoreBackup, type BackupRestoreOptions } from '../../../src/copies/backup/restore/restore.js';
 import type { BackupCheckResult, PointReport } from '../../../src/copies/backup/common/results.js';
@@ -8,6 +8,7 @@ import { contentOf, ROOT, type Test, writeFile } from '../../engine/namespace/fi
 import { MemoryBucket } from './repository/memory-bucket.js';
 import { digestOf, noise, TestBackup } from './repository/support.js';
 import { type Machine, STORE, World, definerOf } from './machines.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 export async function withStore(t: Test, settings: Partial<BackupSettings> = {}, bucket = new MemoryBucket()) {
   const world = new World(t);

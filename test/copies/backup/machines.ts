@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { UNSEALED } from '../../../src/base/crypto/stored-secrets.js';
 import { uuid } from '../../../src/base/data/schemas.js';
-import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
+import { OperatingError } from '../../../src/base/errors.js';
 import type { BackupReport } from '../../../src/copies/backup/common/backup-report.js';
 import { BackupService, type BackupSettings } from '../../../src/copies/backup/backup-service.js';
 import type { DestinationAccess } from '../../../src/copies/backup/common/definitions.js';
@@ -35,6 +35,7 @@ import {
 } from '../../engine/namespace/fixture.js';
 import { describeTree } from '../../engine/history/mirrors/support.js';
 import type { TestBackup } from './repository/support.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 /** The address of `World.store`. */
 export const STORE = 's3://memory/backup';

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { type Random, seededRandom } from '../../../src/base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../src/base/errors.js';
+import { asOperatingError, OperatingError } from '../../../src/base/errors.js';
 import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { contentOf, ROOT, root, type Test, writeFile } from '../../engine/namespace/fixture.js';
 import { inoAt } from '../../engine/history/mirrors/support.js';
@@ -15,6 +15,7 @@ import { MemoryBucket } from './repository/memory-bucket.js';
 import { bySoak, byTier } from '../../support/tier.js';
 import { check, restored, unreadably, withStore, writeNoise } from './damage-support.js';
 import { HOUR_MS, type Machine, STORE, type World } from './machines.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 /** The digests of the files by their paths. */
 type Model = Map<string, string>;

@@ -5,7 +5,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
-import { ignoreFailure } from '../../../src/base/errors.js';
 import type { ObjectReader } from '../../../src/engine/namespace/api/object-store.js';
 import { Replicator } from '../../../src/copies/targets/replicator.js';
 import { scanStep } from '../../../src/copies/targets/scan.js';
@@ -14,6 +13,7 @@ import { rollBack } from '../../engine/history/rollback/rig.js';
 import { contentOfReader } from '../../engine/objects/fixture.js';
 import { OutboxRig } from '../../engine/objects/outbox/rig.js';
 import { bySoak, byTier } from '../../support/tier.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 const SEEDS = Number(process.env.SEEDS ?? byTier(12, bySoak(60, 300)));
 const KEYS = ['a', 'b', 'c', 'd/e', 'odd//key', 'a/x', 'b/x'];

@@ -12,7 +12,6 @@ import { createSlot, proveChange, signSlots } from '../../../src/base/crypto/key
 import { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { newRecoveryKey } from '../../../src/base/crypto/recovery-key.js';
 import { Secret } from '../../../src/base/crypto/secret.js';
-import { ignoreFailure } from '../../../src/base/errors.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { collectSlotLists, openKeySlots } from '../../../src/cli/keys/unlock.js';
 import { findPools } from '../../../src/data/disk/identity/find-pools.js';
@@ -25,6 +24,7 @@ import { SimulatedMachine } from '../../support/simulated/machine.js';
 import { simulatedOpener } from '../../support/simulated/opener.js';
 import { failure } from './failure.js';
 import { newMembership, openOn } from './simulated-pool.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 const DISKS = ['/d1', '/d2', '/d3', '/d4', '/d5'];
 const keys = new PoolKeys(Buffer.alloc(32, 7));

@@ -7,11 +7,11 @@ import t, { type Test } from 'tap';
 import { type FileHandle, link, mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { join } from 'node:path';
-import { ignoreFailure } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
 import { pattern } from '../../engine/namespace/fixture.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 /** The file is mostly a hole, so that even a shorter content needs more of its quota. */
 const HEAD = pattern(8192, 1);

@@ -5,13 +5,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Cancel, type Random } from '../../../src/base/async/clock.js';
-import { ignoreFailure, isErrno, OperatingError } from '../../../src/base/errors.js';
+import { isErrno, OperatingError } from '../../../src/base/errors.js';
 import type { ServedStore } from '../../../src/frontend/s3/api/store.js';
 import { PIECES_MAX } from '../../../src/frontend/s3/remote/limits.js';
 import { LinkedStore } from '../../support/simulated/linked-store.js';
 import { expect } from '../violation.js';
 import type { PoolProcess } from '../world/pool-process.js';
 import type { World } from '../world/world.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 /** The failure of a call whose worker was killed. */
 export class WorkerKilled extends OperatingError {}

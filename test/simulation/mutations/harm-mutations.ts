@@ -1,10 +1,10 @@
 /** The mutations that remove a defence of I21. outages.test.ts runs them. */
-import { ignoreFailure } from '../../../src/base/errors.js';
 import type { BlobSurvival } from '../../../src/data/storage/api/protection.js';
 import { UnreadableData } from '../../../src/engine/namespace/read/unreadable-data.js';
 import { over } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 import { replacing } from './version-mutations.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 const asComplete = (protection: BlobSurvival): BlobSurvival => ({
   ...protection,

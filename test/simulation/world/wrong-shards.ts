@@ -3,12 +3,12 @@
  * digests.
  */
 import type { Random } from '../../../src/base/async/clock.js';
-import { ignoreFailure } from '../../../src/base/errors.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
 import { segmentPath } from '../../../src/data/storage/format/segment-format.js';
 import { dropDigests, forgeRecord, shardAt } from '../../support/records.js';
 import { locationsIn, recordsOn } from '../oracle.js';
 import type { World } from './world.js';
+import { ignoreFailure } from '../../support/ignore-failure.js';
 
 /** A copy of the pool wrote other data to the same places, and some of its records are on this disk now. */
 export function forgeOtherHistory(world: World, disk: DiskNumber, random: Random): string | undefined {

@@ -11,7 +11,6 @@ import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { Secret } from '../../../src/base/crypto/secret.js';
 import { newUuid } from '../../../src/base/data/ids.js';
-import { ignoreFailure } from '../../../src/base/errors.js';
 import type { Log } from '../../../src/base/log.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
@@ -32,6 +31,7 @@ import { contentOfReader, md5 } from '../../engine/objects/fixture.js';
 import { leaveNothing } from '../janitor.js';
 import type { Teardown } from '../pool.js';
 import type { TestEtcd } from './etcd.js';
+import { ignoreFailure } from '../ignore-failure.js';
 
 export const storeAddress = (name: string): string => `s3://bucket/${name}?endpoint=http://127.0.0.1:1`;
 

@@ -6,12 +6,13 @@
 import { Buffer } from 'node:buffer';
 import { constants, rm, stat, statfs, type FileHandle } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { openToAppend } from '../../../base/owned-files.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { ensureFolder, syncFolder, ensureStateFolder } from '../../../pool/config/folders.js';
 import { FILES_PER_KIND } from './limits.js';
 import { filePath, listFiles, type AuditLineKind } from './line.js';
+import { ignoreAbsent, ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const NEWLINE = 0x0a;
 const APPEND = constants.O_RDWR | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
@@ -61,8 +62,8 @@ export class FileWriter {
     const { folder, kind } = this;
     const fileBytes = Math.floor(budgetBytes / FILES_PER_KIND);
     const [listed, space] = await Promise.all([
-      listFiles(folder, kind).catch(ignoreFailure),
-      spareBytes > 0 ? statfs(dirname(folder)).catch(ignoreFailure) : undefined,
+      listFiles(folder, kind).catch(ignoreAsUnknown),
+      spareBytes > 0 ? statfs(dirname(folder)).catch(ignoreAsUnknown) : undefined,
     ]);
     if (listed === undefined) await this.#createFolder();
     let file = listed?.at(-1) ?? 1;
@@ -123,7 +124,7 @@ export class FileWriter {
       .reverse();
     let totalBytes = fileBytes;
     for (const [place, path] of paths.entries()) {
-      totalBytes += (await stat(path).catch(ignoreFailure))?.size ?? 0;
+      totalBytes += (await stat(path).catch(ignoreAbsent))?.size ?? 0;
       if (place > 0 && totalBytes > budgetBytes) await rm(path, { force: true });
     }
     this.#trimmedToBytes = budgetBytes;

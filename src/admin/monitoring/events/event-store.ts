@@ -13,7 +13,7 @@ import { systemClock } from '../../../base/async/clock.js';
 import { retryOnShortage } from '../../../base/async/descriptors.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { integer } from '../../../base/data/schemas.js';
-import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, crashOnBug, isErrno, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { prepareFile } from '../../../base/owned-files.js';
 import { printable } from '../../../base/printable.js';
@@ -27,6 +27,7 @@ import { openNativeDirectory, type NativeDirectory, LOCK_FILE } from '../../../d
 import { SEVERITIES, type EventReport, type EventSeverity } from '../api/event-report.js';
 import { diskHardwareSchema } from '../api/status-report.js';
 import { EVENTS_MAX, MESSAGE_CHARACTERS_MAX } from './limits.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 const severity = v.picklist(SEVERITIES);
 const count = integer(0);
@@ -211,7 +212,7 @@ export class EventStore {
       await lock.lock();
     } catch (error) {
       crashOnBug(error);
-      await lock?.close().catch(ignoreFailure);
+      await lock?.close().catch(ignoreInCleanup);
       lock = undefined;
       if (isErrno(error, 'EBUSY')) return undefined;
     }
@@ -247,6 +248,6 @@ export class EventStore {
     await this.#saving.enqueue(async () => {
       this.#closed = true;
     });
-    await this.lock?.close().catch(ignoreFailure);
+    await this.lock?.close().catch(ignoreInCleanup);
   }
 }

@@ -3,13 +3,14 @@ import { constants } from 'node:fs';
 import { access, lstat, open, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { limitWait, systemClock, type Cancel } from '../../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 import type { Capacity, Disk } from '../../../data/disk/device/disk.js';
 import { LOCK_FILE } from '../../../data/disk/device/native-disk.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import { PROBE_WAIT_MS } from '../limits.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** The free space and writability of the file system that holds a directory. */
 export interface FileSystemState {
@@ -78,7 +79,7 @@ export async function takeOffline(diskSet: DiskSet, number: DiskNumber, error: O
 
 async function ask(disk: Disk): Promise<DiskProbeResult> {
   try {
-    const setting = disk.harmfulSetting?.().catch(ignoreFailure);
+    const setting = disk.harmfulSetting?.().catch(ignoreAsUnknown);
     await disk.probe();
     const capacity = await disk.capacity();
     return {
@@ -97,7 +98,7 @@ async function ask(disk: Disk): Promise<DiskProbeResult> {
  * disk the caller first checks on the disk's own threads that the file system answers.
  */
 export async function fileSystemState(directory: string): Promise<FileSystemState | undefined> {
-  const found = isStoreAddress(directory) ? undefined : await statfs(directory).catch(ignoreFailure);
+  const found = isStoreAddress(directory) ? undefined : await statfs(directory).catch(ignoreAsUnknown);
   if (found === undefined) return undefined;
   const readOnly = await tryWriteAccess(directory).then(
     () => false,

@@ -2,8 +2,8 @@
  * Shares a pool's status among callers that must answer in time. Only one status is in progress, however long it takes.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { StatusReport } from '../api/status-report.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 type Waiter<Status> = (status: Status | undefined) => void;
 
@@ -38,7 +38,7 @@ export class SharedStatus<Status = StatusReport> {
   }
 
   async #refresh(waiting: ReadonlySet<Waiter<Status>>): Promise<void> {
-    const status = await this.read().catch(ignoreFailure);
+    const status = await this.read().catch(ignoreUntilRetry);
     if (status !== undefined) this.last = { status, monotonicMs: this.clock.monotonicMs() };
     this.#waiting = undefined;
     for (const end of waiting) end(status);

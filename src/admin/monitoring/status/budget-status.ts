@@ -1,12 +1,12 @@
 /** Reports how a pool's history compares with the budget of its snapshot schedule. */
-import { ignoreFailure } from '../../../base/errors.js';
 import { bytesOfAmount, isBudgetEnabled } from '../../../pool/jobs/snapshot-budget.js';
 import type { SnapshotScheduler } from '../../../pool/jobs/snapshot-scheduler.js';
 import type { BudgetStatus } from '../api/status-report.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A budget that cannot be read makes the schedule's task fail, which the health shows. */
 export async function reportBudget(scheduler: SnapshotScheduler): Promise<BudgetStatus | null> {
-  const budget = await scheduler.budget().catch(ignoreFailure);
+  const budget = await scheduler.budget().catch(ignoreAsUnknown);
   if (budget === undefined || !isBudgetEnabled(budget) || scheduler.keeper === undefined) return null;
   const { usableBytes, historyBytes, state, guarded } = await scheduler.keeper.standing(budget);
   return {

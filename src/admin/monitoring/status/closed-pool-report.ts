@@ -1,5 +1,5 @@
 /** Builds the status of a pool that no daemon has open, from the superblocks and the file systems of its disks. */
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import { parseCode } from '../../../base/values/code.js';
 import { isBeingDestroyed } from '../../../pool/config/destroy-record.js';
 import type { Folders } from '../../../pool/config/folders.js';
@@ -20,6 +20,7 @@ import { identifyDevice, remembering, withHardware } from '../events/hardware.js
 import { fileSystemState } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import { withUnusableSpace } from './unusable-space.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 type Inspections = Map<string, Inspected | OperatingError>;
 
@@ -118,7 +119,7 @@ async function describeDevices(
   pool: PoolDefinition,
   disks: readonly ExaminedDisk[],
 ): Promise<DiskReport[]> {
-  const state = await readEventState(folders, pool).catch(ignoreFailure);
+  const state = await readEventState(folders, pool).catch(ignoreAsUnknown);
   return Promise.all(
     disks.map(async ({ report, fileSystem }) => {
       const earlier = state?.hardware[report.id];

@@ -2,7 +2,7 @@
 import { systemClock } from '../../../base/async/clock.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatCode } from '../../../base/values/code.js';
 import type { SetMember } from '../../../data/disk/disk-set.js';
@@ -51,6 +51,7 @@ import { unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.j
 import { restoreNotes } from './restore-notes.js';
 import { isSpaceUnknown, reportSpace } from './space-status.js';
 import { withUnusableSpace } from './unusable-space.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -190,7 +191,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
 }
 
 async function reportDedup({ namespace, settings }: Pool): Promise<StatusReport['dedup']> {
-  const saving = await namespace.dedup.saving().catch(ignoreFailure);
+  const saving = await namespace.dedup.saving().catch(ignoreAsUnknown);
   return { enabled: settings.dedup, saved_bytes: saving?.savedBytes ?? null, counted_at: saving?.countedAt ?? null };
 }
 
@@ -534,7 +535,7 @@ export async function reportSnapshots(
   { namespace: { snapshots } }: Pool,
   scheduler: SnapshotScheduler,
 ): Promise<SnapshotsStatus> {
-  const schedule = await scheduler.schedule().catch(ignoreFailure);
+  const schedule = await scheduler.schedule().catch(ignoreAsUnknown);
   const isSet = schedule !== undefined && activePeriods(schedule).length > 0;
   return {
     count: snapshots.all().length,

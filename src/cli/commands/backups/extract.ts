@@ -2,7 +2,7 @@
 import { realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { splitBackupPath } from '../../../admin/backups/fields.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import type { ExtractionProblem, Renaming } from '../../../copies/backup/restore/extract/tally.js';
 import { isDirectoryAddress, isInsideDirectory } from '../../../data/disk/object/directory-address.js';
@@ -14,12 +14,13 @@ import { formatSize, formatTime } from '../../shared/values.js';
 import { FROM_ADDRESS, withReader } from './direct.js';
 import { LIMIT } from './places.js';
 import { POINT_CHOICE, POINT_PATHS } from './restore.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Only the last name of the path may be missing. */
 async function physical(path: string): Promise<string> {
-  const own = await realpath(path).catch(ignoreFailure);
+  const own = await realpath(path).catch(ignoreAsUnknown);
   if (own !== undefined) return own;
-  const parent = await realpath(dirname(path)).catch(ignoreFailure);
+  const parent = await realpath(dirname(path)).catch(ignoreAsUnknown);
   return parent === undefined ? path : join(parent, basename(path));
 }
 

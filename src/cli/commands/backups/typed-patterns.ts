@@ -3,9 +3,10 @@
  * a path of this machine names the same place as it does after `--path`.
  */
 import { posix } from 'node:path';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { inPool } from '../../shared/path-on-pool.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const WILDCARD = /[*?[\\]/;
 
@@ -15,7 +16,7 @@ const escaped = (name: string): string => name.replace(/[*?[\\]| $/g, '\\$&');
 /** Returns the names from the pool's root for a pattern that begins with `.` or `..`. */
 async function fromWorkingDirectory(names: readonly string[], mountpoint: string | undefined): Promise<string[]> {
   const ups = names.filter((name) => name === '..');
-  const base = await inPool(posix.join('.', ...ups), mountpoint).catch(ignoreFailure);
+  const base = await inPool(posix.join('.', ...ups), mountpoint).catch(ignoreAsUnknown);
   if (base?.mounted === true) return [...base.names.map(escaped), ...names.slice(ups.length)];
   // The pattern may still lead into the mount. Otherwise `.` stands for the root of the pool.
   const whole = await inPool(posix.join('.', ...names), mountpoint);
@@ -26,7 +27,7 @@ async function fromWorkingDirectory(names: readonly string[], mountpoint: string
 async function refuseAmbiguous(typed: string, names: readonly string[], mountpoint: string | undefined): Promise<void> {
   const [first = '*'] = names;
   if (WILDCARD.test(first)) return;
-  const here = await inPool('.', mountpoint).catch(ignoreFailure);
+  const here = await inPool('.', mountpoint).catch(ignoreAsUnknown);
   if (here === undefined || here.names.length === 0 || !(await exists(first))) return;
   const rest = names.join('/');
   refuse(

@@ -3,7 +3,7 @@ import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BackupRecoveryInfo } from '../../../admin/backups/recovery.js';
 import { slotFingerprint } from '../../../base/crypto/key-slots.js';
-import { ignoreFailure, orElse } from '../../../base/errors.js';
+import { orElse } from '../../../base/errors.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { isDirectoryAddress, isInsideDirectory } from '../../../data/disk/object/directory-address.js';
 import { findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
@@ -15,6 +15,7 @@ import type { CommandSession } from '../../shared/command.js';
 import { STANDARD_INPUT } from '../../input/saved-file.js';
 import { assignment } from '../mounting/service-units.js';
 import { readText } from '../mounting/system.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export async function warnOfKeyFile(
   { folders, output, pool, remote }: CommandSession,
@@ -22,7 +23,7 @@ export async function warnOfKeyFile(
   address: string,
 ): Promise<void> {
   if (remote || file === undefined || file === STANDARD_INPUT) return;
-  const found = await stat(file).catch(ignoreFailure);
+  const found = await stat(file).catch(ignoreAsUnknown);
   if (found?.isFile() !== true) return;
 
   const resolver = await pathResolver();

@@ -8,15 +8,8 @@ import { promisify } from 'node:util';
 import type { NewKeyReport, KeyReport } from '../../../admin/accounts/reports.js';
 import type { LoginReport } from '../../../admin/api/host.js';
 import { systemClock } from '../../../base/async/clock.js';
-import {
-  asOperatingError,
-  crashOnBug,
-  ignoreFailure,
-  OperatingError,
-  allSettled,
-  refuse,
-} from '../../../base/errors.js';
-import { ignoreAbsent } from '../../../base/expected-errors.js';
+import { asOperatingError, crashOnBug, OperatingError, allSettled, refuse } from '../../../base/errors.js';
+import { ignoreAbsent, ignoreInCleanup, ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import { DEFAULT_REGION, parseListen } from '../../../pool/config/s3-settings.js';
@@ -134,7 +127,7 @@ export const clusterDemo = command(
     output.note('Stopping the cluster…');
     // A node hands its partitions over while etcd still has its majority.
     for (const words of [['stop'], ['cluster', 'stop']]) {
-      await Promise.all(hosts.map((host) => host.run(...words, DEMO_CLUSTER).catch(ignoreFailure)));
+      await Promise.all(hosts.map((host) => host.run(...words, DEMO_CLUSTER).catch(ignoreInCleanup)));
     }
   }
   output.line(`The cluster has stopped. Its data is in ${root}.`);
@@ -196,7 +189,9 @@ async function start(output: Output, root: string, hosts: Hosts, interrupted: Ab
   if (!(await exists(created))) {
     announce('Creating the cluster…');
     // After an interruption, etcd may need the hosts that have joined.
-    await onAll(hosts, (host) => host.run('cluster', 'start', DEMO_CLUSTER, '--no-wait').catch(ignoreFailure));
+    await onAll(hosts, (host) =>
+      host.run('cluster', 'start', DEMO_CLUSTER, '--no-wait').catch(ignoreReportedElsewhere),
+    );
     const { invite_file: file } = await first.run<{ invite_file: string }>(
       'cluster',
       'create',

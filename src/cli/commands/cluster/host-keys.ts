@@ -1,7 +1,7 @@
 /** How the commands of a host unlock an encrypted cluster, and arrange that for the next boot. */
 import { stat } from 'node:fs/promises';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import { isErrno, refuse } from '../../../base/errors.js';
 import type { HostConnection } from '../../../cluster/hosts/machine/connection.js';
 import { type Host, readHost, writeHost } from '../../../cluster/hosts/machine/host.js';
 import type { StoredKey } from '../../../cluster/hosts/machine/keys.js';
@@ -13,6 +13,7 @@ import { openKeySlots } from '../../keys/unlock.js';
 import type { CommandContext } from '../../shared/context.js';
 import type { Given } from '../../shared/parameters.js';
 import { credentialPath, decryptCredential, warnIfTemporary } from '../mounting/boot-keys.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export const BOOT_KEY_OPTIONS = {
   '--remember-key-file': 'store the path of --key-file, so that this machine unlocks the cluster at boot',
@@ -55,7 +56,7 @@ async function unlockHost(context: CommandContext, host: Host, { poolId, keySlot
 }
 
 async function versionOf(path: string | undefined): Promise<string> {
-  const found = path === undefined ? undefined : await stat(path).catch(ignoreFailure);
+  const found = path === undefined ? undefined : await stat(path).catch(ignoreAsUnknown);
   return JSON.stringify([path, found?.ctimeMs]);
 }
 

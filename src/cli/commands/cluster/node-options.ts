@@ -2,7 +2,7 @@
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
-import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
 import { withoutBrackets } from '../../../base/net/proxies.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
@@ -10,6 +10,7 @@ import { LEASE_SECONDS } from '../../../cluster/registry/records.js';
 import { DEFAULT_LISTEN, parseListen } from '../../../pool/config/s3-settings.js';
 import { refuseValue } from '../../shared/parameters.js';
 import { parseServerUrl } from './etcd-options.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export const PEER_PORT = 9400;
 
@@ -86,7 +87,7 @@ async function sourceAddress({ hostname, port }: URL): Promise<string> {
  * @throws OperatingError EINVAL if it has no route to any
  */
 export async function addressTowards(urls: readonly string[]): Promise<string> {
-  const found = await Promise.all(urls.map((url) => sourceAddress(new URL(url)).catch(ignoreFailure)));
+  const found = await Promise.all(urls.map((url) => sourceAddress(new URL(url)).catch(ignoreAsUnknown)));
   const addresses = found.filter((address) => address !== undefined);
   const chosen = addresses.find((address) => !/^(127\.|::1$)/.test(address)) ?? addresses[0];
   if (chosen !== undefined) return chosen;

@@ -1,6 +1,6 @@
 /** `ostraka cluster partition`: adds partitions to a running cluster. */
 import { systemClock } from '../../../base/async/clock.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseCount } from '../../../base/values/number.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
@@ -17,6 +17,7 @@ import { refuseValue } from '../../shared/parameters.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { withEtcd } from './etcd-options.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const POLL_MS = 100;
 /** An empty partition starts within seconds, but the time also covers a failover of another one. */
@@ -50,7 +51,7 @@ async function awaitLeaders(kv: KeyValueStore): Promise<void> {
 
 /** A backup of the whole cluster covers a new partition, but one of a single partition does not. */
 async function withoutBackup(context: CommandContext, name: string): Promise<string[]> {
-  const status = await askDaemon(context, name, { verb: 'status-all' }).catch(ignoreFailure);
+  const status = await askDaemon(context, name, { verb: 'status-all' }).catch(ignoreAsUnknown);
   if (status === undefined) return [];
   return status.partitions.flatMap(({ pool, problems }) => {
     const gaps = problems.filter(({ code }) => code === 'no-backup');

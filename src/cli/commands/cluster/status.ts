@@ -2,7 +2,7 @@
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import { clusterFigures, clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
 import type { ClusterStatus } from '../../../admin/monitoring/api/whole-cluster.js';
-import { OperatingError, asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import { OperatingError, asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import type {
   ClusterReport,
   EtcdReport,
@@ -23,6 +23,7 @@ import type { Output } from '../../shared/output.js';
 import { formatSize, present } from '../../shared/values.js';
 import { askDaemon, withDaemon } from '../../shared/with-pool.js';
 import { parseEtcdSettings, withEtcd, KNOWN_ETCD, findCluster, type FoundCluster } from './etcd-options.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 export const status = remoteCommand('status', "show a cluster's disks, nodes, leaders, replicas and health", {
   takes: {
@@ -97,7 +98,7 @@ async function partitionHealth(
 function readReport(output: Output, target: FoundCluster): Promise<ClusterReport> {
   return withEtcd(target, (kv) =>
     readClusterReport(kv).catch(async (error: unknown) => {
-      ignoreFailure(error);
+      ignoreReportedElsewhere(error);
       printEtcd(output, await readEtcdReports(kv));
       const found = isErrno(error, 'ENOENT') ? await findHosts(kv) : undefined;
       if (found !== undefined) {

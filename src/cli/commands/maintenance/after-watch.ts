@@ -7,7 +7,7 @@ import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { partitionNames, siblingAddress } from '../../../pool/config/partition-name.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { storesOverlap } from '../../../data/disk/s3/address.js';
@@ -17,6 +17,7 @@ import type { CommandSession } from '../../shared/command.js';
 import type { CommandContext } from '../../shared/context.js';
 import { refuseFailed, requestJob, watchJob } from '../../shared/watch-job.js';
 import { withPool } from '../../shared/with-pool.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const POLL_MS = 500;
 /** A count of the largest pools takes minutes. Until it ends, the status errs on the low side. */
@@ -131,12 +132,12 @@ export async function printSurvival(
   client: DaemonClient,
 ): Promise<void> {
   const { output } = context;
-  const counted = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
+  const counted = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreAsUnknown);
   if (counted === undefined) return;
   const others = new Map<string, StatusReport | undefined>();
   for (const { name } of context.part === undefined ? otherPartitions(counted) : []) {
     const counting = withPool(context, name, 'status', (each) => countedStatus(context, each));
-    others.set(name, await counting.catch(ignoreFailure));
+    others.set(name, await counting.catch(ignoreAsUnknown));
   }
 
   const warn = (thrown: unknown): undefined => {

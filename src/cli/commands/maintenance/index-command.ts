@@ -3,7 +3,7 @@ import { open, rm, type FileHandle } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { DaemonClient } from '../../../admin/operations.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
@@ -16,6 +16,7 @@ import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { jobRequest, requestJob, requireJobResult, watchJob } from '../../shared/watch-job.js';
 import { runRecovery } from './recover.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 const PROGRESS_MS = 500;
 const CHECKPOINT = 'checkpoint:';
@@ -133,7 +134,7 @@ async function exportAndUnlink(output: Output, client: DaemonClient, path: strin
   let interrupted = false;
   const cancel = (): void => {
     interrupted = true;
-    requestJob(client, 'export', 'cancel').catch(ignoreFailure);
+    requestJob(client, 'export', 'cancel').catch(ignoreInCleanup);
   };
   for (const signal of STOP_SIGNALS) process.once(signal, cancel);
   try {

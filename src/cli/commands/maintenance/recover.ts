@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../../../base/async/descriptors.js';
-import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
 import { createTemporary } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -34,6 +34,7 @@ import { hasUsed } from '../../shared/locked-pool.js';
 import { typedPaths, type Output } from '../../shared/output.js';
 import { needsConfirmation } from '../../shared/parameters.js';
 import { type FoundCluster, etcdOptions, findCluster, withEtcd } from '../cluster/etcd-options.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** How many affected files are printed. The full list of lost files is written to a file. */
 const SHOWN_FILES = 50;
@@ -392,7 +393,7 @@ async function storesOfHosts(folders: Folders, cluster: string): Promise<string[
 async function refuseRunning({ name, etcd, own }: FoundCluster): Promise<void> {
   if (own === undefined || own.etcd.endpoints.join() === etcd.endpoints.join()) return;
   const { findRegistry } = await import('../../../cluster/registry/registry.js');
-  const registry = await withEtcd({ name, etcd: own.etcd }, findRegistry).catch(ignoreFailure);
+  const registry = await withEtcd({ name, etcd: own.etcd }, findRegistry).catch(ignoreAsUnknown);
   if (registry !== undefined && registry.alive.size > 0) {
     throw new OperatingError('EBUSY', `cluster "${name}" is still running on its earlier etcd`, {
       hint: `Run "ostraka stop ${name}" on these nodes: ${[...registry.alive.keys()].join(', ')}`,

@@ -5,7 +5,6 @@
 import { stat } from 'node:fs/promises';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { placeText } from '../../../admin/monitoring/api/cluster-text.js';
@@ -18,6 +17,7 @@ import type { Output } from '../../shared/output.js';
 import { POOL, parseLast } from '../../shared/parameters.js';
 import { formatTime } from '../../shared/values.js';
 import { ALL_NODES, noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
 
 const FOLLOW_POLL_MS = 250;
 /** In a cluster, each poll asks every node. */
@@ -71,7 +71,7 @@ async function storedEvents(folders: Folders, name: string): Promise<NewEvents> 
   let version = '';
   let known: Awaited<ReturnType<typeof readEventState>> | undefined;
   return async () => {
-    const found = await stat(eventFile(folders, pool)).catch(ignoreFailure);
+    const found = await stat(eventFile(folders, pool)).catch(ignoreAbsent);
     // Reading the definition ends the command if the pool was destroyed.
     if (found === undefined) await readDefinition(folders, name);
     const current = `${found?.ino} ${found?.mtimeMs} ${found?.size}`;

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import type { KeySlot } from '../../../base/crypto/key-slot-format.js';
 import { openSlot } from '../../../base/crypto/key-slots.js';
 import { Secret } from '../../../base/crypto/secret.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { exists } from '../../../base/owned-files.js';
 import { isInMemory, mountTable } from '../../../frontend/fuse/mount-table.js';
@@ -22,6 +22,7 @@ import { parseUnitKey } from './installed-units.js';
 import { scope } from './service-control.js';
 import { hostUnitName, type UnitKey } from './service-units.js';
 import { readText } from './system.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export function decryptCredential(pool: string, path: string): Promise<Secret> {
   nativeIo().forbidCoreDumps();
@@ -160,7 +161,7 @@ export async function warnOfBootKeys(
   for (const key of await bootKeys(definition)) {
     const path = key.file ?? key.credential;
     if (path === undefined) continue;
-    const secret = await secretOf(definition.name, key).catch(ignoreFailure);
+    const secret = await secretOf(definition.name, key).catch(ignoreAsUnknown);
     if (secret === undefined) {
       output.warning(`${key.title} ${path} cannot be read. If it was the removed key: ${key.remedy}`);
     } else if ((await openSlot(removed, definition.poolId, secret)) !== undefined) {

@@ -6,7 +6,7 @@ import { stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { OperatingError, asOperatingError, ignoreFailure, isErrno } from '../../../base/errors.js';
+import { OperatingError, asOperatingError, isErrno } from '../../../base/errors.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import {
@@ -32,6 +32,7 @@ import { present } from '../../shared/values.js';
 import { warnOfStart } from '../../shared/with-pool.js';
 import { launchForCommand, waitInForeground } from './foreground.js';
 import { isMountedByFstab, reserveMountpoint } from './reserve-mountpoint.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export const mount = command('mount', 'mount a pool; returns when the mount is usable', {
   clusterName: 'first',
@@ -188,7 +189,7 @@ async function refuseOverDisks(folders: Folders, path: string, physical: string)
   const inside = [path, physical].map((name) => join(name, sep));
   for (const name of await definedPools(folders)) {
     // A damaged definition must not keep other pools from being mounted.
-    const definition = await findDefinition(folders, name).catch(ignoreFailure);
+    const definition = await findDefinition(folders, name).catch(ignoreAsUnknown);
     // Paths are compared as text, because resolving a path on a hung disk would hang too.
     const hidden = definition?.members.find(({ directory }) =>
       inside.some((above) => join(directory, sep).startsWith(above)),

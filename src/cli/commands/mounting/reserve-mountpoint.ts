@@ -1,8 +1,8 @@
 /** Locks the mount point of a pool that is mounted at boot, so that it accepts no files while the pool is away. */
 import { readdir } from 'node:fs/promises';
 import { recordStrayFiles } from '../../../admin/client/crash-report.js';
-import { asOperatingError, ignoreFailure, orElse, type ErrnoName } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
+import { asOperatingError, orElse, type ErrnoName } from '../../../base/errors.js';
+import { ignoreCodes, ignoreOptionalStep, ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 import { belowMounts } from '../../../base/native/native-fuse.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import { isMountpointLocked, lockMountpoint, unlockMountpoint } from '../../../frontend/fuse/mountpoint-lock.js';
@@ -61,7 +61,7 @@ async function emptyMountpoint(path: string): Promise<StrayFiles | undefined> {
     const names = await readdir(bare).catch(orElse([]));
     if (names.length === 0) return undefined;
     // If a lock stays, the move fails and says so.
-    await unlockMountpoint(path).catch(ignoreFailure);
+    await unlockMountpoint(path).catch(ignoreReportedElsewhere);
     await removeEmptyDirectories(bare);
     return moveStrayFiles(path, { bare, beside: bare });
   };
@@ -69,7 +69,7 @@ async function emptyMountpoint(path: string): Promise<StrayFiles | undefined> {
   if ((await findBindMountBelow(path)) !== undefined) return undefined;
   const isCovered = (await listMountsAtPath(path)).length > 0;
   // Only root can look below a mount.
-  return isCovered ? belowMounts(path, empty).catch(ignoreFailure) : empty(path);
+  return isCovered ? belowMounts(path, empty).catch(ignoreOptionalStep) : empty(path);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Asks the running systemd about a pool's service, and starts it. */
 import { realpath } from 'node:fs/promises';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
-import { ignoreFailure, orElse, refuse } from '../../../base/errors.js';
+import { orElse, refuse } from '../../../base/errors.js';
 import { packageRoot } from '../../../base/package-root.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { listMountsAtPath, findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
@@ -17,6 +17,7 @@ import { askDaemon } from '../../shared/with-pool.js';
 import { readInstalled, type Installed } from './installed-units.js';
 import { type UnitOptions, mountUnitName } from './service-units.js';
 import { ownCommand, runProgram } from './system.js';
+import { ignoreAsUnknown, ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 /** Each round of failed starts may wake the disks, and fills the journal. */
 const RETRY_AFTER = '10min';
@@ -63,10 +64,10 @@ export async function checkRunningService(
 
 /** A service whose program is gone cannot even send an alert, and nothing else shows that before its next start. */
 export async function warnOfOtherProgram(output: Output, pool: string): Promise<void> {
-  const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreFailure);
+  const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreAsUnknown);
   if (installed === undefined) return;
   const paths = installed.command.filter((word) => word.startsWith('/'));
-  const real = await Promise.all(paths.map((path) => realpath(path).catch(ignoreFailure)));
+  const real = await Promise.all(paths.map((path) => realpath(path).catch(ignoreAsUnknown)));
   const isOwn = real.at(-1)?.startsWith(`${packageRoot}/`) === true || paths.at(-1) === ownCommand().at(-1);
   const remedy = 'Run "ostraka systemd install" again.';
   if (real.includes(undefined)) {
@@ -126,14 +127,14 @@ export async function enableService(
   // A node has a status only once the partitions have their leaders.
   const askStatus = async (): Promise<StatusReport | undefined> =>
     partitions === undefined ? askDaemon(context, pool, { verb: 'status' }) : undefined;
-  const byHand = (await isActive(unitNames(pool).service)) ? undefined : await askStatus().catch(ignoreFailure);
+  const byHand = (await isActive(unitNames(pool).service)) ? undefined : await askStatus().catch(ignoreAsUnknown);
   if (byHand?.work === null && (byHand.mountpoint !== null || byHand.state === 'served')) {
     const hint = `The units were written. Run "ostraka stop ${pool}", and repeat this command.`;
     refuse('EBUSY', `pool "${pool}" is already running, but not as its service`, hint);
   }
 
   // systemd refuses a start after too many failed ones. The reset fails for a unit that it has not loaded yet.
-  await systemctl(['reset-failed', unitNames(pool).service]).catch(ignoreFailure);
+  await systemctl(['reset-failed', unitNames(pool).service]).catch(ignoreOptionalStep);
   await systemctl(['enable', '--now', ...units]);
   const status = await askStatus();
   const { output } = context;
@@ -186,7 +187,7 @@ export async function warnOfUnawaitedDisk(
   disk: string,
 ): Promise<void> {
   if (remote !== undefined) return;
-  const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreFailure);
+  const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreAsUnknown);
   if (installed === undefined) return;
   const needed = await unitOfDisk(disk);
   if (needed === undefined || installed.wants.includes(needed)) return;

@@ -3,10 +3,11 @@ import { spawn } from 'node:child_process';
 import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { entryPath } from '../../../base/entry-points.js';
-import { OperatingError, asOperatingError, ignoreFailure, orElse } from '../../../base/errors.js';
+import { OperatingError, asOperatingError, orElse } from '../../../base/errors.js';
 import { launchers } from '../../../base/packaged-layout.js';
 import type { PhysicalPath } from '../../../frontend/fuse/physical-path.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** How much of a failed program's standard error is kept for the message. */
 const STDERR_CHARACTERS_MAX = 2000;
@@ -45,7 +46,7 @@ export async function replaceFile(path: string, text: string, mode: number): Pro
     await chmod(temporary, mode);
     await rename(temporary, path);
   } catch (error) {
-    await rm(temporary, { force: true }).catch(ignoreFailure);
+    await rm(temporary, { force: true }).catch(ignoreInCleanup);
     throw asOperatingError(error, { path });
   }
 }

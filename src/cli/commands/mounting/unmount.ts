@@ -10,7 +10,7 @@ import {
 } from '../../../admin/client/pool-status.js';
 import { ControlClient, reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { OperatingError, ignoreFailure, refuse, orElse } from '../../../base/errors.js';
+import { OperatingError, refuse, orElse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -25,7 +25,7 @@ import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { present } from '../../shared/values.js';
 import { closing, withDaemon } from '../../shared/with-pool.js';
-import { ignoreAbsent } from '../../../base/expected-errors.js';
+import { ignoreAbsent, ignoreUntilRetry } from '../../../base/expected-errors.js';
 import { warnOfOtherProgram } from './service-control.js';
 import { lockAfterUnmount } from './reserve-mountpoint.js';
 import { refuseOutdatedNodes } from '../../../cluster/registry/releases.js';
@@ -97,7 +97,7 @@ async function stopDaemon(
     }
   };
   // The poll fails if the daemon has exited, or is too old to know this request.
-  const poll = (): unknown => observer?.request({ verb: 'stop-progress' }).then(note, ignoreFailure);
+  const poll = (): unknown => observer?.request({ verb: 'stop-progress' }).then(note, ignoreUntilRetry);
   // A daemon of format version 1 answers with the pid alone.
   const stopped = await closing(client, async () => {
     const answer = await closing(observer, () =>
@@ -238,7 +238,7 @@ async function refuseSkippedRelease(node: ControlClient, self: string): Promise<
 /** Returns whether the daemon at this socket has finished starting. */
 async function serves(socket: string): Promise<boolean> {
   const status = await closing(await ControlClient.connect(socket), (client) =>
-    client?.request({ verb: 'status' }).catch(ignoreFailure),
+    client?.request({ verb: 'status' }).catch(ignoreUntilRetry),
   );
   if (status === undefined || status.starting === true) return false;
   const { front_end: frontEnd, mountpoint, work, s3, cluster } = status;

@@ -1,9 +1,10 @@
 /** The options of `ostraka quota` that name a bucket or an owner in place of a directory. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import type { CommandContext } from '../../shared/context.js';
 import { refuseValue, parseUidOrGid, type Given } from '../../shared/parameters.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const HOLDER = { replacesPath: true } as const;
 
@@ -48,7 +49,7 @@ async function unixId({ remote }: CommandContext, kind: 'uid' | 'gid', text: str
     refuseValue(option, text, 'With --endpoint, give a number: the other machine may have other names.');
   }
   const database = kind === 'uid' ? 'passwd' : 'group';
-  const found = await promisify(execFile)('getent', [database, '--', text]).catch(ignoreFailure);
+  const found = await promisify(execFile)('getent', [database, '--', text]).catch(ignoreAsUnknown);
   const id = found?.stdout.split(':')[2];
   if (id !== undefined) return parseUidOrGid(id, option);
   const hint = kind === 'uid' ? 'Give the uid as a number, or use --user for an S3 user.' : 'Give the gid as a number.';

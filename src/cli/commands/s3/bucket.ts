@@ -6,7 +6,7 @@ import type { BucketReport } from '../../../admin/buckets/reports.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
-import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
 import { DAY_MS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { encodeName } from '../../../base/printable.js';
@@ -22,6 +22,7 @@ import { uploadsText } from '../reports.js';
 import { formatNames, noneYet, formatDay } from '../../shared/values.js';
 import { rangeCommands, rangeLines } from './bucket-ranges.js';
 import { readDocument } from './document.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const EXPOSURES: Readonly<Record<BucketReport['public'], string>> = {
   yes: "The bucket's policy or ACL gives access to the public.",
@@ -236,7 +237,7 @@ async function locate(
   const mountpoint = status?.mountpoint ?? null;
   if (mountpoint !== null) {
     const [found, root] = await Promise.all(
-      [path, mountpoint].map((each) => stat(encodeName(each)).catch(ignoreFailure)),
+      [path, mountpoint].map((each) => stat(encodeName(each)).catch(ignoreAsUnknown)),
     );
     if (found !== undefined && found.dev === root?.dev) return found.ino;
   }

@@ -1,7 +1,7 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ControlRequest, DaemonClient } from '../../../admin/operations.js';
-import { refuse, ignoreFailure } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseEnd } from '../../../base/values/moment.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -24,6 +24,7 @@ import { changedOptions, replacedOptions, UNSET, warnIfUnreadable } from '../../
 import { nowMs, formatTime, present } from '../../shared/values.js';
 import { readDocument } from './document.js';
 import { ruleToOptions, RULE, type RuleArguments, buildRule, keepStoredTags } from './lifecycle-options.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const DRY_RUN = {
   '-n, --dry-run': 'change nothing, and list what the rules would do',
@@ -284,7 +285,7 @@ async function run(output: Output, client: DaemonClient, name: string | undefine
   const totals = noTotals();
   let count = 0;
   for (const bucket of buckets) {
-    const report = await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreFailure);
+    const report = await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreAsUnknown);
     if (report?.held === true) output.warning(`The ${heldText(bucket)}.`);
 
     let step = await client.request({ verb: 'lifecycle-run', bucket, dryRun });

@@ -1,11 +1,11 @@
 /** Tells the operator of a migration from MinIO what its clients would notice with the pool's present settings. */
 import type { DaemonClient } from '../../../admin/operations.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { present } from '../../shared/values.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Returns the lines to print. The sender may lack the right to read the status, which must not fail the migration. */
 export async function minioDifferences(client: DaemonClient, pool: string): Promise<string[]> {
-  const status = await client.request({ verb: 'status' }).catch(ignoreFailure);
+  const status = await client.request({ verb: 'status' }).catch(ignoreAsUnknown);
   const s3 = status?.s3;
   const acls = 'Buckets from MinIO ignore ACLs, unless "ostraka bucket set --acls" has switched them on.';
   if (s3?.compat === 'minio') return [acls];

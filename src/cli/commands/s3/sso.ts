@@ -1,7 +1,7 @@
 /** `ostraka sso`: manages the OpenID Connect providers. */
 import type { ControlRequest } from '../../../admin/operations.js';
 import type { ProviderReport, ProviderTestReport } from '../../../admin/sso/settings.js';
-import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { SSO_CALLBACK_PATH } from '../../../frontend/console/api/messages.js';
 import { noun, remoteCommand } from '../../shared/command.js';
@@ -9,6 +9,7 @@ import type { Output } from '../../shared/output.js';
 import { refuseValue, names, parseUidOrGid, POOL, repeated, type Given } from '../../shared/parameters.js';
 import { readSecretText } from '../../input/saved-file.js';
 import { formatNames } from '../../shared/values.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 const PROVIDER = { ...POOL, '<PROVIDER>': 'the name that "ostraka sso list" shows' } as const;
 
@@ -128,7 +129,7 @@ redirect URI.`,
     await open(async (client) => {
       const added = await client.request({ verb: 'sso-add', name, issuer, clientId, ...settings });
       const undo = async (thrown: unknown): Promise<never> => {
-        const removed = await client.request({ verb: 'sso-remove', name }).catch(ignoreFailure);
+        const removed = await client.request({ verb: 'sso-remove', name }).catch(ignoreReportedElsewhere);
         if (removed === undefined) {
           output.warning('the provider was added without --admin-group. "ostraka sso set" can add that.');
         }

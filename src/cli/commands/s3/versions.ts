@@ -5,13 +5,14 @@ import { basename, dirname, join } from 'node:path';
 import type { ObjectPlace } from '../../../admin/api/paths.js';
 import type { DaemonClient, Verb } from '../../../admin/operations.js';
 import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { formatTime, present, formatSize } from '../../shared/values.js';
+import { ignoreAbsent, ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export const versions = remoteCommand('versions', 'list or restore the versions of a file in a versioned bucket', {
   takes: {
@@ -152,7 +153,7 @@ async function copyOut(
 ): Promise<string> {
   const read = (from: number): Promise<VersionPiece> => client.request({ verb: 'version-read', ...version, from });
   const first = await read(0);
-  const existing = await stat(to).catch(ignoreFailure);
+  const existing = await stat(to).catch(ignoreAbsent);
   const path = existing?.isDirectory() === true ? join(to, name) : to;
   const target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
@@ -164,7 +165,7 @@ async function copyOut(
     await target.sync();
     return path;
   } catch (error) {
-    await unlink(path).catch(ignoreFailure);
+    await unlink(path).catch(ignoreInCleanup);
     throw asOperatingError(error, { path });
   } finally {
     await target.close();

@@ -6,7 +6,7 @@ import { mkdir, readdir, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { isContainer, refuseBareDirectories } from '../../../admin/disks/bare-directories.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
@@ -31,6 +31,7 @@ import { findForeignDisks } from '../../../pool/pool-disks.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { credentialFile } from '../../keys/unlock-pool.js';
 import type { CommandContext } from '../../shared/context.js';
+import { ignoreAsUnknown, ignoreInCleanup } from '../../../base/expected-errors.js';
 
 const DEFAULT_NAME = 'main';
 
@@ -97,7 +98,7 @@ const ownState = (): string | undefined =>
 /** A damaged definition must not keep another pool from being served, so it counts as undefined. */
 async function knownDefinitions(folders: CommandContext['folders']): Promise<(PoolDefinition | undefined)[]> {
   const names = await definedPools(folders);
-  return Promise.all(names.map((name) => findDefinition(folders, name).catch(ignoreFailure)));
+  return Promise.all(names.map((name) => findDefinition(folders, name).catch(ignoreAsUnknown)));
 }
 
 /** Returns the disk or witness of a pool that contains the directory, which need not exist. */
@@ -186,7 +187,7 @@ async function create(
     }
     return definition;
   } catch (thrown) {
-    for (const directory of made) await rmdir(directory).catch(ignoreFailure);
+    for (const directory of made) await rmdir(directory).catch(ignoreInCleanup);
     throw asOperatingError(thrown);
   }
 }

@@ -10,8 +10,13 @@ import type { DaemonClient } from '../../../admin/operations.js';
 import { reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import {
+  ignoreCodes,
+  ignoreAsUnknown,
+  ignoreReportedElsewhere,
+  ignoreUntilRetry,
+} from '../../../base/expected-errors.js';
 import { parseCode } from '../../../base/values/code.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import {
@@ -186,7 +191,7 @@ async function withNextDaemon(
   work: (client: DaemonClient) => Promise<void>,
 ): Promise<void> {
   while (!ending.aborted) {
-    const client = await reachDaemon(folders, definition).catch(ignoreFailure);
+    const client = await reachDaemon(folders, definition).catch(ignoreUntilRetry);
     if (client !== undefined) return closing(client, work);
     await systemClock.sleep(DAEMON_POLL_MS);
   }
@@ -266,7 +271,7 @@ Example:
     await withDaemon(folders, definition, (client) => {
       if (client === undefined) refuse('ECONNRESET', 'the daemon exited right after it started');
       return startServing(session, client, wanted).catch(async (thrown: unknown) => {
-        const undone = await client.request({ verb: 'server-store', cancelStart: true }).catch(ignoreFailure);
+        const undone = await client.request({ verb: 'server-store', cancelStart: true }).catch(ignoreReportedElsewhere);
         if (undone === undefined) session.output.warning('the options of this start may apply to the next one too.');
         throw thrown;
       });
@@ -303,7 +308,7 @@ export const serverHealth = command(
     return typeof status?.s3?.endpoint === 'string' && status.health !== 'failing';
   };
   const answers = await Promise.all(
-    pools.map((name) => within(systemClock, HEALTH_MS, ask(name).catch(ignoreFailure))),
+    pools.map((name) => within(systemClock, HEALTH_MS, ask(name).catch(ignoreAsUnknown))),
   );
   const serving = answers.includes(true);
   output.line(serving ? 'ok' : 'failing');

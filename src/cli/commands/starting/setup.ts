@@ -4,7 +4,7 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
@@ -17,6 +17,7 @@ import { printDoctor } from '../monitoring/doctor.js';
 import { ownCommand } from '../mounting/system.js';
 import { planSetup, type Command, type SetupStep } from './setup-plan.js';
 import { collectSetupAnswers, SETUP_OPTIONS, type Present } from './setup-questions.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const lineOf = ({ words }: Command): string => words.map(shellWordForMessage).join(' ');
 
@@ -104,7 +105,7 @@ For a pool that exists, it adds what is missing. Run it again after a failure.`,
   }
 
   const undone = await carryOut(output, steps);
-  const doctor = await askDaemon(session, pool, { verb: 'doctor' }).catch(ignoreFailure);
+  const doctor = await askDaemon(session, pool, { verb: 'doctor' }).catch(ignoreAsUnknown);
   if (doctor !== undefined) {
     output.lines(['', `What could still lose your files ("ostraka doctor ${pool}" asks again):`, '']);
     printDoctor(output, pool, doctor, true);

@@ -3,7 +3,6 @@ import { copyFile, mkdir, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemRandom } from '../../../base/async/clock.js';
 import { newUuid } from '../../../base/data/ids.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { existsOrThrow } from '../../../base/owned-files.js';
 import type { KeyValueStore } from '../../api/key-value.js';
@@ -13,13 +12,14 @@ import { ETCD_LOG_BYTES_MAX, ETCD_SNAPSHOT_ENTRIES, ETCD_STOP_MS } from '../mach
 import { findProcess, pidFile, startProcess, stopProcess } from '../machine/processes.js';
 import { findEtcd, formatRelease, installedRelease, type EtcdRelease } from './releases.js';
 import { checkUpgrade, noteRelease } from './upgrade.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
 
 export const hasEtcdData = (host: Host): Promise<boolean> => existsOrThrow(join(etcdFolder(host), 'member', 'wal'));
 export const stopEtcd = (host: Host): Promise<void> => stopProcess(host, 'etcd', ETCD_STOP_MS);
 
 /** The log is copied and not renamed, because a running etcd keeps it open. */
 async function rotateIfLarge(path: string): Promise<void> {
-  const found = await stat(path).catch(ignoreFailure);
+  const found = await stat(path).catch(ignoreAbsent);
   if (found === undefined || found.size <= ETCD_LOG_BYTES_MAX) return;
   await copyFile(path, `${path}.1`);
   await truncate(path);

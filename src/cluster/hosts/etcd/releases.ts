@@ -3,9 +3,10 @@ import { execFile } from 'node:child_process';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import type { KeyValueStore } from '../../api/key-value.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** The major version is always 3. */
 export interface EtcdRelease {
@@ -49,7 +50,7 @@ export async function findEtcd(): Promise<string> {
 /** @throws OperatingError ENOENT; ENOTSUP if it is too old, or does not run */
 export async function installedRelease(): Promise<EtcdRelease> {
   const program = await findEtcd();
-  const printed = await promisify(execFile)(program, ['--version']).catch(ignoreFailure);
+  const printed = await promisify(execFile)(program, ['--version']).catch(ignoreAsUnknown);
   const release = parseRelease(printed?.stdout ?? '');
   if (release !== undefined && release.minor >= MINOR_MIN) return release;
   const flaw = release === undefined ? 'does not tell its version' : `has version ${formatRelease(release)}`;

@@ -13,7 +13,7 @@ import * as v from 'valibot';
 import { systemClock } from '../../../base/async/clock.js';
 import { integer } from '../../../base/data/schemas.js';
 import type { OperatingError } from '../../../base/errors.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { HttpClient, readBody } from '../../../base/net/http.js';
 import { tryPort } from '../../../base/net/ports.js';
@@ -32,6 +32,7 @@ import {
 } from './host.js';
 import { ADMISSION_BYTES_MAX, PORT_MS, SKEW_SECONDS_MAX } from './limits.js';
 import { reviveError, serialisedErrorSchema } from '../../../base/serialised-error.js';
+import { ignoreDisconnect } from '../../../base/expected-errors.js';
 
 const PREFIX = 'ostraka-invitation-1.';
 /** An earlier release refuses this one. It would create the partitions without their encryption and their zones. */
@@ -170,7 +171,7 @@ export async function serveAdmission(host: Host, log: Log): Promise<Server> {
   });
 
   await once(server.listen(servicePort(host, 'admission'), host.bind), 'listening');
-  return server.on('error', ignoreFailure);
+  return server.on('error', ignoreDisconnect);
 }
 
 /** Tells the operator why the request to join has got no answer. */

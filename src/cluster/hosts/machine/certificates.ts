@@ -5,11 +5,12 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { existsOrThrow } from '../../../base/owned-files.js';
 import { renameDurably, replacePrivateFile } from '../../../pool/config/folders.js';
 import { alternativeName, type Host } from './host.js';
 import { AUTHORITY_MS, BACKDATE_MS, CERTIFICATE_MS } from './limits.js';
+import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 type Signer = Pick<Host, 'files'>;
 type Openssl = (...words: string[]) => Promise<void>;
@@ -155,7 +156,7 @@ export async function ensureAuthority(host: Host, nowMs: number): Promise<void> 
 export async function ensureCertificate(host: Host, nowMs: number): Promise<boolean> {
   const present = await readFile(host.files.cert)
     .then((pem) => new X509Certificate(pem))
-    .catch(ignoreFailure);
+    .catch(ignoreOptionalStep);
   if (present !== undefined) {
     const hasBegun = Date.parse(present.validFrom) <= nowMs;
     const leftMs = Date.parse(present.validTo) - nowMs;

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../../base/errors.js';
+import { asOperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 import { HOSTS_KEY, HOSTS_LOCK_KEY } from '../../api/keys.js';
 import { connectEtcd } from '../../etcd/connect.js';
@@ -12,6 +12,7 @@ import { findHosts, type HostRecord, type Hosts } from '../../registry/hosts.js'
 import { encodeRegistryRecord } from '../../registry/records.js';
 import { etcdSettings, hostLogPath, type Host } from './host.js';
 import { HOST_LEASE_SECONDS, POLL_MS, ROUND_MS, STALLED_MS } from './limits.js';
+import { ignoreInCleanup, ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /** What a command is waiting for. With `advances`, the wait has no time limit. */
 export interface Waiting {
@@ -65,7 +66,7 @@ export class HostConnection {
   async exclusively<T>(work: () => Promise<T>): Promise<T> {
     const lease = await this.kv.grantLease(HOST_LEASE_SECONDS);
     const stopRenewing = repeatEvery(systemClock, ROUND_MS, async () => {
-      await lease.renew().catch(ignoreFailure);
+      await lease.renew().catch(ignoreUntilRetry);
     });
     try {
       const take = { put: HOSTS_LOCK_KEY, value: Buffer.from(this.host.name), lease };
@@ -74,7 +75,7 @@ export class HostConnection {
       return await work();
     } finally {
       stopRenewing();
-      await lease.revoke().catch(ignoreFailure);
+      await lease.revoke().catch(ignoreInCleanup);
     }
   }
 

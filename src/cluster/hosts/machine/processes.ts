@@ -8,8 +8,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { waitForExit } from '../../../admin/client/pool-status.js';
 import { resultWithin } from '../../../base/async/clock.js';
-import { ignoreFailure } from '../../../base/errors.js';
-import { ignoreAbsent, ignoreCodes } from '../../../base/expected-errors.js';
+import { ignoreAbsent, ignoreCodes, ignoreAsUnknown, ignoreInCleanup } from '../../../base/expected-errors.js';
 import { openToAppend } from '../../../base/owned-files.js';
 import { ensureFolder } from '../../../pool/config/folders.js';
 import { daemonEnvironment } from '../../../pool/process/launch.js';
@@ -63,7 +62,7 @@ export function mayBeRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch (thrown) {
-    ignoreFailure(thrown);
+    ignoreAsUnknown(thrown);
     return false;
   }
 }
@@ -72,7 +71,7 @@ export function signalProcess(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
   } catch (thrown) {
-    ignoreFailure(thrown);
+    ignoreInCleanup(thrown);
   }
 }
 

@@ -10,7 +10,7 @@
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { newUuid } from '../../../base/data/ids.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { textPrefixEnd, type KeyValueStore } from '../../api/key-value.js';
 import { newPartitionKey, notedStampKey, partitionPrefix } from '../../api/keys.js';
 import type { PartitionLeadership } from '../../api/leadership.js';
@@ -38,6 +38,7 @@ import { connectS3 } from '../../../data/disk/s3/connect.js';
 import { eraseCatalog, holdsPartition, writePartition } from '../partition/create-partition.js';
 import { readPartition, withWitness } from '../partition/read-partition.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 const POLL_MS = 250;
 /** etcd ends the lease of a command that was killed within this time after it has expired. */
@@ -150,7 +151,7 @@ async function create(options: AddedPartition, leadership: PartitionLeadership):
   const fields = options.logEtcd === undefined ? { partitions } : { partitions, version: CONFIG_VERSION.severalEtcds };
   await changeConfig(write, fields, [{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
   const opener = objectOpener(withWitness(wanted, connect, write));
-  await clearMarks(opener, membership).catch(ignoreFailure);
+  await clearMarks(opener, membership).catch(ignoreInCleanup);
 
   if (stores.every((address) => parseStoreAddress(address).sizeBytes === undefined)) return [];
   return [

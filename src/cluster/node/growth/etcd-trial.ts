@@ -1,8 +1,9 @@
 /** Tests whether an etcd can serve a cluster. */
-import { ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { isErrno, OperatingError } from '../../../base/errors.js';
 import { COMPACTION_HINT, type KeyValueStore } from '../../api/key-value.js';
 import { TRIAL_KEY } from '../../api/keys.js';
 import { REQUEST_BYTES_MAX } from '../../log/limits.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 const ETCD_VERSION_MIN = { major: 3, minor: 4 } as const;
 /** The lease removes the trial's key if the command is interrupted. */
@@ -36,7 +37,7 @@ export async function tryEtcd(kv: KeyValueStore): Promise<string[]> {
     await kv.transact([], deletions);
     await kv.transact([], [{ put: TRIAL_KEY, value: new Uint8Array(REQUEST_BYTES_MAX), lease }]);
   } finally {
-    await lease.revoke().catch(ignoreFailure);
+    await lease.revoke().catch(ignoreInCleanup);
   }
   try {
     // The first revision has no history, so this tests only the permission.

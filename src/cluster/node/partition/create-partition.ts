@@ -7,7 +7,7 @@ import type { KeySlot, KeySlotList } from '../../../base/crypto/key-slot-format.
 import { createSlot, signSlots, type NewSlot } from '../../../base/crypto/key-slots.js';
 import { KEY_BYTES, PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { newUuid, type Uuid } from '../../../base/data/ids.js';
-import { ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import type { Code } from '../../../base/values/code.js';
 import { textPrefixEnd, type RevisionCondition, type KeyValueStore } from '../../api/key-value.js';
@@ -34,6 +34,7 @@ import { checkCodeFitsDisks } from '../../../pool/config/code.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { partitionKeys, partitionSecret } from './partition-keys.js';
 import { readPartition, withWitness, type PartitionInEtcd } from './read-partition.js';
+import { ignoreAsUnknown, ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export interface PartitionStores extends PartitionInEtcd {
   /** The default connects to S3. */
@@ -228,10 +229,10 @@ export async function createPartition(options: NewPartition): Promise<PoolDefini
     const { definition } = await readPartition(kv, name, partition);
     return definition;
   } catch (error) {
-    await abandonPartition(options).catch(ignoreFailure);
+    await abandonPartition(options).catch(ignoreInCleanup);
     // A store whose superblock was removed again may still have an empty catalog.
     for (const { role, directory } of written.members) {
-      if (role === 'data') await eraseIfEmpty(connect, directory).catch(ignoreFailure);
+      if (role === 'data') await eraseIfEmpty(connect, directory).catch(ignoreInCleanup);
     }
     throw error;
   }
@@ -266,7 +267,7 @@ export async function abandonPartition(options: PartitionStores): Promise<void> 
 
   for (const { role, directory } of found?.membership.members ?? []) {
     if (role !== 'data') continue;
-    const superblock = await withDirectory(objectOpener(connect), directory, readSuperblock).catch(ignoreFailure);
+    const superblock = await withDirectory(objectOpener(connect), directory, readSuperblock).catch(ignoreAsUnknown);
     // A leader adds features to the superblocks of a partition that it opens.
     const wasOpened = superblock?.features?.includes('lineage') === true;
     const isOwn = superblock?.membership.poolId === found?.membership.poolId;

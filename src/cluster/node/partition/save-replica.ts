@@ -4,7 +4,7 @@
  * machine.
  */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { runName } from '../../log/checkpoint-objects.js';
 import { acrossZones, storesNeeded, writeRun } from '../../log/checkpoint-writer.js';
@@ -16,6 +16,7 @@ import { connectS3 } from '../../../data/disk/s3/connect.js';
 import { formatLogPoint } from '../../../metadata/quorum/api/point.js';
 import { createPartitionCiphers, openPartitionReplica, type PartitionOnNode } from './follow.js';
 import { surveyPartition } from './survey-stores.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** No leader reaches these serial numbers, and two nodes hardly draw the same one. */
 const SERIALS = { first: 2e9, count: 8e9 } as const;
@@ -40,7 +41,7 @@ export async function saveReplica(
     const addresses = dataPlaces(definition.members);
     const { runs, membership, place, missingAddresses } = await surveyPartition(connect, addresses);
     const source = { kv, partition: place.partition, poolId: definition.poolId };
-    const logState = givenUp === undefined ? await readLog(source).catch(ignoreFailure) : undefined;
+    const logState = givenUp === undefined ? await readLog(source).catch(ignoreAsUnknown) : undefined;
     const needed = storesNeeded(membership, givenUp ?? logState?.head.missingStores);
 
     // A checkpoint of a later epoch may belong to a history that began after the rollback.

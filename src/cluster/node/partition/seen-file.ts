@@ -7,11 +7,12 @@ import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { compareStored, pointSchema, type StoredPoint } from '../../log/layout.js';
 import type { SeenPoint } from '../../log/rollback-check.js';
 import { decodeRegistryRecord } from '../../registry/records.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Every content has this size and lies within one sector, so a write replaces it entirely. */
 const FILE_BYTES = 128;
@@ -35,7 +36,7 @@ export class SeenFile implements SeenPoint {
     const path = join(folder, 'seen');
     const point = await readFile(path)
       .then((value) => decodeRegistryRecord(pointSchema, { key: path, value, createRevision: 0, modRevision: 0 }))
-      .catch(ignoreFailure);
+      .catch(ignoreAsUnknown);
     return new SeenFile(path, point, log);
   }
 

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { flag, type Infer, integer, text, texts } from '../../../base/data/schemas.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { BLOB_SHARDS_MAX, CHANGE_STEP_BYTES, MiB } from '../../../base/limits.js';
 import { COMPRESSION_LEVEL_MAX } from '../../../base/values/compression.js';
 import { decodeReceived, encodeReceived, receivedKey } from '../../../metadata/index/schema/mirror-rows.js';
@@ -25,6 +25,7 @@ import { INCLUDED_PATHS_MAX, isIncluded } from '../../../engine/namespace/api/in
 import type { Backup } from './definitions.js';
 import { type BackupContext, stored } from './site.js';
 import { type OwnedRanges, buildPartRecord, partRecordSchema, watchOwnership } from './part-record.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** With its escapes, this fits into one message of a session over ssh. */
 const DEFINITIONS_BYTES_MAX = 3 * MiB;
@@ -96,7 +97,7 @@ async function encode(
     withSecrets && access !== undefined ? pool.secrets[convert](access) : undefined;
   const targets = [];
   for (const target of carried.targets) {
-    targets.push({ ...target, access: await converted(target.access).catch(ignoreFailure) });
+    targets.push({ ...target, access: await converted(target.access).catch(ignoreAsUnknown) });
   }
   return JSON.stringify({ ...carried, targets });
 }

@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import type { StoredSecrets } from '../../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import { count, flag, type Infer, integer, text, texts } from '../../../base/data/schemas.js';
-import { ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import { isErrno, refuse } from '../../../base/errors.js';
 import { checksum } from '../../../base/native/checksums.js';
 import { storedName } from '../../../base/printable.js';
 import { type BackupExclusions, exclusionsSchema } from '../../../engine/namespace/api/exclusions.js';
@@ -37,6 +37,7 @@ import {
   vanishedPointsSchema,
 } from './backup-report.js';
 import { guardRecordSchema } from './guard-record.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export const keepSchema = v.strictObject({
   ...v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)),
@@ -264,7 +265,7 @@ export class Definitions {
   /** Leaves out the definitions that cannot be read. The status reports those. */
   async readable(): Promise<Backup[]> {
     const names = await this.names();
-    const all = await Promise.all(names.map((name) => this.get(name).catch(ignoreFailure)));
+    const all = await Promise.all(names.map((name) => this.get(name).catch(ignoreAsUnknown)));
     return all.filter((backup) => backup !== undefined);
   }
 

@@ -2,12 +2,13 @@
  * Notices that the disk at a backup's address has come, gone or been exchanged. It looks only at what the kernel has
  * cached, so a disk can spin down. A run then finds out whose disk it is.
  */
-import { ignoreFailure, orElse } from '../../../base/errors.js';
+import { orElse } from '../../../base/errors.js';
 import { HeldDirectory } from '../../../data/disk/device/held-directory.js';
 import { isInsideDirectory } from '../../../data/disk/object/directory-address.js';
 import { findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import type { Backup } from '../common/definitions.js';
 import type { BackupWork } from '../common/site.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const ABSENT = '';
 
@@ -45,7 +46,7 @@ export class BackupDiskWatch {
   async hasChanged({ name, target, isAway = false }: Backup, work: BackupWork): Promise<boolean> {
     if (this.#looking.has(name)) return false;
     this.#looking.add(name);
-    const mark = await markOf(target.address, work).catch(ignoreFailure);
+    const mark = await markOf(target.address, work).catch(ignoreAsUnknown);
     this.#looking.delete(name);
     if (mark === undefined || work.signal.aborted) return false;
     const before = this.#marks.get(name);

@@ -5,7 +5,6 @@
  */
 import { assert } from '../../../base/assert.js';
 import { inParallel } from '../../../base/async/in-parallel.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { IncomingTransfer } from '../../../engine/namespace/api/mirrors.js';
 import {
   type Change,
@@ -33,6 +32,7 @@ import * as rows from './rows.js';
 import { ACCOUNTS, type BackupFilePiece, ROW, rowKey } from './rows.js';
 import { SharedPieces } from './shared-pieces.js';
 import { Edits, type NodeRef, TreeMerge } from './tree.js';
+import { ignoreInCleanup, ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 interface Begun {
   /** The first record of this writer. */
@@ -465,8 +465,8 @@ export class StoreIncoming implements IncomingTransfer<RestorePoint> {
   }
 
   async close(): Promise<void> {
-    if (this.#isOpen) await this.#step(() => this.#drain(true)).catch(ignoreFailure);
-    if (this.#isOpen && this.#reached !== this.#saved.position) await this.#save(true).catch(ignoreFailure);
+    if (this.#isOpen) await this.#step(() => this.#drain(true)).catch(ignoreInCleanup);
+    if (this.#isOpen && this.#reached !== this.#saved.position) await this.#save(true).catch(ignoreOptionalStep);
     this.#isOpen = false;
     await this.#merging.ended();
     await Promise.all([this.#data.abandon(), this.#treePacks.abandon()]);

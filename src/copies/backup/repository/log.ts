@@ -10,11 +10,12 @@ import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { flag, integer, text } from '../../../base/data/schemas.js';
-import { ignoreFailure, isErrno, type OperatingError } from '../../../base/errors.js';
+import { isErrno, type OperatingError } from '../../../base/errors.js';
 import { positionSchema, transferSchema } from '../../../metadata/index/schema/mirror-rows.js';
 import { BLOCK_BYTES_MAX, METADATA_COPIES, REQUESTS_MAX } from '../limits.js';
 import type { Objects, RepositoryObject } from './packs/objects.js';
 import type { PackSealer } from './packs/sealer.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 const whole = integer(0);
 /** A sum of sparse files may pass 2^53. */
@@ -266,7 +267,7 @@ export class RepositoryLog {
       ([each]) => each < number && this.#known.has(each) && this.#known.get(each) === undefined,
     );
     const garbage = superseded.flatMap(([, copies]) => copies);
-    await inParallel(garbage, REQUESTS_MAX, (object) => this.objects.delete(object)).catch(ignoreFailure);
+    await inParallel(garbage, REQUESTS_MAX, (object) => this.objects.delete(object)).catch(ignoreUntilRetry);
     return listed;
   }
 }

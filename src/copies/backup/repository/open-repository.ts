@@ -1,6 +1,6 @@
 /** Creates and opens repositories. This is the daemon's half of the work; keys.ts is the command's. */
-import { ignoreFailure, isErrno } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
+import { isErrno } from '../../../base/errors.js';
+import { ignoreCodes, ignoreAsUnknown, ignoreUntilRetry } from '../../../base/expected-errors.js';
 import type { KeySlot, SlotKey } from '../../../base/crypto/key-slot-format.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import { DirectoryClient } from '../../../data/disk/directory-client.js';
@@ -186,8 +186,8 @@ function repositoryOf(
     },
     interrupted: async () => (await log.load()).head?.checkpoint?.transfer,
     async incoming(transfer, options = {}) {
-      await repairHeader(objects, header).catch(ignoreFailure);
-      await finishKeyChange(store, key, header).catch(ignoreFailure);
+      await repairHeader(objects, header).catch(ignoreUntilRetry);
+      await finishKeyChange(store, key, header).catch(ignoreUntilRetry);
       return beginIncoming(store, transfer, options);
     },
     outgoing: async (point, path = [], included) =>
@@ -200,7 +200,7 @@ function repositoryOf(
     },
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
-    barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreFailure),
+    barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreAsUnknown),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
     async needsUpkeep() {
       const { head } = await log.load();

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import { isUuid } from '../../../base/data/ids.js';
-import { allSettled, ignoreFailure } from '../../../base/errors.js';
+import { allSettled } from '../../../base/errors.js';
 import { checksum } from '../../../base/native/checksums.js';
 import { type Included, includedState } from '../../../engine/namespace/api/included-paths.js';
 import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
@@ -22,6 +22,7 @@ import type { RepositoryDependencies } from './dependencies.js';
 import { PointWalk, select, type PointSelection, type PointWalkStep as WalkStep } from './point-walk.js';
 import { ACCOUNTS, decodePiece, type BackupFilePiece, ROW, rowKey, slicePiece } from './rows.js';
 import { sliceShare, sharingSteps } from './shared-pieces.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** About what a change takes apart from its large fields. */
 const CHANGE_BYTES = 256;
@@ -129,7 +130,7 @@ class StoreOutgoing implements OutgoingTransfer {
       for await (const window of this.#windows(from, mayShare, walk)) {
         const fetched = this.#fetch(window);
         // The failure is thrown when the window's turn comes.
-        fetched.catch(ignoreFailure);
+        fetched.catch(ignoreReportedElsewhere);
         ahead.push(fetched);
         if (ahead.length > WINDOWS_AHEAD) yield* (await ahead.shift()) ?? [];
       }

@@ -4,8 +4,7 @@ import { must } from '../../../base/assert.js';
 import { KEY_SLOTS_MAX, type KeySlot, type SlotKey } from '../../../base/crypto/key-slot-format.js';
 import { wrapSlot } from '../../../base/crypto/key-slots.js';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { ignoreFailure } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
+import { ignoreCodes, ignoreAsUnknown } from '../../../base/expected-errors.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { RepositoryHeader, RepositoryKey } from './api.js';
 import {
@@ -119,6 +118,6 @@ export async function rewriteHeaderKey(
   }
 
   await record({ ...key, slot });
-  const areRemoved = await removeEarlierHeaders(objects, header).catch(ignoreFailure);
+  const areRemoved = await removeEarlierHeaders(objects, header).catch(ignoreAsUnknown);
   return { slot, oldKeyOpens: areRemoved !== true };
 }

@@ -4,7 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
-import { refuse, orElse, ignoreFailure } from '../../../base/errors.js';
+import { refuse, orElse } from '../../../base/errors.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import { PUBLIC_BLOCKS } from '../../../frontend/s3/access/bucket-rules.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -25,6 +25,7 @@ import { shown, type BackupContext, stored } from '../common/site.js';
 import type { PointDownload } from '../destinations/destination.js';
 import { unconfirmedText } from '../common/damage-text.js';
 import { barriersInBackup, originalPath } from './points/point-paths.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A report has room for this many notes. */
 const NOTES_MAX = 200;
@@ -151,7 +152,7 @@ export class RestorePlanner {
   async #original(): Promise<number> {
     const live = openSavedState(this.site);
     const path = stored(this.#origin);
-    const row = await findPathRow(live, path).catch(ignoreFailure);
+    const row = await findPathRow(live, path).catch(ignoreAsUnknown);
     if (row === undefined) return 0;
     const directories = await listPathDirectories(live, path);
     return directories.at(-1)?.ino ?? 0;

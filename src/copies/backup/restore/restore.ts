@@ -2,7 +2,7 @@
  * Restores a point in time into a directory, which is writable afterwards. An interrupted restore continues when it is
  * repeated.
  */
-import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError, orElse } from '../../../base/errors.js';
+import { isErrno, refuse, asOperatingError, OperatingError, orElse } from '../../../base/errors.js';
 import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import { chosenPaths, type Included } from '../../../engine/namespace/api/included-paths.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
@@ -19,6 +19,7 @@ import { chooseParts, type OpenPart } from './partitions/choose-parts.js';
 import { joinedDownload } from './partitions/joined-download.js';
 import { partNotes } from '../common/part-record.js';
 import { refuseSeveralPaths, spelledChoice } from './points/point-paths.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export type BackupRestoreOptions = PointChoice &
   PlanOptions & {
@@ -186,7 +187,7 @@ const abortHint = (into: readonly string[]): string =>
   `To free what has arrived instead, run "ostraka receive POOL --into ${shown(into)} --abort".`;
 
 async function isInterrupted(site: BackupContext, into: readonly string[]): Promise<boolean> {
-  const mirror = await site.mirrors.at(stored(into)).catch(ignoreFailure);
+  const mirror = await site.mirrors.at(stored(into)).catch(ignoreAsUnknown);
   return mirror?.receipt?.phase === 'staging';
 }
 

@@ -4,20 +4,20 @@
  */
 import * as v from 'valibot';
 import { ALL_KEYS, otherSpans } from '../../../base/data/bucket-layout.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { copiesReportSchema } from '../common/backup-report.js';
 import { openSavedState } from '../common/carried-definitions.js';
 import type { BackupRecord } from '../common/definitions.js';
 import { commonSpans, type PartRecord, buildPartRecord } from '../common/part-record.js';
 import type { BackupContext, SiteCluster } from '../common/site.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Returns the time of the oldest good copy among the other partitions, or undefined if one does not answer. */
 async function othersCopiedAt(cluster: SiteCluster, whole: string): Promise<number | undefined> {
   let oldest = Infinity;
   for (let partition = 0; partition < cluster.partitions(); partition++) {
     if (partition === cluster.partition) continue;
-    const answer = await cluster.ask(partition, { verb: 'backup-list' }).catch(ignoreFailure);
+    const answer = await cluster.ask(partition, { verb: 'backup-list' }).catch(ignoreAsUnknown);
     const parsed = v.safeParse(copiesReportSchema, answer);
     if (!parsed.success) return undefined;
     const parts = parsed.output.backups.filter(({ cluster_target: address }) => address === whole);

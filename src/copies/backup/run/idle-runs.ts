@@ -7,7 +7,7 @@
  */
 import { within } from '../../../base/async/waiting.js';
 import { sha256Of } from '../../../base/crypto/sha256.js';
-import { ignoreFailure, orElse } from '../../../base/errors.js';
+import { orElse } from '../../../base/errors.js';
 import { DAY_SECONDS } from '../../../base/limits.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import {
@@ -23,6 +23,7 @@ import { isBackupDue } from '../common/schedule.js';
 import type { BackupContext } from '../common/site.js';
 import { countVanished } from './vanished-points.js';
 import { VERIFY_SECONDS } from './verification.js';
+import { ignoreAsUnknown, ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /** A copy stands in for skipped runs for this long at most, because each week gets a run. */
 const STANDS_SECONDS_MAX = 7 * DAY_SECONDS;
@@ -119,7 +120,7 @@ export class IdleRuns {
   async saveIfChanged(backup: Backup): Promise<void> {
     if (!this.definitions.hasUnsaved(backup.name)) return;
     const snapshot = await this.#unchangedSnapshot(backup);
-    if (snapshot === undefined) await this.definitions.update(backup.name, {}).catch(ignoreFailure);
+    if (snapshot === undefined) await this.definitions.update(backup.name, {}).catch(ignoreUntilRetry);
   }
 
   /**
@@ -169,7 +170,7 @@ export class IdleRuns {
     const snapshot = snapshots.all().find(({ id }) => id === lastPoint?.snapshot);
     if (snapshot === undefined) return undefined;
     const isUnchanged = await within(clock, COMPARISON_MS_MAX, snapshots.isUnchangedSince(snapshot)).catch(
-      ignoreFailure,
+      ignoreAsUnknown,
     );
     return isUnchanged === true ? snapshot : undefined;
   }

@@ -1,11 +1,12 @@
 /** Decides what becomes of an interrupted transfer that fails again. */
-import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import type { KeptState } from '../../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { OpenedDestination } from './open.js';
 import { dropSnapshotsExcept, takeSnapshot } from './own-snapshots.js';
 import type { BackupRun } from './run.js';
 import { createRunOutgoing } from './send.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 type Pending = NonNullable<OpenedDestination['pending']>;
 
@@ -20,7 +21,7 @@ export async function checkOutdated(run: BackupRun, pending: Pending, thrown: un
   const { code, message, hint = '' } = asOperatingError(thrown);
   if (code === 'ESTALE') return;
   if (code !== 'ENOSPC' && code !== 'EDQUOT') throw thrown;
-  const isSmaller = await hasShrunkSince(run, pending).catch(ignoreFailure);
+  const isSmaller = await hasShrunkSince(run, pending).catch(ignoreAsUnknown);
   if (isSmaller === true) return;
   if (run.destination.reusesData) throw thrown;
   const remedy = `If you have deleted files to make room, delete the snapshot "${pending.target.snapshot.name}" too.`;

@@ -1,7 +1,7 @@
 /**
  * Takes and deletes the snapshots of a backup. They do not belong to the snapshot schedule, which leaves them alone.
  */
-import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import { presentFiles } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { timeName } from '../../../pool/jobs/snapshot-schedule.js';
@@ -9,6 +9,7 @@ import { type Backup, backupExclusions, isHeldByGuard } from '../common/definiti
 import { watchOwnership } from '../common/part-record.js';
 import type { BackupContext } from '../common/site.js';
 import type { BackupRun } from './run.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export function isOwnSnapshot({ snapshots }: Backup, snapshot: Snapshot): boolean {
   return snapshots.some(({ name, id }) => name === snapshot.name && (id === undefined || id === snapshot.id));
@@ -42,7 +43,7 @@ export async function takeSnapshot(run: BackupRun): Promise<Snapshot> {
   run.work.signal.throwIfAborted();
   await record.update({ snapshots: [...earlier, { name }] });
 
-  const revision = await cluster?.mapRevision().catch(ignoreFailure);
+  const revision = await cluster?.mapRevision().catch(ignoreAsUnknown);
   const ownership = watchOwnership(site);
   const snapshot = await snapshots
     .create(name, { needsRoom: 'index', needsFull: true })
@@ -54,7 +55,7 @@ export async function takeSnapshot(run: BackupRun): Promise<Snapshot> {
   const taken = { name, id: snapshot.id, owned, exclusions: backupExclusions(run.backup) };
   await record.update({ snapshots: [...earlier, taken] });
   if (cluster !== undefined) {
-    const revisionAfter = await cluster.mapRevision().catch(ignoreFailure);
+    const revisionAfter = await cluster.mapRevision().catch(ignoreAsUnknown);
     // Equal marks promise that no key has moved, so two partitions that cannot read the map must not agree.
     const isKnown = revision !== undefined && revisionAfter !== undefined;
     run.bucketMap = isKnown ? `${revision}-${revisionAfter}` : `unknown-${cluster.partition}`;

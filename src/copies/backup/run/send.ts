@@ -1,6 +1,6 @@
 /** The third phase of a run: transfers a snapshot, as changes since a base if it can. */
 import type { Buffer } from 'node:buffer';
-import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { chosenPaths } from '../../../engine/namespace/api/included-paths.js';
 import type { KeptState, PoolOutgoing } from '../../../engine/namespace/api/mirrors.js';
 import type { MissingFiles } from '../../../engine/namespace/api/missing-files.js';
@@ -17,6 +17,7 @@ import type { Compared } from './compare.js';
 import { expire } from './expire.js';
 import type { BackupRun } from './run.js';
 import { collectPackEvidence } from './verification.js';
+import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 /** The failures after which a transfer is tried once more. */
 export interface AllowedRetries {
@@ -66,7 +67,7 @@ export async function sendPoint(
   let retries = allowed;
   for (;;) {
     // The directory may have been replaced since the base.
-    const increment = base && (await createRunOutgoing(run, snapshot, base).catch(ignoreFailure));
+    const increment = base && (await createRunOutgoing(run, snapshot, base).catch(ignoreOptionalStep));
     const outgoing = increment ?? (await createRunOutgoing(run, snapshot));
     if (kept === undefined && !isPresentState(snapshot)) {
       refuse('ENOTDIR', `${shown(run.backup.path)} is not a directory any more`);
@@ -90,7 +91,7 @@ export async function sendPoint(
       }
       if (error.code !== 'ENOSPC') throw error;
       // A lower --keep is the way to make room.
-      await expire(run, { ...delivery, needsRoom: true }).catch(ignoreFailure);
+      await expire(run, { ...delivery, needsRoom: true }).catch(ignoreOptionalStep);
       if (!retries.afterExpiry) refuseFull(run, error);
       retries = { ...retries, afterExpiry: false };
     }

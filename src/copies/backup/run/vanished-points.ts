@@ -2,12 +2,12 @@
  * Notices that something else has removed points from a destination. What is left there may be a valid, earlier
  * history, so only the pool can know: it remembers the times of the points that it has last seen.
  */
-import { ignoreFailure } from '../../../base/errors.js';
 import type { Backup, BackupRecord } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
 import type { BackupContext } from '../common/site.js';
 import type { BackupDestination } from '../destinations/destination.js';
 import { KNOWN_POINTS_MAX } from '../limits.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /** Returns how many of the known points are not among these. Two points may have the same time. */
 export function countVanished({ knownPoints, lastState }: Backup, points: readonly PointReport[]): number {
@@ -55,7 +55,7 @@ export class KnownPoints {
     await this.compare();
     await this.record.update({ knownPoints: [] });
     const result = await work().catch(async (thrown: unknown) => {
-      await this.#remember().catch(ignoreFailure);
+      await this.#remember().catch(ignoreUntilRetry);
       throw thrown;
     });
     await this.#remember();

@@ -1,8 +1,9 @@
 /** A bounded queue of bytes with one reader. It does not copy them, and a failure wakes both ends at once. */
 import { Buffer } from 'node:buffer';
 import type { Readable, Writable } from 'node:stream';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** A writer waits above this size. It lets both ends work on a frame of a stream at the same time. */
 const PIPE_BYTES = 2 * MiB;
@@ -119,11 +120,11 @@ export class BytePipe {
 
   /** Copies the pipe to a stream, until either has ended. */
   async drain(sink: Writable): Promise<void> {
-    sink.on('error', ignoreFailure);
+    sink.on('error', ignoreReportedElsewhere);
     while (sink.writable) {
-      const next = await this.next().catch(ignoreFailure);
+      const next = await this.next().catch(ignoreReportedElsewhere);
       if (next === undefined || next.done === true) break;
-      await writeToStream(sink, [next.value, ...this.take(PIPE_BYTES / 2)]).catch(ignoreFailure);
+      await writeToStream(sink, [next.value, ...this.take(PIPE_BYTES / 2)]).catch(ignoreReportedElsewhere);
     }
     sink.end();
   }

@@ -1,8 +1,9 @@
 /** Moves the changes of a transfer from its sending end to its receiving end, and limits the rate of a transfer. */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import type { IncomingTransfer, OutgoingTransfer } from '../../../engine/namespace/api/mirrors.js';
 import { type Change, isContent } from '../../../engine/namespace/api/tree-changes.js';
+import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 /** Measuring reads all metadata a second time, so a transfer that ends within this time goes without an estimate. */
 const MEASURE_AFTER_MS = 1000;
@@ -61,7 +62,7 @@ export async function readChanges(
   const cancel = clock.after(measureAfterMs, () => {
     measuring = outgoing
       .measure(ended.signal, from, takesShares)
-      .then(({ count, bytes }) => gauge.expect({ count: count - from.count, bytes }), ignoreFailure);
+      .then(({ count, bytes }) => gauge.expect({ count: count - from.count, bytes }), ignoreOptionalStep);
   });
   try {
     for await (const changes of outgoing.changes(from, copiesData, takesShares)) {

@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer';
 import { type Cancel, type Clock, limitWait } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { KiB, MiB } from '../../../base/limits.js';
 import {
   type DiskHandle,
@@ -16,6 +16,7 @@ import {
   type Status,
 } from '../../../base/native/native-io.js';
 import { nativeError } from './native-error.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** A disk that has to spin up, or retries a bad sector, ends some call within this time. */
 const SILENCE_MS_MAX = 180_000;
@@ -110,7 +111,7 @@ export class HeldDirectory {
     const file = await this.call<FileHandle>('open', path, (io, disk) =>
       io.openFile(disk, path, mode === 'create', mode !== 'read'),
     );
-    return use(file).finally(() => this.call('close', path, (io) => io.close(file)).catch(ignoreFailure));
+    return use(file).finally(() => this.call('close', path, (io) => io.close(file)).catch(ignoreInCleanup));
   }
 
   names(path: string): Promise<string[]> {

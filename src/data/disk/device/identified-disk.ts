@@ -4,11 +4,12 @@
 import type { Uuid } from '../../../base/data/ids.js';
 import type { Traffic } from '../../../base/data/traffic.js';
 import type { OperatingError } from '../../../base/errors.js';
-import { ignoreFailure, asOperatingError } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
 import { IdentityCache } from './identity-cache.js';
 import { LOCK_FILE, openNativeDirectory, type NativeDirectory, type NativeDirectoryOptions } from './native-disk.js';
 import { diskError } from './disk-error.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** Reads the disk's id from its superblock. Rejects if the superblock is missing or unreadable. */
 export type IdentifyDirectory = (directory: NativeDirectory) => Promise<Uuid>;
@@ -78,7 +79,9 @@ class NativeDisk implements Disk {
     await this.native.identityStillAt(this.directory);
     // A file system that was shut down refuses to open a file. `identify` then reports the error.
     const file =
-      this.identityFile === undefined ? undefined : await this.native.open(this.identityFile).catch(ignoreFailure);
+      this.identityFile === undefined
+        ? undefined
+        : await this.native.open(this.identityFile).catch(ignoreReportedElsewhere);
     if (file === undefined) await this.#verify();
     else await this.#identity.check(file, this.traffic().write.operations, () => this.#verify());
   }

@@ -9,12 +9,13 @@
  *   change.
  */
 import { assert } from '../../../base/assert.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
 import { plural } from '../../../base/plural.js';
 import type { Disk } from '../device/disk.js';
 import type { Membership } from './membership.js';
 import { updateSuperblock } from './superblock-file.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /**
  * Rejects if another process has become the leader. It is called for each voter's disk after its superblock was
@@ -99,7 +100,7 @@ export class MembershipWriter {
     } catch (error) {
       // The next start would believe any disk that got the change, so override it with a newer copy of the current
       // membership. The caller gets the original error.
-      await this.#write(this.#stamp(this.#current), fence).catch(ignoreFailure);
+      await this.#write(this.#stamp(this.#current), fence).catch(ignoreInCleanup);
       throw error;
     }
     this.#current = stamped;

@@ -7,7 +7,7 @@
  */
 import { assert } from '../../../base/assert.js';
 import type { KeySlotList } from '../../../base/crypto/key-slot-format.js';
-import { allSettled, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { allSettled, OperatingError } from '../../../base/errors.js';
 import type { Disk, DiskFile } from '../device/disk.js';
 import { checkFeatures, ENCRYPTION_FEATURE, STORES_FEATURE } from './features.js';
 import { describeDamage, withFile, type FileInspection } from '../device/media.js';
@@ -25,6 +25,7 @@ import {
 import type { Slot, Superblock } from './superblock.js';
 import { TRIAL_FILE } from '../device/trial.js';
 import { directoryError } from '../device/disk-error.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** The directory operations that the superblock needs. Every `Disk` provides them. */
 export type SuperblockDirectory = Pick<Disk, 'directory' | 'open' | 'list' | 'unlink' | 'rename' | 'syncDirectory'>;
@@ -253,7 +254,7 @@ export async function writeKeySlots(directory: SuperblockDirectory, keySlots: Ke
  * @throws OperatingError if the disk cannot be reached.
  */
 export async function inspectSuperblock(directory: SuperblockDirectory): Promise<FileInspection> {
-  let intact = await readFound(directory).catch(ignoreFailure);
+  let intact = await readFound(directory).catch(ignoreAsUnknown);
   const faults: string[] = [];
   await withFile(directory, SUPERBLOCK_FILE, async (file) => {
     await file.dropCache();

@@ -10,8 +10,7 @@ import type { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { isUuid, newUuid } from '../../../base/data/ids.js';
-import { ignoreFailure } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
+import { ignoreCodes, ignoreUntilRetry } from '../../../base/expected-errors.js';
 import {
   CATALOG_PREFIX,
   catalogKey,
@@ -69,10 +68,10 @@ export class Catalog {
       await this.#write(after);
       const kept = new Set(allRuns(after));
       if (allRuns(before).some((run) => !kept.has(run))) this.#swept = false;
-      return this.owned && !this.#swept ? await this.#unusedRuns().catch(ignoreFailure) : [];
+      return this.owned && !this.#swept ? await this.#unusedRuns().catch(ignoreUntilRetry) : [];
     });
     // The next sweep finds the parts that cannot be deleted now.
-    for (const run of unused ?? []) await this.#store.deleteAll(`${PARTS_PREFIX}${run}/`).catch(ignoreFailure);
+    for (const run of unused ?? []) await this.#store.deleteAll(`${PARTS_PREFIX}${run}/`).catch(ignoreUntilRetry);
   }
 
   /** Notes that a write may have left parts that no file names. */
@@ -177,7 +176,7 @@ export class Catalog {
     }
     await this.#send({ ...this.#sent, sequence: this.#sent.sequence + 1 }, contents);
     // The next change lists and deletes those that remain.
-    await this.#store.delete(this.#keys.slice(0, -1)).catch(ignoreFailure);
+    await this.#store.delete(this.#keys.slice(0, -1)).catch(ignoreUntilRetry);
   }
 
   async #send(name: CatalogName, contents: CatalogContents): Promise<void> {

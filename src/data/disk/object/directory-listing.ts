@@ -6,9 +6,10 @@
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { countBelow } from '../../../base/data/sorted.js';
-import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import { type HeldDirectory, isMediumError } from '../device/held-directory.js';
 import type { ListedObject, ListedPage, StoreListOptions } from './object-client.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const PAGE_OBJECTS = 1000;
 /** The cache is emptied when it has this many names, which take about 100 MiB. */
@@ -65,7 +66,7 @@ export class DirectoryListing {
   /** Records that this client has created or deleted a file or a directory. */
   async note(key: string, exists: boolean): Promise<void> {
     const [folder, name] = split(key);
-    const names = (await this.#cache.get(folder)?.catch(ignoreFailure)) ?? [];
+    const names = (await this.#cache.get(folder)?.catch(ignoreAsUnknown)) ?? [];
     const at = countBelow(names, name);
     names.splice(at, Number(names[at] === name), ...(exists ? [name] : []));
   }

@@ -5,7 +5,6 @@
 import { posix } from 'node:path';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { newUuid } from '../../../base/data/ids.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { Capacity, Disk, DiskFile, OpenMode } from '../device/disk.js';
 import type { OpenDirectory } from '../identity/disk-opener.js';
 import { STORE_FREE_BYTES, STORE_TRIAL_BYTES } from '../limits.js';
@@ -22,6 +21,7 @@ import type { ObjectClient } from './object-client.js';
 import { SegmentFile } from './segment-file.js';
 import { SegmentObjects, SEGMENTS } from './segment-objects.js';
 import { ObjectDiskStore } from './store.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** So many names in the root show that it holds other people's objects. A bucket may have millions. */
 const ROOT_NAMES_ENOUGH = 1000;
@@ -159,7 +159,7 @@ export class ObjectDirectory implements OpenDirectory {
     const key = catalogPartKey(newUuid(this.#random), 0);
     this.catalog.leftParts();
     await this.store.create(key, new Uint8Array(STORE_TRIAL_BYTES));
-    this.store.delete([key]).catch(ignoreFailure);
+    this.store.delete([key]).catch(ignoreInCleanup);
   }
 
   /** Deletes the catalog and the parts, unless a file is left. It is the last step of `destroy`. */

@@ -3,11 +3,11 @@
  * named by its offset. This class writes, deletes and lists them for all handles, and keeps their total size.
  */
 import { LRUCache } from 'lru-cache';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { ListedUsage } from '../device/disk.js';
 import { STORE_LISTING_MS, STORE_LISTINGS_MAX, STORE_RECORD_BYTES_MAX, STORE_RECOUNT_MS } from '../limits.js';
 import type { ListedPage } from './object-client.js';
 import type { ObjectDiskStore } from './store.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** The directory whose files are segments. It is the same as in storage/format/segment-format.ts. */
 export const SEGMENTS = 'segments';
@@ -69,7 +69,7 @@ export class SegmentObjects {
       if (offset < (this.#listings.peek(path)?.to ?? 0)) this.forget(path);
       for (const listing of this.#listing) listing.overtaken ||= listing.path === path;
       // Nobody waits for this record any more. If it stays, the search for stranded records finds it.
-      if (write.freed) this.free(path, offset, bytes).catch(ignoreFailure);
+      if (write.freed) this.free(path, offset, bytes).catch(ignoreInCleanup);
     }
   }
 

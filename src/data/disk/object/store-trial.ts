@@ -5,11 +5,12 @@
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { newUuid } from '../../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
 import { STORE_RECORD_BYTES_MAX } from '../limits.js';
 import { catalogPartKey, PARTS_PREFIX } from './catalog-format.js';
 import { type ObjectClient, UnclearSetting } from './object-client.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** The large object repeats a random block of this size. It is odd, so that the bytes at a wrong offset differ. */
 const BLOCK_BYTES = 4 * KiB + 1;
@@ -123,7 +124,7 @@ export async function tryStore(client: ObjectClient, random: Random): Promise<st
   try {
     return await trial.run();
   } catch (error) {
-    await client.delete(trial.keys).catch(ignoreFailure);
+    await client.delete(trial.keys).catch(ignoreInCleanup);
     throw error;
   }
 }

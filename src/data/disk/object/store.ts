@@ -6,10 +6,11 @@ import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import { noTraffic, type TrafficCounters } from '../../../base/data/traffic.js';
-import { asOperatingError, type ErrnoName, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, type ErrnoName, isErrno, OperatingError } from '../../../base/errors.js';
 import type { DiskHealth } from '../device/disk.js';
 import { type ListedPage, type StoreListOptions, type ObjectClient, type ObjectReadRange } from './object-client.js';
 import { STORE_SPACE_AGE_MS } from '../limits.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A store that has refused a write counts as full for this long, unless it takes one of that size. */
 const FULL_MS = 900_000;
@@ -58,7 +59,7 @@ export class ObjectDiskStore {
    */
   async space(): Promise<StoreSpace | undefined> {
     this.#spaceAskedMs = this.clock.monotonicMs();
-    this.#space = (await this.#client.space?.().catch(ignoreFailure)) ?? this.#space;
+    this.#space = (await this.#client.space?.().catch(ignoreAsUnknown)) ?? this.#space;
     return this.#space;
   }
 

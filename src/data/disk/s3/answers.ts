@@ -3,13 +3,13 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { systemClock } from '../../../base/async/clock.js';
 import { freeChunk } from '../../../base/data/free-chunk.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { checkCopied } from '../../../base/net/shared-reads.js';
 import { readXmlTree } from '../../../base/values/xml-reader.js';
 import type { ObjectReadRange } from '../object/object-client.js';
 import { StoreError } from './failures.js';
 import { DOCUMENT_BYTES_MAX } from './limits.js';
 import type { Attempt } from './requests.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export class AnswerElement {
   constructor(
@@ -81,7 +81,7 @@ export async function readXmlAnswer(
   // A store may send white space while it works, even before the declaration.
   const text = Buffer.concat(pieces).toString().trim();
   if (text === '') return makeElement('', '', []);
-  return readXmlTree(Buffer.from(text), makeElement, systemClock).catch(ignoreFailure);
+  return readXmlTree(Buffer.from(text), makeElement, systemClock).catch(ignoreAsUnknown);
 }
 
 /** Returns the content of an object, or a range of it. */

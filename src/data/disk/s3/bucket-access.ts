@@ -1,7 +1,6 @@
 /** Finds the URL and the keys of a bucket. The AWS SDK is loaded only if the address or the caller leaves them open. */
 import type { S3Client } from '@aws-sdk/client-s3';
 import { LRUCache } from 'lru-cache';
-import { ignoreFailure } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import { type Agents, createAgents } from '../../../base/net/agents.js';
 import { followEndpoint, hostOfPrefix, ownStoreSocket } from '../../../base/net/host-access.js';
@@ -10,6 +9,7 @@ import type { StoreAddress } from './address.js';
 import type { BucketAccess } from './bucket-http.js';
 import type { StoreCredentials } from './credentials.js';
 import { HOST_IDLE_CONNECTION_MS } from './limits.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 interface GivenAccess {
   readonly address: string;
@@ -33,7 +33,7 @@ export class LazySdk {
   }
 
   close(): void {
-    this.#client?.then((client) => client.destroy(), ignoreFailure);
+    this.#client?.then((client) => client.destroy(), ignoreInCleanup);
   }
 }
 

@@ -6,7 +6,6 @@ import { Buffer } from 'node:buffer';
 import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage, RequestOptions } from 'node:http';
 import { type Clock, systemClock } from '../../../base/async/clock.js';
 import { computeMd5 } from '../../../base/crypto/md5.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { type Agents, createAgents } from '../../../base/net/agents.js';
 import { type RequestLimits, sendRequest } from '../../../base/net/http.js';
 import { withoutBrackets } from '../../../base/net/proxies.js';
@@ -18,6 +17,7 @@ import { describeStoreRefusal, type StoreError } from './failures.js';
 import { CLOCK_SKEW_SECONDS, LOCAL_RETRY_MS } from './limits.js';
 import type { Attempt } from './requests.js';
 import { UploadBody } from './upload-body.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const EMPTY_SHA256 = sha256('');
 
@@ -123,7 +123,7 @@ export class BucketHttp {
   async send(call: BucketHttpCall, attempt: Attempt): Promise<IncomingMessage> {
     const answer = await this.exchange(call, attempt);
     if ((answer.statusCode ?? 0) < 300) return answer;
-    throw this.#refusal(answer, await readXmlAnswer(answer, attempt, this.access.address).catch(ignoreFailure));
+    throw this.#refusal(answer, await readXmlAnswer(answer, attempt, this.access.address).catch(ignoreAsUnknown));
   }
 
   /** Works like `send`, and reads the answer. S3 may report an error in an answer whose status says success. */

@@ -12,10 +12,11 @@
  */
 import { limitWait, type Clock, type Random } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import { backoffMs } from '../../../base/tasks/backoff.js';
 import { StoreError, storeFailure, type Transience } from './failures.js';
 import * as limits from './limits.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** What one attempt at a request uses to report progress, and to learn that it was abandoned. */
 export interface Attempt {
@@ -290,5 +291,5 @@ function queueWatch(queuedBytes: () => Promise<number | undefined>, acknowledged
     void queuedBytes().then((now) => {
       if (before > 0 && now !== undefined && now !== before) acknowledged();
       before = now ?? 0;
-    }, ignoreFailure);
+    }, ignoreAsUnknown);
 }

@@ -3,10 +3,10 @@ import type { ClientRequest } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { unacknowledgedBytes } from '../../../base/async/send-queues.js';
 import { totalLength } from '../../../base/data/bytes.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { CONTINUE_WAIT_MS, PACED_PIECE_BYTES, SEND_PIECE_BYTES } from './limits.js';
 import type { Attempt } from './requests.js';
 import type { WriteOptions } from './versioned-client.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** Resolves with whether the body of a request that expects "100 Continue" should be sent. */
 export function awaitContinue(request: ClientRequest, clock: Clock, invited: () => void): Promise<boolean> {
@@ -56,7 +56,7 @@ export class UploadBody {
     for (const buffer of content) {
       for (let at = 0; at < buffer.length; at += pieceBytes) {
         const piece = buffer.subarray(at, at + pieceBytes);
-        if (pace !== undefined) await pace(piece.length).catch(ignoreFailure);
+        if (pace !== undefined) await pace(piece.length).catch(ignoreReportedElsewhere);
         if (request.destroyed) return;
         leftBytes -= piece.length;
         await new Promise<unknown>((resolve) => {

@@ -7,7 +7,7 @@ import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import type { SegmentId } from '../../../base/data/ids.js';
-import { allSettled, asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../../base/errors.js';
+import { allSettled, asOperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { NativeStripeIo } from '../../disk/device/native-stripe.js';
 import type { Hedging, ShardRecord, StripeStoreObserver } from '../../disk/device/stripe.js';
@@ -31,6 +31,7 @@ import {
   STORE_TIMEOUT_FACTOR,
   STORE_TIMEOUT_MS_MIN,
 } from '../limits.js';
+import { ignoreInCleanup, ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 export interface DirectStoresOptions {
   readonly connect: (address: string, timeoutMs: number) => Promise<ObjectClient>;
@@ -45,7 +46,7 @@ const UNREACHABLE: ReadonlySet<ErrnoName> = new Set(['ETIME', 'ETIMEDOUT', 'ENOT
 export class DirectStores {
   readonly #disks = new LRUCache<string, Promise<ObjectDisk>>({
     max: DIRECT_STORES_MAX,
-    dispose: (disk) => void disk.then((opened) => opened.close()).catch(ignoreFailure),
+    dispose: (disk) => void disk.then((opened) => opened.close()).catch(ignoreInCleanup),
   });
   /** By address: the time until which the store is not used, and the last segment whose header was found there. */
   readonly #avoidedMs = new LRUCache<string, number>({ max: DIRECT_STORES_MAX });
@@ -130,7 +131,7 @@ export class DirectStores {
   async #fetch(source: BlobSource, offset: number, out: Uint8Array): Promise<boolean> {
     const { location } = source;
     const records = (
-      await Promise.all(shardsOf(source).map((shard) => this.#record(source, shard).catch(ignoreFailure)))
+      await Promise.all(shardsOf(source).map((shard) => this.#record(source, shard).catch(ignoreOptionalStep)))
     ).filter((record) => record !== undefined);
     if (records.length < location.k) return false;
     const hedging: Hedging = (hedge) => this.options.clock.after(STORE_TIMEOUT_MS_MIN, hedge);

@@ -3,12 +3,13 @@
  * too, so each voter keeps a margin that only deletions may use.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, orElse } from '../../../base/errors.js';
+import { orElse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
 import { acknowledgementsNeeded, REPLICA_DIRECTORY } from '../../disk/identity/voters.js';
 import { CAPACITY_TIMEOUT_MS, reserveBytes } from '../limits.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /** The margin for a small index: two log files, or half of the reserve of a small disk. */
 const MARGIN_BYTES_MIN = 32 * MiB;
@@ -91,7 +92,7 @@ export class VoterSpace {
     let measuring = this.#measuring.get(disk);
     if (measuring === undefined) {
       measuring = this.#measure(disk)
-        .catch(ignoreFailure)
+        .catch(ignoreUntilRetry)
         .finally(() => this.#measuring.delete(disk));
       this.#measuring.set(disk, measuring);
     }

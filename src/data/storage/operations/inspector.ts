@@ -7,14 +7,7 @@
  * time, because it may have been freed or moved during the read: I5 protects readers of blobs, but not scans.
  */
 import { DecodeError } from '../../../base/data/bytes.js';
-import {
-  allSettled,
-  asOperatingError,
-  crashOnBug,
-  ignoreFailure,
-  OperatingError,
-  type ErrnoName,
-} from '../../../base/errors.js';
+import { allSettled, asOperatingError, crashOnBug, OperatingError, type ErrnoName } from '../../../base/errors.js';
 import { NO_DISK, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
 import { RECORD_PREFIX_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
@@ -53,6 +46,7 @@ import {
   SCAN_SMALL_IN_ROW,
   SCAN_VERIFIES_IN_FLIGHT_MAX,
 } from '../limits.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /**
  * After this many failed reads without a good record in between (about 40 MiB), the disk itself is considered faulty.
@@ -236,7 +230,7 @@ export class Inspector {
         if ('shardBytes' in item) {
           const verified = this.#verified(scan, file, item);
           // The error reaches the code that awaits the promise. If the caller abandons the scan, the error is dropped.
-          verified.catch(ignoreFailure);
+          verified.catch(ignoreReportedElsewhere);
           pending.push(verified);
           smallInRow = item.shardBytes >= SCAN_LARGE_BYTES ? 0 : smallInRow + 1;
           const alone = !scan.frames || smallInRow < SCAN_SMALL_IN_ROW;

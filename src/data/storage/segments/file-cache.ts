@@ -4,10 +4,11 @@
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
-import { asOperatingError, crashOnBug, ignoreFailure } from '../../../base/errors.js';
+import { asOperatingError, crashOnBug } from '../../../base/errors.js';
 import type { SegmentId } from '../../../base/data/ids.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { segmentPath } from '../format/segment-format.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** A file that stays open until `release` is called. It must be called exactly once. */
 export interface HeldFile {
@@ -24,7 +25,7 @@ interface Entry {
 
 /** Errors are ignored, because closing a read handle loses nothing. */
 function closeQuietly(file: DiskFile | undefined): void {
-  file?.close().catch(ignoreFailure);
+  file?.close().catch(ignoreInCleanup);
 }
 
 async function openFile(disk: Disk, path: string): Promise<DiskFile> {

@@ -10,7 +10,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
-import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import type { DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import { MiB, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
@@ -23,6 +23,7 @@ import {
   type SegmentHeader,
 } from '../format/segment-format.js';
 import { SEGMENT_PREALLOCATE_BYTES } from '../limits.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** A blob that has unsynced shards. Its location is updated when they are moved. */
 export interface LiveBlob {
@@ -107,8 +108,8 @@ export class Segment {
     try {
       await file.write(0, [encodeSegmentHeader(header)]);
     } catch (error) {
-      await file.close().catch(ignoreFailure);
-      await disk.unlink(path).then(onRemoved, ignoreFailure);
+      await file.close().catch(ignoreInCleanup);
+      await disk.unlink(path).then(onRemoved, ignoreInCleanup);
       throw error;
     }
     return new Segment(header, file, disk, options);
@@ -276,7 +277,7 @@ export class Segment {
   async retire(): Promise<void> {
     if (this.retired) return;
     this.retired = true;
-    if (this.trusted) await this.trim(this.file).catch(ignoreFailure);
+    if (this.trusted) await this.trim(this.file).catch(ignoreInCleanup);
   }
 
   /** The space that a retired segment still has preallocated after its last record. */
@@ -306,6 +307,6 @@ export class Segment {
   async closeIfDone(): Promise<void> {
     if (this.#closed || !this.retired || this.#extending || this.#writing.size > 0 || this.#unsynced.size > 0) return;
     this.#closed = true;
-    await this.file.close().catch(ignoreFailure);
+    await this.file.close().catch(ignoreInCleanup);
   }
 }

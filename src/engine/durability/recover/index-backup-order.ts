@@ -3,11 +3,12 @@
  * which may be wrong.
  */
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
-import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { ExportAbout } from '../../../metadata/index/export-format.js';
 import { ExportReader } from '../../../metadata/index/export.js';
 import { listBackups, newestBackupFirst, readBackup, type BackupFile } from './index-backups.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** A position in the index's log, with its epoch. */
 export type IndexPoint = Pick<ExportAbout, 'epoch' | 'position'>;
@@ -36,7 +37,7 @@ export async function aboutBackup(
     asOperatingError(thrown);
     return undefined;
   } finally {
-    await pieces.return().catch(ignoreFailure);
+    await pieces.return().catch(ignoreInCleanup);
   }
 }
 

@@ -5,10 +5,11 @@
  * recovery names its files; data that was only moved stays (I14). A backup gets its final name only when it is complete
  * and synced.
  */
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { DAY_SECONDS, MiB } from '../../../base/limits.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import { BACKUP_READ_BYTES } from '../limits.js';
+import { ignoreInCleanup, ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 export const BACKUP_DIRECTORY = 'snapshots';
 const NAME = /^INDEX-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,16})\.ostraka$/;
@@ -161,9 +162,9 @@ async function writeCopies(
     if (file !== undefined) writing.push({ disk, file });
   }
   const abandon = async ({ disk, file }: Writing): Promise<void> => {
-    await file.close().catch(ignoreFailure);
+    await file.close().catch(ignoreInCleanup);
     // This copy has already failed. If the file cannot be removed now, the next backup removes it.
-    await disk.unlink(temporary).catch(ignoreFailure);
+    await disk.unlink(temporary).catch(ignoreUntilRetry);
   };
   try {
     let at = 0;

@@ -30,7 +30,8 @@ import { parseFreeKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { markRestored, NUMBERING, restoreNumbering } from '../space/older-index.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import { readSuperblock } from '../../../data/disk/identity/superblock-file.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Rows that describe only the moment of the export, and are not restored. */
 const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];
@@ -142,7 +143,7 @@ async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<vo
  */
 export async function hasHadLoans(diskSet: DiskSet): Promise<boolean> {
   const superblocks = await Promise.all(
-    diskSet.members().flatMap(({ disk }) => (disk ? readSuperblock(disk).catch(ignoreFailure) : [])),
+    diskSet.members().flatMap(({ disk }) => (disk ? readSuperblock(disk).catch(ignoreAsUnknown) : [])),
   );
   if (superblocks.every((superblock) => superblock === undefined)) {
     refuse('EIO', 'no disk has a readable superblock', 'Check the disks, and repeat the recovery.');

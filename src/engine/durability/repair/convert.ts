@@ -9,12 +9,13 @@
  * The job needs no cursor, because the queue is in the index. The daemon's job runner runs it.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace } from '../jobs/pace.js';
 import { CONVERT_IDLE_PASSES_MAX, CONVERT_SHARE, PACE_SLEEP_MS } from '../limits.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 export interface ConvertOptions {
   readonly namespace: Pick<PoolNamespace, 'classes' | 'activity' | 'metadataStore'>;
@@ -117,7 +118,7 @@ export class Convert implements JobKind {
   async #awaitWalks(context: JobContext): Promise<void> {
     const { clock, namespace } = this.#options;
     const walked = namespace.classes.walk();
-    const ended = walked.then(() => true).catch(ignoreFailure);
+    const ended = walked.then(() => true).catch(ignoreReportedElsewhere);
     while (namespace.classes.isWalking) {
       context.progress.message = 'finding the data to convert';
       await context.checkpoint();

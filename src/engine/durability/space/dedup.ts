@@ -6,7 +6,7 @@
 import * as v from 'valibot';
 import type { Clock } from '../../../base/async/clock.js';
 import { integer, type Infer } from '../../../base/data/schemas.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
 import type { DedupRun, DedupTotals } from '../../rewriting/dedup/dependencies.js';
@@ -17,6 +17,7 @@ import { checkPace, Pace } from '../jobs/pace.js';
 import { CONVERT_SHARE } from '../limits.js';
 import { DiskView, type Disks } from '../survey/survey.js';
 import type { Collector } from './collector.js';
+import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 export interface DedupOptions {
   readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity' | 'metadataStore' | 'packer' | 'space'>;
@@ -131,7 +132,7 @@ export class Dedup implements JobKind {
     const { directory, dryRun, automatic } = optionsOf(context.options);
     progress.message = 'looking for new data';
     // Small files can share only what is in a blob. A full pool leaves them in the index.
-    await namespace.packer.packAll().catch(ignoreFailure);
+    await namespace.packer.packAll().catch(ignoreOptionalStep);
     const fresh = { number: index.headPosition + 1, below: storage.nextBlob, readBytes: 0, freedBytes: 0 };
     const { number: saved, below, ...counts } = v.parse(v.fallback(cursorSchema, fresh), context.cursor);
     // A resumed run must examine the blobs that were waiting for their replacement, but a dry run must count none

@@ -9,13 +9,13 @@
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { segmentEpoch, type SegmentId } from '../../../base/data/ids.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { UNFREED_SEGMENTS_MAX } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { encodeSetting, lastSearch, lastSearchKey, type LastSearch } from '../../../metadata/index/schema/pool-rows.js';
 import type { SegmentFilter, Storage } from '../../../data/storage/api/storage.js';
 import { FULL_SEARCH_DELAY_MS, FULL_SEARCH_SECONDS, SEARCHED_LAST_SEGMENTS } from '../limits.js';
 import { protectedEpoch } from './older-index.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 export interface SearchScopeOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact'>;
@@ -81,7 +81,7 @@ export class SearchScope {
     const segments = last?.segments.filter((segment) => segmentEpoch(segment) >= epoch) ?? [];
     const fullSeconds = since?.fullSeconds ?? clock.now().seconds;
     // Without the new marker, the next search only covers more.
-    if (isComplete) await this.#save({ epoch, kept, segments, fullSeconds }).catch(ignoreFailure);
+    if (isComplete) await this.#save({ epoch, kept, segments, fullSeconds }).catch(ignoreUntilRetry);
   }
 
   async #save(search: LastSearch): Promise<void> {

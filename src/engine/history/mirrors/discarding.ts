@@ -1,11 +1,11 @@
 /** Ends a transfer, and frees its spool. That works on a full pool. */
-import { ignoreFailure } from '../../../base/errors.js';
 import { changedInode } from '../../../metadata/index/schema/inode-row.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { changedDirectory } from '../../namespace/tree/directories.js';
 import { asReceiver, putMirror, type ReceiverDependencies, requireReceivingMirror } from './receipts.js';
 import { dropPlan } from './stored-plan.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** A directory that holds no state becomes an ordinary one again. It is removed if it was made for the transfer. */
 export async function discardReceipt(
@@ -36,7 +36,7 @@ export async function discardReceipt(
   if (promotes && receipt.restores === 'all') await dependencies.ownerQuotas.recountUsersAfter(commit);
   else await commit();
   if (row.holds === undefined && receipt.madeDirectory === true) {
-    await removeIfEmpty(dependencies, directory).catch(ignoreFailure);
+    await removeIfEmpty(dependencies, directory).catch(ignoreInCleanup);
   }
 }
 

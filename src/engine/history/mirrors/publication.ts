@@ -9,7 +9,7 @@
  * for a forced transfer, the live rows are taken back to a snapshot by the changes between that and a work snapshot.
  */
 import { must } from '../../../base/assert.js';
-import { asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, type OperatingError, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { INODE_HAS_XATTRS, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import {
@@ -33,6 +33,7 @@ import { checkRetainedFiles } from './retained-files.js';
 import { SavedTree } from './saved-tree.js';
 import { readSpoolRecords, sharedNodes, type SpooledRecord, spoolRow } from './spool.js';
 import { TreeDiff } from './tree-diff.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** The transient errors, after which the work is tried again. Any other makes the receiver undo the changes. */
 const PASSING_CODES: readonly string[] = ['ENOSPC', 'EROFS', 'EBUSY', 'EAGAIN', 'ECANCELED', 'ETIMEDOUT'];
@@ -264,6 +265,6 @@ export class MirrorPublication {
     await this.#deleteSnapshot(work);
     if (keepsBefore !== true) await this.#deleteSnapshot(before);
     await discardReceipt(this.dependencies, this.directory, this.#row.receipt.promotes);
-    await this.dependencies.changes.settled().catch(ignoreFailure);
+    await this.dependencies.changes.settled().catch(ignoreReportedElsewhere);
   }
 }

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import type { BlobId } from '../../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import { type Extent, GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import {
@@ -24,6 +24,7 @@ import { type ExtentRead, ExtentReads, isDataError, readExtents, type ReadDepend
 import { IdSet } from '../../../base/data/id-set.js';
 import type { SharedExtents } from './shared-extents.js';
 import type { ChangeSink } from './tree-diff.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** A batch ends at either size. */
 const BATCH_BYTES = 1 * MiB;
@@ -84,7 +85,7 @@ export class ChangeReadAhead implements ChangeSink {
       this.#isListed = true;
       this.#seal();
     });
-    listing.catch(ignoreFailure);
+    listing.catch(ignoreReportedElsewhere);
     try {
       for (;;) {
         const batch = await this.#next();
@@ -96,7 +97,7 @@ export class ChangeReadAhead implements ChangeSink {
     } finally {
       this.#isCancelled = true;
       this.#wake?.();
-      await listing.catch(ignoreFailure);
+      await listing.catch(ignoreReportedElsewhere);
       for (const { done } of this.#ready) await done;
     }
   }

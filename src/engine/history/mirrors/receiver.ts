@@ -3,7 +3,7 @@
  * publication.
  */
 import { must } from '../../../base/assert.js';
-import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import type { OptionalFeature } from '../../../data/disk/identity/features.js';
 import {
   INODE_LOCK_FLAGS,
@@ -30,6 +30,7 @@ import { asReceiver, changeReceipt, putMirror, type ReceiverDependencies, requir
 import { newSpoolFile, readSpoolRecords, spoolRow, SpoolWriter } from './spool.js';
 import { storePlan } from './stored-plan.js';
 import { pathText, findPathRow } from './tree-states.js';
+import { ignoreInCleanup, ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
 const ROW_BYTES_PER_RECORD_BYTE = 8;
@@ -393,10 +394,10 @@ export class MirrorReceiver implements IncomingTransfer<Received> {
     // A transfer that has brought nothing leaves nothing.
     const receipt = metadataStore.mirrors.get(this.directory)?.receipt;
     if (receipt?.phase === 'staging' && isSamePosition(receipt.position, START)) {
-      await discardReceipt(this.dependencies, this.directory, false).catch(ignoreFailure);
+      await discardReceipt(this.dependencies, this.directory, false).catch(ignoreInCleanup);
     }
     metadataStore.mirrors.interrupt(this.directory);
-    await changes.settled().catch(ignoreFailure);
+    await changes.settled().catch(ignoreReportedElsewhere);
     this.host.release();
   }
 }

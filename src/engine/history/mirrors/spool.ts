@@ -10,7 +10,7 @@
 import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import { ByteReader, ByteWriter } from '../../../base/data/bytes.js';
-import { allSettled, asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../../base/errors.js';
+import { allSettled, asOperatingError, type OperatingError, refuse } from '../../../base/errors.js';
 import { BLOB_BYTES_MAX, KiB } from '../../../base/limits.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
@@ -37,6 +37,7 @@ import { ChunkTable, HASH_BYTES, hashChunk } from './chunk-table.js';
 import { readExtents } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { asReceiver, changeReceipt, type ReceiverDependencies, requireReceivingMirror } from './receipts.js';
+import { ignoreInCleanup, ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 /** The records are appended at this size, even if little data has come with them. */
 const RECORDS_BYTES = 512 * KiB;
@@ -224,7 +225,7 @@ export class SpoolWriter {
       await spoolRow(metadataStore, ino),
       from,
       Math.max(bytes, ahead),
-    ).catch(ignoreFailure);
+    ).catch(ignoreOptionalStep);
     if (read !== undefined) this.#compared = { start: from, data: read };
     return read;
   }
@@ -266,7 +267,7 @@ export class SpoolWriter {
 
   /** Keeps what was added if it can, and frees the memory. */
   async close(): Promise<void> {
-    await this.end().catch(ignoreFailure);
+    await this.end().catch(ignoreInCleanup);
     if (this.#data !== undefined) this.dependencies.windows.give(this.#data);
     this.#data = undefined;
   }

@@ -4,7 +4,7 @@
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS, NAME_BYTES_MAX } from '../../../base/limits.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Task } from '../../../base/tasks/task.js';
@@ -33,6 +33,7 @@ import type { RestoreDependencies } from './restore-run.js';
 import { PRESENT } from './saved-state.js';
 import { SnapshotFiles } from './snapshot-tree.js';
 import { checkLive } from './snapshot-watch.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 export type PoolSnapshotsOptions = RestoreDependencies & {
   readonly clock: Clock;
@@ -148,7 +149,7 @@ export class PoolSnapshots implements api.SnapshotStore {
       change.changesSnapshots = true;
       change.onCommit(() => {
         told = this.onChange?.(changed, what);
-        told?.catch(ignoreFailure);
+        told?.catch(ignoreReportedElsewhere);
         this.resume();
       });
       return changed;
@@ -244,7 +245,7 @@ export class PoolSnapshots implements api.SnapshotStore {
         const changed = this.#put(change, { ...snapshot, slot: change.newSnapshotSlot() });
         change.onCommit(() => {
           const telling = this.onChange?.(changed, 'purged');
-          if (telling !== undefined) told.push(telling.catch(ignoreFailure));
+          if (telling !== undefined) told.push(telling.catch(ignoreReportedElsewhere));
         });
       }
       change.changesSnapshots = true;

@@ -3,7 +3,7 @@
  */
 import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../../base/errors.js';
+import { asOperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Buckets } from '../../namespace/api/object-store.js';
@@ -22,6 +22,7 @@ import { SavedState } from './saved-state.js';
 import { type SnapshotFilesOptions } from './snapshot-tree.js';
 import { watchSnapshot } from './snapshot-watch.js';
 import { UnreadableFiles, type UnreadableFilesDependencies } from './unreadable-files.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export interface RestoreDependencies
   extends
@@ -188,7 +189,7 @@ export class RestoreRun {
     } finally {
       // Releasing an orphan removes it. If that fails, the next daemon does it.
       const held = cursor && this.dependencies.activeInodes.hold(cursor.ino);
-      await held?.then((release) => release()).catch(ignoreFailure);
+      await held?.then((release) => release()).catch(ignoreInCleanup);
     }
   }
 }

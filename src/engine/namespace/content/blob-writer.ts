@@ -1,5 +1,5 @@
 /** Stores dirty data as blobs, a bounded number at a time, and records each one in `Locations` as pending. */
-import { asOperatingError, ignoreFailure, isErrno } from '../../../base/errors.js';
+import { asOperatingError, isErrno } from '../../../base/errors.js';
 import { COMPRESSION_LEVEL_DEFAULT } from '../../../base/values/compression.js';
 import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
@@ -10,6 +10,7 @@ import { readOnlyError } from '../../../metadata/index/api/index-store.js';
 import { PACK_EXTENT_BYTES_MIN, UNPACKED_BYTES_MAX } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { PoolSpace } from './space.js';
+import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 export class BlobWriter {
   readonly #storage: Storage;
@@ -47,7 +48,9 @@ export class BlobWriter {
    */
   async storeFrom(content: RemoteContent, storageClass: number): Promise<StoredBlob | undefined> {
     if (this.#storage.syncBlocked) return undefined;
-    const stored = await this.#storage.storeFrom?.(content, this.#storage.profileOf(storageClass)).catch(ignoreFailure);
+    const stored = await this.#storage
+      .storeFrom?.(content, this.#storage.profileOf(storageClass))
+      .catch(ignoreOptionalStep);
     return stored && this.#expect(stored);
   }
 

@@ -4,10 +4,10 @@
  * waits for the replicas before it is refused.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { KiB, REPLICA_STALL_MS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** Disk space for each byte of a log entry: once in the log, and twice in a replica whose pages are half full. */
 const GROWTH_FACTOR = 3;
@@ -65,7 +65,7 @@ export class IndexSpace {
     const index = this.#index;
     const target = index.appendedBytes;
     if (this.available || this.#appliedBytes >= target) return false;
-    const durable = await index.durable().then(() => true, ignoreFailure);
+    const durable = await index.durable().then(() => true, ignoreReportedElsewhere);
     const endMs = this.#clock.monotonicMs() + REPLICA_STALL_MS;
     while (index.appliedBytes < target) {
       if (durable !== true || !index.writable || this.#clock.monotonicMs() > endMs) return false;

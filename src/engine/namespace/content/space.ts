@@ -4,7 +4,7 @@
  * may not grow.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import { tryDecode } from '../../../base/data/bytes.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -23,6 +23,7 @@ import type { FileSystemStatus } from '../api/namespace.js';
 import { FREE_SHARE_OF_POOL, STATFS_BLOCK_BYTES } from '../limits.js';
 import { blobDiskBytes } from '../transactions/blob-usage.js';
 import type { ClassSet } from '../transactions/class-set.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 export interface SpaceFigures extends PoolCapacity {
   /**
@@ -374,7 +375,7 @@ export class PoolSpace {
    * @param storageClass by default, the class with the most room counts
    */
   freeBytesOf(storageClass?: number): number {
-    if (this.#isOld) this.refresh().catch(ignoreFailure);
+    if (this.#isOld) this.refresh().catch(ignoreUntilRetry);
     return this.#knownFreeBytes(storageClass);
   }
 

@@ -9,10 +9,10 @@
  */
 import { assert } from '../../../base/assert.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { MiB } from '../../../base/limits.js';
 import { READ_CACHE_REST_MS, READ_FINISHED_UNITS_MAX } from '../limits.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 export interface CachedRange {
   readonly key: string;
@@ -128,7 +128,7 @@ export class ReadCache {
       },
     );
     // A reader that awaits the entry gets the error. A failed read-ahead is ignored.
-    entry.ready.catch(ignoreFailure);
+    entry.ready.catch(ignoreReportedElsewhere);
     return entry;
   }
 

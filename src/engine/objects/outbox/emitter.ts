@@ -1,6 +1,5 @@
 /** Passes the events of one transaction to the queues whose rules select them, and to the listeners. */
 import { Buffer } from 'node:buffer';
-import { ignoreFailure } from '../../../base/errors.js';
 import {
   type CopyState,
   decodeReplication,
@@ -22,6 +21,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { EVENT_METADATA_BYTES_MAX } from './limits.js';
 import type { QueueChange } from './queues.js';
 import { admits } from './rules.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A subscriber to the events of one bucket, or of all. */
 export interface Listener {
@@ -112,7 +112,7 @@ export class Emitter {
     if (row === undefined || !name.startsWith('ObjectCreated')) return undefined;
     let bytes = 0;
     // A damaged attribute must not refuse the change.
-    const all = await readMetadata(this.change, row).catch(ignoreFailure);
+    const all = await readMetadata(this.change, row).catch(ignoreAsUnknown);
     return (
       all &&
       [...all].filter(

@@ -10,7 +10,6 @@ import { hasName, type InodeRow } from '../../../metadata/index/schema/inode-row
 import { unannouncedKey } from '../../../metadata/index/schema/outbox-rows.js';
 import { parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import { olderVersion } from '../history.js';
@@ -20,6 +19,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import type { Emitter } from './emitter.js';
 import { LINKED_FILES_MAX, QUIET_MS } from './limits.js';
 import type { Walks, WalksOptions } from './walks.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 interface Written {
   readonly atMs: number;
@@ -126,8 +126,8 @@ export class WrittenFiles {
     const linked = due.filter((ino) => this.#files.get(ino) === LINKED);
     for (const ino of due.filter((each) => this.#files.get(each) !== LINKED).slice(0, limit)) {
       // A damaged row must not hold up the other files. `check` reports it.
-      const row = await (async () => before.inode(ino))().catch(ignoreFailure);
-      const place = row && (await this.#placeOf(row).catch(ignoreFailure));
+      const row = await (async () => before.inode(ino))().catch(ignoreReportedElsewhere);
+      const place = row && (await this.#placeOf(row).catch(ignoreReportedElsewhere));
       if (place === 'linked') {
         change.onCommit(() => this.#files.set(ino, LINKED));
       } else {

@@ -4,7 +4,7 @@
  */
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
-import { OperatingError, ignoreFailure } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import {
@@ -26,6 +26,7 @@ import { LOAN_STEP_BLOBS } from '../limits.js';
 import { LOST_LOANS_MAX } from '../../namespace/limits.js';
 import type { Borrower } from './borrower.js';
 import { forEachPartition, readable, type LoanPeerLink, type LoanDependencies } from './dependencies.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /** Returns the partitions from which an index borrows. */
 async function lendersOf(index: Pick<IndexStore, 'scan'>): Promise<number[]> {
@@ -86,7 +87,7 @@ export class Losses {
       );
     };
     this.#asking ??= ask()
-      .catch(ignoreFailure)
+      .catch(ignoreUntilRetry)
       .finally(() => (this.#asking = undefined));
     return this.#asking;
   }

@@ -6,7 +6,7 @@ import { allEnded } from '../../../base/async/in-parallel.js';
 import { must } from '../../../base/assert.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import type { BlobId } from '../../../base/data/ids.js';
-import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import type { Task } from '../../../base/tasks/task.js';
 import { usedKey } from '../../../metadata/index/schema/blob-rows.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
@@ -34,6 +34,7 @@ import { BorrowedReads } from './borrowed-reads.js';
 import { SharedSpace } from './shared-space.js';
 import { SharedUses } from './shared-uses.js';
 import type { Loan } from '../../../base/data/location.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 export class PoolLoans implements Loans {
   readonly service: LoanService;
@@ -220,7 +221,7 @@ export class PoolLoans implements Loans {
       if (clock.monotonicMs() >= this.#pollAtMs) {
         this.#pollAtMs = clock.monotonicMs() + LOAN_POLL_MS;
         // The cluster's status reports a lender that cannot be asked.
-        work.push(this.losses.refresh().catch(ignoreFailure));
+        work.push(this.losses.refresh().catch(ignoreReportedElsewhere));
       }
       await allEnded(work);
     });

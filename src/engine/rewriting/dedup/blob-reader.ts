@@ -1,7 +1,6 @@
 /** Reads and hashes the blobs of a batch. It works one blob ahead of its caller. */
 import type { BlobId } from '../../../base/data/ids.js';
 import { blobContentBytes, type Location } from '../../../base/data/location.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { buildRepackSource } from '../../namespace/packing/blob-rewriter.js';
 import { findBlobLocation, type BlobUser } from '../../namespace/packing/blob-users.js';
@@ -9,6 +8,7 @@ import { Chunker, type EligibleUser } from './chunker.js';
 import type { Hashed } from './matcher.js';
 import { readBlob, usersLeft, type DedupDependencies } from './dependencies.js';
 import type { DedupScope } from './scope.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 export interface ReadBlob {
   readonly location: Location;
@@ -46,11 +46,11 @@ export class BlobReader {
         other = previous;
         ahead = next && this.#read(...next, buffer);
         // The next round of the loop throws a failure.
-        ahead?.catch(ignoreFailure);
+        ahead?.catch(ignoreReportedElsewhere);
         if (read !== undefined) yield read;
       }
     } finally {
-      await ahead?.catch(ignoreFailure);
+      await ahead?.catch(ignoreReportedElsewhere);
       windows.give(buffer);
       windows.give(other);
     }

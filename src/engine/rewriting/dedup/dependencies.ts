@@ -1,12 +1,12 @@
 /** What the files of this folder share: the components that they use, and the description of a run. */
 import type { BlobId } from '../../../base/data/ids.js';
 import { blobContentBytes, type Location } from '../../../base/data/location.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { blobKey } from '../../../metadata/index/schema/tables.js';
 import type { ShardDamage } from '../../../data/storage/api/storage.js';
 import type { PoolSpace } from '../../namespace/content/space.js';
 import type { RewriterOptions } from '../../namespace/packing/blob-rewriter.js';
 import { countReferences } from '../../namespace/packing/blob-users.js';
+import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export interface DedupDependencies extends RewriterOptions {
   readonly space: PoolSpace;
@@ -55,7 +55,7 @@ export async function readBlob(
     await metadataStore.locations.read(storage, location, offset, out);
     return true;
   });
-  return (await reading.catch(ignoreFailure)) === true;
+  return (await reading.catch(ignoreAsUnknown)) === true;
 }
 
 /** Returns how many extents and write-backs refer to one of this pool's own blobs, which may be gone. */

@@ -27,7 +27,7 @@ import type { Buffer } from 'node:buffer';
 import { Deferred } from '../../../base/async/waiting.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { errnoName, errnoNumber, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { errnoName, errnoNumber, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import type { ObjectChangeFeed, Outdated } from '../../../engine/namespace/api/object-change-feed.js';
@@ -35,6 +35,7 @@ import { PREPARED, type OutdatedRecords } from '../session/outdated-records.js';
 import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune } from '../wire/encode.js';
 import type { KernelFeatures } from '../wire/kernel-features.js';
 import { IN_FLIGHT_MAX, isHarmless } from './notifications.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /**
  * Our notifications may all wait for a directory whose lock holder waits for another notification, so they leave most
@@ -83,7 +84,7 @@ class Round {
   readonly done = new Deferred();
 
   constructor(readonly area: 0 | 1) {
-    this.done.promise.catch(ignoreFailure);
+    this.done.promise.catch(ignoreReportedElsewhere);
   }
 
   get isEmpty(): boolean {

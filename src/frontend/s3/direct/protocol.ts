@@ -5,7 +5,6 @@
 import type { Duplex } from 'node:stream';
 import type { Clock } from '../../../base/async/clock.js';
 import { MessageStream } from '../../../base/async/message-stream.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { ObjectInfo } from '../../../engine/namespace/api/object-store.js';
 import type { BlobSender, DirectSpan } from '../../../data/storage/api/direct.js';
 import type { ChunkSigning } from '../api/direct.js';
@@ -13,6 +12,7 @@ import type { ChecksumAlgorithm, Digests } from '../api/exchange.js';
 import type { KeySource } from '../encryption/customer-key.js';
 import { WorkerChannel, type Methods } from '../remote/channel.js';
 import { MESSAGE_BYTES_MAX } from './limits.js';
+import { ignoreDisconnect } from '../../../base/expected-errors.js';
 
 export interface UploadJob {
   readonly headers: ReadonlyMap<string, string>;
@@ -72,7 +72,7 @@ export function channelOver<Remote extends Methods<Remote>>(
     for (;;) channel.receive((await messages.read()).payload);
   };
   void listen()
-    .catch(ignoreFailure)
+    .catch(ignoreDisconnect)
     .then(() => {
       stream.destroy();
       return channel.close();

@@ -4,7 +4,6 @@
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import { MessageStream } from '../../../base/async/message-stream.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import { BLOB_BYTES_MAX } from '../../../base/limits.js';
 import { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
 import { DirectStores, type DirectStoresOptions } from '../../../data/storage/direct/direct-stores.js';
@@ -12,6 +11,7 @@ import { DIRECT_VERSION } from '../api/direct.js';
 import { Hasher } from '../hashing/hasher.js';
 import { FIRST_LINE_BYTES_MAX } from './limits.js';
 import { DirectTransfer } from './transfer.js';
+import { ignoreDisconnect } from '../../../base/expected-errors.js';
 
 /** Returns a server that does not listen yet. */
 export function createTransferServer(options: DirectStoresOptions): Server {
@@ -41,7 +41,9 @@ export function createTransferServer(options: DirectStoresOptions): Server {
       new DirectTransfer(resources, control, body, Number(skipBytes)).serve();
     }
   };
-  const server = createServer((socket) => void accept(socket.on('error', () => socket.destroy())).catch(ignoreFailure));
+  const server = createServer(
+    (socket) => void accept(socket.on('error', () => socket.destroy())).catch(ignoreDisconnect),
+  );
   return server.on('close', () => {
     for (const each of [stores, buffers, hasher]) each.close();
   });

@@ -9,7 +9,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { freePiece } from '../../../base/data/chunk-queue.js';
 import { SocketReader } from '../../../base/data/socket-reader.js';
-import { allSettled, ignoreFailure, refuse } from '../../../base/errors.js';
+import { allSettled, refuse } from '../../../base/errors.js';
 import type { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
 import type { BlobSender, DirectSpan } from '../../../data/storage/api/direct.js';
 import type { DirectStores } from '../../../data/storage/direct/direct-stores.js';
@@ -21,6 +21,7 @@ import { CustomerKey, type KeySource } from '../encryption/customer-key.js';
 import type { WorkerChannel } from '../remote/channel.js';
 import { PROGRESS_MS, RELAYED_BYTES, SENT_BLOB_BYTES_MIN } from './limits.js';
 import { channelOver, type DownloadJob, type LeaderCalls, type TransferCalls, type UploadJob } from './protocol.js';
+import { ignoreDisconnect, ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** What all transfers of a worker share. */
 export interface TransferResources extends BodyResources {
@@ -80,7 +81,7 @@ export class DirectTransfer {
       this.#leader.notify('progress', this.#bytes, this.#directBytes);
     };
     const stop = repeatEvery(clock, PROGRESS_MS, () => {
-      if (!hasSent) this.#leader.call('progress', this.#bytes, this.#directBytes).catch(ignoreFailure);
+      if (!hasSent) this.#leader.call('progress', this.#bytes, this.#directBytes).catch(ignoreDisconnect);
       hasSent = false;
     });
     try {
@@ -123,7 +124,7 @@ export class DirectTransfer {
       next.buffer = undefined;
       next.filled = 0;
       storing = this.#store(buffer.subarray(0, filled)).finally(() => buffers.give(buffer));
-      storing.catch(ignoreFailure);
+      storing.catch(ignoreReportedElsewhere);
     };
     const write = async (data: Uint8Array): Promise<void> => {
       for (let at = 0; at < data.length;) {
@@ -198,7 +199,7 @@ export class DirectTransfer {
           pieces.push(piece);
           const span = await this.#leader.call('next', piece.buffer.length);
           piece.filled = this.#fetch(at, span, piece.buffer.subarray(0, span.bytes));
-          piece.filled.catch(ignoreFailure);
+          piece.filled.catch(ignoreReportedElsewhere);
           at += span.bytes;
         }
         const data = await must(pieces[0]?.filled, 'a span is being fetched');
@@ -208,7 +209,7 @@ export class DirectTransfer {
       }
     } finally {
       for (const { buffer, filled } of pieces) {
-        await filled?.catch(ignoreFailure);
+        await filled?.catch(ignoreReportedElsewhere);
         buffers.give(buffer);
       }
     }

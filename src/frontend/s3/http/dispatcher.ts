@@ -5,7 +5,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { randomIdText } from '../../../base/data/ids.js';
-import { ignoreFailure, isErrno } from '../../../base/errors.js';
+import { isErrno } from '../../../base/errors.js';
 import { percentEncode } from '../../../base/values/percent-encoding.js';
 import { DIRECT_VERSION, type Tunnel } from '../api/direct.js';
 import type { Compat, S3Handler, S3Response, S3Request } from '../api/exchange.js';
@@ -35,6 +35,7 @@ import { Ticket } from './ticket.js';
 import { RequestRecord } from './request-record.js';
 import { siteRequest } from './site-request.js';
 import { ConnectionTunnel } from './tunnel.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 const KNOWN_MINIO_HEADERS = ['x-minio-force-delete', 'x-minio-extract'];
 const IGNORED_HEADERS_MAX = 32;
@@ -188,8 +189,8 @@ export class RequestDispatcher {
       if (!resent && (site === undefined || notes.operation !== undefined || notes.identity !== undefined)) {
         this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
       }
-      await answer?.content?.return().catch(ignoreFailure);
-      await answer?.close?.().catch(ignoreFailure);
+      await answer?.content?.return().catch(ignoreInCleanup);
+      await answer?.close?.().catch(ignoreInCleanup);
       ticket.end();
     }
   }

@@ -7,9 +7,10 @@ import type { Buffer } from 'node:buffer';
 import { deserialize, serialize } from 'node:v8';
 import { PendingWork } from '../../../base/async/in-flight.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { reviveFailure, serialiseFailure, type SerialisedFailure } from './failures.js';
 import { UNSTARTED_CALLS_MAX } from './limits.js';
+import { ignoreDisconnect } from '../../../base/expected-errors.js';
 
 /** Functions by their names. Their arguments and results are plain data. */
 export type Methods<M> = { readonly [Name in keyof M]: (...args: never[]) => unknown };
@@ -88,7 +89,7 @@ export class WorkerChannel<Remote extends Methods<Remote>> {
    */
   caughtUp(): Promise<void> | undefined {
     if (this.#made - this.#startedThere <= UNSTARTED_CALLS_MAX) return undefined;
-    return this.#call(PING, []).then(() => undefined, ignoreFailure);
+    return this.#call(PING, []).then(() => undefined, ignoreDisconnect);
   }
 
   /** Schedules a message for the end of this tick, even if it is empty so far. */

@@ -5,12 +5,13 @@
  */
 import type { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../../base/errors.js';
 import type { Draft, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { RemoteContent } from '../../../data/storage/api/direct.js';
 import type { OwnerLink } from './link.js';
 import type { DraftContent, WorkerHandle, NewDraft } from './protocol.js';
 import { RemoteReader } from './remote-reader.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export class RemoteDraft implements Draft {
   size = 0;
@@ -98,7 +99,7 @@ export class RemoteDraft implements Draft {
     if (buffer !== undefined) (isLarge ? link.blobs : link.small).give(buffer);
     for (const full of this.#run.splice(0)) link.blobs.give(full);
     if (isLarge) link.blobs.leave();
-    if (typeof inOwner === 'number') await link.channel.call('release', inOwner).catch(ignoreFailure);
+    if (typeof inOwner === 'number') await link.channel.call('release', inOwner).catch(ignoreInCleanup);
   }
 
   get #handle(): WorkerHandle {

@@ -1,12 +1,12 @@
 /** Reads an object in a worker. The owner puts verified bytes into shared memory, from which they go to the socket. */
 import type { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
-import { ignoreFailure } from '../../../base/errors.js';
 import type { ObjectInfo, ObjectPart, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import { PIECE_BYTES } from './limits.js';
 import type { OwnerLink } from './link.js';
 import type { WorkerHandle } from './protocol.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 interface Piece {
   readonly buffer: Buffer;
@@ -75,7 +75,7 @@ export class RemoteReader implements ObjectReader {
           if (buffer === undefined) break;
           const bytes = Math.min(buffer.length, end - at);
           const filled = link.channel.call('read', range, link.placeOf(buffer, bytes));
-          filled.catch(ignoreFailure);
+          filled.catch(ignoreReportedElsewhere);
           pieces.push({ buffer, bytes, filled });
           at += bytes;
         }
@@ -89,7 +89,8 @@ export class RemoteReader implements ObjectReader {
       }
     } finally {
       // The owner may write to a buffer until it has answered.
-      for (const { buffer, filled } of pieces) await filled.catch(ignoreFailure).then(() => supply.give(buffer));
+      for (const { buffer, filled } of pieces)
+        await filled.catch(ignoreReportedElsewhere).then(() => supply.give(buffer));
       supply.close();
       link.channel.notify('release', range);
     }

@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Cancel } from '../../../base/async/clock.js';
 import { totalLength } from '../../../base/data/bytes.js';
-import { crashOnBug, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { crashOnBug, OperatingError, refuse } from '../../../base/errors.js';
 import type * as api from '../../../engine/namespace/api/object-store.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type { PinnedRange } from '../../../data/storage/api/direct.js';
@@ -30,6 +30,7 @@ import type {
 import { storedBytes } from './protocol.js';
 import { SettingsFeed } from './settings.js';
 import { viewSharedRange, type SharedMemoryRange, type Slabs } from './shared-memory.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export interface StoreHostOptions {
   readonly store: api.ObjectStore;
@@ -171,7 +172,7 @@ export class StoreHost {
     for (const table of [this.#drafts, this.#readers, this.#ranges, this.#pinned, this.#listeners]) {
       table.delete(handle);
     }
-    await open?.close().catch(ignoreFailure);
+    await open?.close().catch(ignoreInCleanup);
   }
 
   #reader(handle: WorkerHandle, start = 0, end = 0): api.ObjectReader {

@@ -10,7 +10,7 @@ import * as jose from 'jose';
 import * as oidc from 'openid-client';
 import * as v from 'valibot';
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import { printable } from '../../../base/printable.js';
 import type { AccountView, Provider } from '../../../engine/namespace/api/accounts.js';
 import type { ProviderKeys } from '../api/shared-load.js';
@@ -18,6 +18,7 @@ import { S3Error } from '../protocol/errors.js';
 import { DISCOVERY_PATH, issuerName, GOOGLE } from './issuers.js';
 import { CLOCK_TOLERANCE_SECONDS, KEYS_FRESH_MS, KEYS_USABLE_MS, REFETCH_MS_MIN } from './limits.js';
 import { ProviderError, providerFetch } from './provider-fetch.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /**
  * The algorithms with a public key. With any other, a holder of the client secret, or anyone at all, could make a
@@ -112,7 +113,7 @@ export class ProviderClient {
     const known = this.#known;
     const ageMs = this.clock.monotonicMs() - (known?.fetchedMs ?? 0);
     if (known === undefined || ageMs >= KEYS_USABLE_MS) return this.#refresh();
-    if (ageMs >= KEYS_FRESH_MS) this.#refresh().catch(ignoreFailure);
+    if (ageMs >= KEYS_FRESH_MS) this.#refresh().catch(ignoreUntilRetry);
     return known;
   }
 

@@ -4,7 +4,7 @@
  */
 import { limitWait } from '../../../base/async/clock.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
-import { asOperatingError, errnoName, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, errnoName, OperatingError, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes } from '../api/load.js';
@@ -19,6 +19,7 @@ import { SILENT_CHECKS_AT_START, UNREAD_BYTES_MAX } from './limits.js';
 import { Messages } from './messages.js';
 import { FileSlabs, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
 import { type LaunchedWorker, SupervisedWorker } from './supervised-worker.js';
+import { ignoreDisconnect, ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export interface WorkerProcessOptions extends Pick<
   S3ServerOptions,
@@ -92,7 +93,7 @@ export class WorkerProcess {
       channel.receive(message);
     });
     this.exited = child.exited;
-    this.released = drained.catch(ignoreFailure).then(async () => {
+    this.released = drained.catch(ignoreDisconnect).then(async () => {
       // A worker without its channel, or whose message cannot be decoded, is of no use.
       child.kill();
       await this.exited;
@@ -135,7 +136,7 @@ export class WorkerProcess {
   /** Lets the worker finish its requests for at most `limitMs`, and ends it. */
   async close(lingerMs: number, limitMs: number): Promise<void> {
     const cancel = limitWait(this.options.clock, limitMs, () => this.child.kill('it did not close in time'));
-    await this.#channel.call('close', lingerMs).catch(ignoreFailure);
+    await this.#channel.call('close', lingerMs).catch(ignoreInCleanup);
     cancel();
     this.child.kill('it was closed');
     await this.released;

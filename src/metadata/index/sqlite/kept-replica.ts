@@ -8,9 +8,10 @@ import { join } from 'node:path';
 import type { Cancel } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import type { VerificationPause } from '../../quorum/api/state-machine.js';
 import { SqliteWorkingReplica, type WorkingReplicaOptions } from './sqlite-working.js';
+import { ignoreAsUnknown, ignoreReportedElsewhere, ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /** A follower verifies its replica once a week, and has another week to finish before a leader would begin again. */
 const RENEW_SECONDS = 7 * 86_400;
@@ -47,7 +48,7 @@ export class KeptReplica extends SqliteWorkingReplica {
 
   /** Resolves with true if the replica was found intact since the last reboot, and within this time. */
   async isVerified(seconds = VALID_SECONDS): Promise<boolean> {
-    const [bootId, at] = (await readFile(this.#record, 'utf8').catch(ignoreFailure))?.split(' ') ?? [];
+    const [bootId, at] = (await readFile(this.#record, 'utf8').catch(ignoreAsUnknown))?.split(' ') ?? [];
     return bootId === this.#options.bootId && Math.abs(this.#options.clock.now().seconds - Number(at)) < seconds;
   }
 
@@ -58,13 +59,13 @@ export class KeptReplica extends SqliteWorkingReplica {
       damage === undefined
         ? writeFile(this.#record, `${bootId} ${clock.now().seconds}`, { mode: 0o600 })
         : rm(this.#record);
-    await recording.catch(ignoreFailure);
+    await recording.catch(ignoreReportedElsewhere);
     return damage;
   }
 
   /** Renews the record until the replica is closed. */
   keepVerified(): this {
-    this.#stopRenewing = repeatEvery(this.#options.clock, POLL_MS, () => this.#renew().catch(ignoreFailure));
+    this.#stopRenewing = repeatEvery(this.#options.clock, POLL_MS, () => this.#renew().catch(ignoreUntilRetry));
     return this;
   }
 

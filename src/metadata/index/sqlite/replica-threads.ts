@@ -17,11 +17,12 @@ import { assert } from '../../../base/assert.js';
 import { limitWait, type Cancel, type Clock } from '../../../base/async/clock.js';
 import { retryOnShortage } from '../../../base/async/descriptors.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { allSettled, ignoreFailure, OperatingError, type ErrorDetail } from '../../../base/errors.js';
+import { allSettled, OperatingError, type ErrorDetail } from '../../../base/errors.js';
 import { REPLICA_STALL_MS } from '../../../base/limits.js';
 import { REPLICA_STOP_STALL_MS, REPLICA_CALLS_MAX, REPLICA_SLOW_CALL_MS, REPLICA_REST_MS } from '../limits.js';
 import { ReplicaThread } from './replica-thread.js';
 import type { ReplicaJob, JobAnswers } from './worker-jobs.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** Notifies a client's owner about a hung job. */
 export interface HangListener {
@@ -186,7 +187,7 @@ export class ReplicaThreads {
 /** Closes the thread's file, so that no other thread finds it open, and ends the thread. */
 async function retire(thread: ReplicaThread, detail: ErrorDetail): Promise<void> {
   // A close that fails changes nothing: what was applied was durable before.
-  await thread.run<'close'>({ kind: 'close' }, detail, () => undefined).catch(ignoreFailure);
+  await thread.run<'close'>({ kind: 'close' }, detail, () => undefined).catch(ignoreInCleanup);
   await thread.end();
 }
 

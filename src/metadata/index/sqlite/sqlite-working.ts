@@ -24,7 +24,7 @@ import { DecodeError } from '../../../base/data/bytes.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { crashOnBug, ignoreFailure, OperatingError, type ErrnoName } from '../../../base/errors.js';
+import { crashOnBug, OperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { makePrivateDirectory, prepareFile } from '../../../base/owned-files.js';
 import type {
@@ -55,6 +55,7 @@ import { UnwrittenRows } from './unwritten-rows.js';
 import { Verifications } from './verifications.js';
 import { clonePoint } from './worker-jobs.js';
 import { clearPlace, makeSynced, removeWorkingFiles, syncedPath, unsyncedPath, workingFiles } from './working-files.js';
+import { ignoreInCleanup, ignoreOptionalStep, ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 export interface WorkingReplicaOptions {
   /** The absolute path of this pool's state directory on the system disk. It is created if necessary. */
@@ -309,7 +310,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
       const view = new SqliteView(this.#path, { point, layers }, close, fail, this.#options.keys);
       this.#views.add(view);
       if (isLong && this.#hasEndedView) {
-        void view.moveToCopy(this.#newThread(), (call) => this.#calling.enqueue(call)).catch(ignoreFailure);
+        void view.moveToCopy(this.#newThread(), (call) => this.#calling.enqueue(call)).catch(ignoreOptionalStep);
       }
       return view;
     } catch (error) {
@@ -384,7 +385,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
       if (more && this.#file === file && this.#filePoint === at) this.#shrinkIn(SHRINK_PAUSE_MS);
     } catch (error) {
       if (this.#file === file) this.#fail(error);
-      else ignoreFailure(error);
+      else ignoreUntilRetry(error);
     } finally {
       this.#shrinking = false;
     }
@@ -475,10 +476,10 @@ export class SqliteWorkingReplica implements ReadableReplica {
 
   async close(): Promise<void> {
     // What cannot be written comes from the logs.
-    if (this.#point !== undefined) await this.flush().catch(ignoreFailure);
+    if (this.#point !== undefined) await this.flush().catch(ignoreOptionalStep);
     this.#release();
     await this.#calling.idle();
-    await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(ignoreFailure);
+    await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(ignoreInCleanup);
     await this.#worker.end();
   }
 

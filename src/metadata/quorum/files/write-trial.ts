@@ -3,11 +3,12 @@
  * no file.
  */
 import { Buffer } from 'node:buffer';
-import { asOperatingError, ignoreFailure, type ErrnoName } from '../../../base/errors.js';
+import { asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import { BLOCK_BYTES, voterPath } from '../format/voter-format.js';
 import { LOG_PREALLOCATE_BYTES } from '../limits.js';
 import { closeQuietly } from './voter-reader.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** The errors of a disk that works but is full or read-only. */
 export const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EDQUOT', 'EROFS']);
@@ -20,7 +21,7 @@ const TRIAL_FILE = voterPath('trial');
  */
 export async function acceptsWrites(disk: Disk): Promise<boolean> {
   try {
-    await disk.unlink(TRIAL_FILE).catch(ignoreFailure);
+    await disk.unlink(TRIAL_FILE).catch(ignoreInCleanup);
     const file = await disk.open(TRIAL_FILE, { create: true, write: true });
     try {
       // The file has no name from here on, so a crash leaves nothing of it.

@@ -13,7 +13,7 @@
  * promises before it reads, so either it sees the write or this link sees the promise.
  */
 import { must } from '../../../base/assert.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { LinkContext } from './link-context.js';
 import type { VoterFiles } from '../files/log-damage.js';
@@ -35,6 +35,7 @@ import { PromisedAway, readVoter, surveyVoter, type VoterImage } from '../files/
 import { VoterRetry } from './voter-retry.js';
 import { writePromise, type VoterWriter } from '../files/voter-writer.js';
 import { LOG_BATCH_BYTES_MAX, LOG_KEPT_BYTES_MAX, REPLICA_BATCH_BYTES } from '../limits.js';
+import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 /** An online voter's disk, log writer and replica. They are valid until it goes offline. */
 export interface OnlineVoter extends VoterFiles {
@@ -327,7 +328,7 @@ export class VoterLink {
     this.#writer = undefined;
     this.#holder = undefined;
     this.#tenure++;
-    if (this.online && writer?.markBehind === true) await writer.writeMark().catch(ignoreFailure);
+    if (this.online && writer?.markBehind === true) await writer.writeMark().catch(ignoreOptionalStep);
     await Promise.all([this.#closing, writer?.close(), holder?.close()]);
   }
 

@@ -4,7 +4,6 @@ import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { Secret } from '../../../../src/base/crypto/secret.js';
-import { ignoreFailure } from '../../../../src/base/errors.js';
 import { recordKey } from '../../../../src/copies/backup/repository/log.js';
 import { unlockRepository } from '../../../../src/copies/backup/repository/keys.js';
 import { openRepository, readRepositoryHeader } from '../../../../src/copies/backup/repository/open-repository.js';
@@ -24,6 +23,7 @@ import {
   top,
   twoPoints,
 } from './support.js';
+import { ignoreFailure } from '../../../support/ignore-failure.js';
 
 const { backup: start, one, two, shared } = await twoPoints();
 /** The first generations of each run's packs, smallest first: its tree, and its data. */

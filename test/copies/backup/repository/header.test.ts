@@ -5,7 +5,6 @@ import { must } from '../../../../src/base/assert.js';
 import { systemRandom } from '../../../../src/base/async/clock.js';
 import { deriveSlotKey } from '../../../../src/base/crypto/key-slots.js';
 import { Secret } from '../../../../src/base/crypto/secret.js';
-import { ignoreFailure } from '../../../../src/base/errors.js';
 import { checksum } from '../../../../src/base/native/checksums.js';
 import { unlockRepository } from '../../../../src/copies/backup/repository/keys.js';
 import {
@@ -15,6 +14,7 @@ import {
 } from '../../../../src/copies/backup/repository/open-repository.js';
 import { MemoryBucket } from './memory-bucket.js';
 import { FILES, locateTop, noise, pump, restoredAll, save, SECRET, SENDERS, TestBackup, twoPoints } from './support.js';
+import { ignoreFailure } from '../../../support/ignore-failure.js';
 
 const NEW = new Secret(noise(77, 64));
 const WEEK_SECONDS = 7 * 86_400;

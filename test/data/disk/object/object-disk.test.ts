@@ -4,7 +4,6 @@ import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { newUuid } from '../../../../src/base/data/ids.js';
-import { ignoreFailure } from '../../../../src/base/errors.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { takesWrites } from '../../../../src/data/disk/disk-set.js';
@@ -26,6 +25,7 @@ import {
 } from '../../../../src/engine/durability/recover/index-backups.js';
 import { ManualClock } from '../manual-clock.js';
 import { MemoryStore, type StoreFault } from './memory-store.js';
+import { ignoreFailure } from '../../../support/ignore-failure.js';
 
 const id = newUuid(seededRandom(1));
 const openerOf = (store: MemoryStore, clock?: ManualClock): ReturnType<typeof objectOpener> =>

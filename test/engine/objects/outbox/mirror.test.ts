@@ -4,13 +4,13 @@
  */
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
-import { ignoreFailure } from '../../../../src/base/errors.js';
 import { STEP_EVENTS, SWEEP_MS } from '../../../../src/engine/objects/outbox/limits.js';
 import { bySoak, byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
 import { root } from '../../namespace/fixture.js';
 import { owner } from '../fixture.js';
 import { OutboxRig } from './rig.js';
+import { ignoreFailure } from '../../../support/ignore-failure.js';
 
 const SEEDS = Number(process.env.SEEDS ?? byTier(3, bySoak(40, 150)));
 

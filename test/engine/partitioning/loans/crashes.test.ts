@@ -3,11 +3,12 @@ import { strict as assert } from 'node:assert';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
-import { ignoreFailure, OperatingError, orElse, refuse } from '../../../../src/base/errors.js';
+import { OperatingError, orElse, refuse } from '../../../../src/base/errors.js';
 import type { LogEntry } from '../../../../src/metadata/quorum/api/state-machine.js';
 import { checkRows } from '../../namespace/check.js';
 import { collect, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool } from '../../namespace/fixture.js';
 import { connectLoans, readFile, settleLoans, shareFile, type Network } from './rig.js';
+import { ignoreFailure } from '../../../support/ignore-failure.js';
 
 const SEEDS = Number(process.env.OSTRAKA_SEEDS ?? 20);
 const STEPS = 80;

@@ -4,7 +4,6 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../../base/assert.js';
-import { ignoreFailure } from '../../../../base/errors.js';
 import {
   type Change,
   CHANGE_DATA_BYTES_MAX,
@@ -14,6 +13,7 @@ import {
 import { CHUNK_WINDOW_BYTES, REWRITTEN_SHARE, WINDOW_CHANGES } from '../../limits.js';
 import type { PackSealer } from '../packs/sealer.js';
 import { type BackupChunk, Cutter, type Slice } from './cutter.js';
+import { ignoreReportedElsewhere } from '../../../../base/expected-errors.js';
 
 interface HeldChange {
   /** The sender may have reused its data. The slices have a copy. */
@@ -109,7 +109,7 @@ export class Windows {
     const changes = this.#changes.splice(0, firstOpen < 0 ? Infinity : firstOpen);
     const chunks = this.#cutter.take();
     // The failure is thrown when the window's turn comes.
-    chunks.catch(ignoreFailure);
+    chunks.catch(ignoreReportedElsewhere);
     this.#bytes = 0;
     this.#count = 0;
     return { changes, chunks, rewritten: this.#rewritten.splice(0) };

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { totalLength } from '../../../../base/data/bytes.js';
 import { freeChunk } from '../../../../base/data/free-chunk.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../../../base/errors.js';
 import type { ListedObject } from '../../../../data/disk/object/object-client.js';
 import { StoreError, errorHttpStatus } from '../../../../data/disk/s3/failures.js';
 import type {
@@ -16,6 +16,7 @@ import type {
 } from '../../../../data/disk/s3/versioned-client.js';
 import { DAMAGED_PACKS_MAX, LOCAL_READ_BYTES, READ_BYTES, UNREADABLE_ROUNDS } from '../../limits.js';
 import { RetrySeries, type RetryOptions } from '../../transfer/retries.js';
+import { ignoreAsUnknown } from '../../../../base/expected-errors.js';
 
 export interface ObjectOptions extends RetryOptions {
   readonly address: string;
@@ -211,7 +212,7 @@ export class Objects {
   ): Promise<boolean> {
     const serves = async ({ key, version }: typeof object, length: number): Promise<boolean> => {
       const range = { offset: 0, bytes: length };
-      const content = await this.client.read(key, range, undefined, version).catch(ignoreFailure);
+      const content = await this.client.read(key, range, undefined, version).catch(ignoreAsUnknown);
       return content !== undefined;
     };
     if (!mayConcernObject(error)) return false;
@@ -219,7 +220,7 @@ export class Objects {
 
     // Objects of one kind share their key up to the first slash or dot.
     const prefix = /^[^/.]*./.exec(object.key)?.[0] ?? '';
-    const listing = await this.client.list({ prefix }).catch(ignoreFailure);
+    const listing = await this.client.list({ prefix }).catch(ignoreAsUnknown);
     const objects = listing?.objects ?? [];
     const others = objects.filter(
       ({ key, isArchived }) => key !== object.key && isArchived !== true && !this.unreadable.has(key),

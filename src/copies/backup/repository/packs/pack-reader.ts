@@ -9,7 +9,7 @@ import { inParallel } from '../../../../base/async/in-parallel.js';
 import { Semaphore } from '../../../../base/async/semaphore.js';
 import { DecodeError } from '../../../../base/data/bytes.js';
 import { rank } from '../../../../base/data/sorted.js';
-import { asOperatingError, ignoreFailure, isErrno } from '../../../../base/errors.js';
+import { asOperatingError, isErrno } from '../../../../base/errors.js';
 import { KiB } from '../../../../base/limits.js';
 import * as limits from '../../limits.js';
 import type { Objects, RepositoryObject } from './objects.js';
@@ -31,6 +31,7 @@ import {
 } from './pack-format.js';
 import { isWholeSize, repaired } from './parity.js';
 import { areFramesIntact, blockBytes, decodeFrames, frameOffsets, type Frames, type PackSealer } from './sealer.js';
+import { ignoreReportedElsewhere } from '../../../../base/expected-errors.js';
 
 /** One generation of a pack. A position is an offset in the bytes that it keeps. */
 export interface OpenPack extends PackIndex {
@@ -139,7 +140,7 @@ export class PackReader {
           return this.#withAnyGeneration(id, async (pack) => pack);
         });
     this.#packs.set(id, found, { size: KiB });
-    found.then((pack) => this.#remember(id, pack), ignoreFailure);
+    found.then((pack) => this.#remember(id, pack), ignoreReportedElsewhere);
     return found;
   }
 
@@ -233,7 +234,7 @@ export class PackReader {
         this.#damaged.set(id, Promise.resolve(all), { size: Math.min(bytes, limits.DAMAGED_CACHE_BYTES) });
       },
       (thrown: unknown) => {
-        ignoreFailure(thrown);
+        ignoreReportedElsewhere(thrown);
         this.#damaged.delete(id);
       },
     );
@@ -421,7 +422,7 @@ export class PackReader {
       );
       this.#frames.set(nameOf(first + at), frame, { size: pack.frameBytes });
       frame.catch((thrown: unknown) => {
-        ignoreFailure(thrown);
+        ignoreReportedElsewhere(thrown);
         this.#frames.delete(nameOf(first + at));
       });
       return frame;

@@ -12,8 +12,8 @@ import { type FileHandle, mkdir, open, readFile, realpath, stat, writeFile } fro
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { text } from '../../../../base/data/schemas.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../../../base/errors.js';
-import { ignoreCodes } from '../../../../base/expected-errors.js';
+import { asOperatingError, refuse } from '../../../../base/errors.js';
+import { ignoreCodes, ignoreOptionalStep } from '../../../../base/expected-errors.js';
 import { nativeIo } from '../../../../base/native/native-io.js';
 import { isDirectory, S_IFDIR } from '../../../../engine/namespace/api/modes.js';
 import { AttributeWriter, type Described, OTHERS_BITS, removeAcls, formatExtractedPath } from './attributes.js';
@@ -117,7 +117,7 @@ export class ExtractionTarget {
 
   /** Returns the totals if the same extraction was interrupted after its last file. Other leftovers are removed. */
   async prepare(identity: string): Promise<Totals | undefined> {
-    const record = await readFile(`${descriptorPath(this.#staging)}/ready`, 'utf8').catch(ignoreFailure);
+    const record = await readFile(`${descriptorPath(this.#staging)}/ready`, 'utf8').catch(ignoreOptionalStep);
     const ready = v.safeParse(readySchema, record);
     const totals = ready.success && ready.output.identity === identity ? ready.output.totals : undefined;
     if (totals === undefined) await this.#clear();
@@ -196,7 +196,7 @@ export class ExtractionTarget {
   /** Follows `sync`. The files are worth having also if the disk has no room for this record. */
   async markReady(identity: string): Promise<void> {
     const record = JSON.stringify({ identity, totals: this.tally.totals });
-    await writeFile(`${descriptorPath(this.#staging)}/ready`, record, { flag: 'wx' }).catch(ignoreFailure);
+    await writeFile(`${descriptorPath(this.#staging)}/ready`, record, { flag: 'wx' }).catch(ignoreOptionalStep);
   }
 
   async publish(top: Described): Promise<void> {
