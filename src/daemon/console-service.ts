@@ -4,7 +4,7 @@
  */
 import { shareObject } from '../admin/access/operations.js';
 import { OperatorAccount } from '../admin/access/operator-account.js';
-import type { LoginReport } from '../admin/api/host.js';
+import type { LoginReport } from '../admin/api/operation-context.js';
 import { type OperationCall, isChange, ACCESS } from '../admin/api/operation.js';
 import type { OperationTable } from '../admin/api/table.js';
 import { openSelection } from '../admin/backups/browsing.js';

@@ -14,7 +14,7 @@
 import { rm } from 'node:fs/promises';
 import { Deferred } from '../base/async/waiting.js';
 import { ControlAudit } from '../admin/api/control-audit.js';
-import type { OperationContext, ControlService } from '../admin/api/host.js';
+import type { OperationContext, ControlService } from '../admin/api/operation-context.js';
 import type { OperationCall } from '../admin/api/operation.js';
 import { Tasks } from '../admin/api/paged-task.js';
 import { settleInterruptedApply } from '../admin/apply/interrupted.js';

@@ -1,5 +1,5 @@
 /** The services through which an operator watches a running pool. `Daemon` starts and stops them. */
-import type { Origin, LoginReport, ReceiverStore } from '../admin/api/host.js';
+import type { Origin, LoginReport, ReceiverStore } from '../admin/api/operation-context.js';
 import { systemClock } from '../base/async/clock.js';
 import { refuse } from '../base/errors.js';
 import type { ConsoleSettings } from '../pool/config/console-settings.js';

@@ -1,5 +1,5 @@
 /** Creates the services that act on a pool by the clock. `Daemon` starts and stops them. */
-import type { OperationContext } from '../admin/api/host.js';
+import type { OperationContext } from '../admin/api/operation-context.js';
 import { createSnapshotPart } from '../admin/snapshots/parts.js';
 import type { Task } from '../base/tasks/task.js';
 import { DEFAULT_REGION } from '../pool/config/s3-settings.js';

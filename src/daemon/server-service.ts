@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import type { OperatorAccount } from '../admin/access/operator-account.js';
 import { setRoot } from '../admin/accounts/root.js';
-import type { ControlService, ServerControl } from '../admin/api/host.js';
+import type { ControlService, ServerControl } from '../admin/api/operation-context.js';
 import { must } from '../base/assert.js';
 import { Mutex } from '../base/async/mutex.js';
 import { text } from '../base/data/schemas.js';

@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import type { AuditCaller } from '../../src/admin/monitoring/audit/caller.js';
 import type { OperationCall } from '../../src/admin/api/operation.js';
 import { operations, type ControlRequest, type AnswerOf } from '../../src/admin/operations.js';
-import type { OperationContext } from '../../src/admin/api/host.js';
+import type { OperationContext } from '../../src/admin/api/operation-context.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import { checkNewDisk } from '../../src/admin/disks/new-disk.js';
 import type { Pool } from '../../src/pool/pool.js';

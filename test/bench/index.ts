@@ -13,8 +13,8 @@ import { startKey } from '../../src/metadata/index/kv/keys.js';
 import { createIndexStore } from '../../src/metadata/index/log-index.js';
 import { SqliteReplicaStore } from '../../src/metadata/index/sqlite/sqlite-durable.js';
 import { openWorkingReplica } from '../../src/metadata/index/sqlite/sqlite-working.js';
-import { emptyPoint } from '../../src/metadata/index/kv/point.js';
-import type { LogEntry, LogRun } from '../../src/metadata/quorum/api/state-machine.js';
+import { emptyLogPoint } from '../../src/metadata/index/kv/log-point.js';
+import type { LogEntry, LogSequence } from '../../src/metadata/quorum/api/state-machine.js';
 import { FakeLog, nextEntry } from '../metadata/index/fake-log.js';
 import { FolderDisk } from '../metadata/index/folder-disk.js';
 import { writtenRun } from '../metadata/index/runs.js';
@@ -49,8 +49,8 @@ async function five(entries: readonly LogEntry[], bytesMax: number): Promise<voi
   const replicas = await Promise.all(
     [1, 2, 3, 4, 5].map(async (number) => {
       const disk = new FolderDisk(join(folder, `${entries[0]?.payload.length ?? 0}-${bytesMax}-${number}`));
-      const runs: LogRun[] = [];
-      for (const batch of batches) runs.push(writtenRun(disk, runs.at(-1)?.to ?? emptyPoint, batch));
+      const runs: LogSequence[] = [];
+      for (const batch of batches) runs.push(writtenRun(disk, runs.at(-1)?.to ?? emptyLogPoint, batch));
       return { replica: await store.open(disk, 'voter'), runs };
     }),
   );
@@ -117,7 +117,7 @@ try {
     report('scan of 100 rows', start, 1000);
     // Renumber the entries, because a new replica has nothing that they could follow.
     const entries: LogEntry[] = [];
-    for (const { payload } of log.entries) entries.push(nextEntry(entries.at(-1)?.point ?? emptyPoint, payload));
+    for (const { payload } of log.entries) entries.push(nextEntry(entries.at(-1)?.point ?? emptyLogPoint, payload));
     for (const bytesMax of [1 * MiB, 4 * MiB, 10 * MiB]) await five(entries, bytesMax);
   }
   await working.close();

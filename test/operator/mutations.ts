@@ -58,7 +58,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a backup run does not verify its copy',
     file: 'src/copies/backup/run/verify.ts',
-    fixed: 'run.repairedObjects += await new Verification(site, destination, record).afterRun(',
+    fixed: 'run.repairedObjects += await new Verification(backupContext, destination, record).afterRun(',
     broken: 'void (',
     seed: 30,
     action: 'backup run after damage',

@@ -112,7 +112,7 @@ class Scene {
     const store = await TestBackup.create();
     backups.withDestination = async (access, limit, work, use) => {
       this.#isCopying = true;
-      const options = { ...work, random: backups.site.random, limit };
+      const options = { ...work, random: backups.backupContext.random, limit };
       const repository = await store.open(repositoryOptions(access, options));
       return use(new RepositoryDestination(repository, options)).finally(() => {
         repository.close();

@@ -72,9 +72,9 @@ export const accessOperations = [
     request: policyTestFields,
     answer: decisionReportSchema,
     route: { bucket: ({ resource = '' }) => /^(?:s3:\/\/|arn:aws:s3:::)?([^/]*)/.exec(resource)?.[1] },
-    async run(host, request) {
+    async run(context, request) {
       const { testPolicy } = await import('./policy-test.js');
-      return testPolicy(host, request);
+      return testPolicy(context, request);
     },
   }),
 ];

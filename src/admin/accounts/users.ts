@@ -8,7 +8,7 @@ import { UNPRIVILEGED_ID } from '../../engine/objects/accounts/account-store.js'
 import { userNamed } from '../../engine/objects/accounts/references.js';
 import type { AccountEdit, User } from '../../engine/namespace/api/accounts.js';
 import type { ObjectStore, FileOwner } from '../../engine/namespace/api/object-store.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { type Parsed, operation } from '../api/operation.js';
 import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
@@ -191,10 +191,10 @@ export const userOperations = [
     request: { name: text },
     answer: userDetailsSchema,
     audit: { fields: ['name'] },
-    async run(host, { name }) {
-      await refuseOwnerElsewhere(host, name);
-      return host.store.accounts.edit((edit) => {
-        const report = details(edit, host.store, userNamed(edit, name));
+    async run(context, { name }) {
+      await refuseOwnerElsewhere(context, name);
+      return context.store.accounts.edit((edit) => {
+        const report = details(edit, context.store, userNamed(edit, name));
         edit.deleteUser(name);
         return report;
       });

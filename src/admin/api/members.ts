@@ -3,7 +3,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { type MembershipChanger, findMember } from '../../pool/members/membership-changer.js';
 import type { Pool } from '../../pool/pool.js';
-import type { OperationContext } from './host.js';
+import type { OperationContext } from './operation-context.js';
 
 /** How long a request waits for the probe of the disks. It proceeds without a disk that hangs. */
 const PROBE_LIMIT_MS = 5000;

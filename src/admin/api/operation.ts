@@ -5,7 +5,7 @@
 import * as v from 'valibot';
 import { about, type Infer } from '../../base/data/schemas.js';
 import type { OperatingError } from '../../base/errors.js';
-import type { Origin, OperationContext, ControlService } from './host.js';
+import type { Origin, OperationContext, ControlService } from './operation-context.js';
 
 export type RequestFields = Readonly<Record<string, unknown>>;
 export type AnyRequest = RequestFields & { readonly verb: string };

@@ -12,7 +12,7 @@ import { pathToObjectKey } from '../../engine/objects/key-places.js';
 import { toBytes, toText } from '../../engine/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import type { Pool } from '../../pool/pool.js';
-import type { OperationContext } from './host.js';
+import type { OperationContext } from './operation-context.js';
 import type { Parsed } from './operation.js';
 import { spelledInPool } from './spelled-paths.js';
 

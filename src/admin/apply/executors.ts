@@ -6,7 +6,7 @@ import { groupOperations } from '../accounts/groups.js';
 import { keyOperations } from '../accounts/keys.js';
 import { policyOperations } from '../accounts/policies.js';
 import { userOperations } from '../accounts/users.js';
-import type { OperationContext, Origin } from '../api/host.js';
+import type { OperationContext, Origin } from '../api/operation-context.js';
 import { asFields } from '../monitoring/audit/filter.js';
 import { parseEntryId, type ApplyMode, type ConfigEntryName } from './entries.js';
 import { onlyRestricts, type EntryChange } from './field.js';
@@ -27,19 +27,23 @@ function warningsIn(answer: unknown): string[] {
 }
 
 /** Completes or drops the records of the changes that have begun, as the pool's state shows. It changes only memory. */
-export async function settlePending(host: OperationContext, send: ApplySender, record: ManagedRecord): Promise<void> {
+export async function settlePending(
+  context: OperationContext,
+  send: ApplySender,
+  record: ManagedRecord,
+): Promise<void> {
   for (const [id, { pending, ...before }] of record.entries()) {
     const entry = parseEntryId(id);
     if (pending === undefined || entry === undefined || !isKnownField(entry)) continue;
     const partition = isPoolWide(entry) ? Number(entry.item ?? 0) : undefined;
-    const pool = await readPoolState(host, send, { subjects: [entry], partition });
+    const pool = await readPoolState(context, send, { subjects: [entry], partition });
     record.set(id, storedForm(entry, pool) === pending.value ? pending.entry : before);
   }
 }
 
 /** The record learns of a change before the pool gets it, so no crash can separate the two. */
 export function poolExecutor(
-  host: OperationContext,
+  context: OperationContext,
   send: ApplySender,
   record: ManagedRecord,
   mode: ApplyMode,
@@ -48,7 +52,7 @@ export function poolExecutor(
     for (const [id, pending] of intents) record.set(id, { ...record.get(id), pending });
     await record.save();
     // Within one log, the order of the entries is enough (I4).
-    if (host.cluster !== undefined) await host.pool.index.durable();
+    if (context.cluster !== undefined) await context.pool.index.durable();
   };
 
   return async (entry, change, intents) => {
@@ -63,7 +67,7 @@ export function poolExecutor(
       }
     } catch (thrown) {
       // The change may have been made although its answer is lost. If the pool cannot tell now, the next run asks.
-      await settlePending(host, send, record).catch(ignoreUntilRetry);
+      await settlePending(context, send, record).catch(ignoreUntilRetry);
       throw thrown;
     }
     return warnings;
@@ -73,17 +77,17 @@ export function poolExecutor(
 const ACCOUNT_OPERATIONS = [...policyOperations, ...groupOperations, ...userOperations, ...keyOperations];
 
 /** Runs the operations on accounts against a copy in memory. The fields predict what the other operations refuse. */
-export async function rehearsingExecutor(host: OperationContext, origin: Origin): Promise<StepExecutor> {
+export async function rehearsingExecutor(context: OperationContext, origin: Origin): Promise<StepExecutor> {
   // A pool that is read-only only because it was opened for this dry run has no such problem.
-  const status = host.pool.index.writable ? undefined : await host.status();
+  const status = context.pool.index.writable ? undefined : await context.status();
   const isReadOnly = status?.problems.some(({ code }) => code === 'read-only') === true;
   // The planner knows which buckets a user will own by then.
-  const accounts = host.store.accounts.scratch({ hasBuckets: false });
-  const store = Object.create(host.store, { accounts: { value: accounts } }) as ObjectStore;
-  const stage = { ...host, store, cluster: undefined };
+  const accounts = context.store.accounts.scratch({ hasBuckets: false });
+  const store = Object.create(context.store, { accounts: { value: accounts } }) as ObjectStore;
+  const stage = { ...context, store, cluster: undefined };
 
   return async (_, { requests }) => {
-    if (isReadOnly) throw readOnlyError(host.pool.index.refusalCode);
+    if (isReadOnly) throw readOnlyError(context.pool.index.refusalCode);
     const warnings: string[] = [];
     for (const request of requests) {
       const operation = ACCOUNT_OPERATIONS.find(({ name }) => name === request.verb);

@@ -1,23 +1,23 @@
 /** Completes the record of a change that a crash has interrupted, before anybody else can change the entry. */
 import { asOperatingError } from '../../base/errors.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { createApplySender } from './requests.js';
 
 /** A failure is only logged, because the next run of `ostraka apply` tries again. */
-export async function settleInterruptedApply(host: OperationContext): Promise<void> {
-  if (!host.pool.index.writable) return;
+export async function settleInterruptedApply(context: OperationContext): Promise<void> {
+  if (!context.pool.index.writable) return;
   const ended = new AbortController();
-  const send = createApplySender(host, { connection: ended.signal, caller: undefined });
+  const send = createApplySender(context, { connection: ended.signal, caller: undefined });
   try {
-    await host.pool.managed.edit(async (record) => {
+    await context.pool.managed.edit(async (record) => {
       if (record.entries().every(([, { pending }]) => pending === undefined)) return;
       const { settlePending } = await import('./executors.js');
-      await settlePending(host, send, record);
+      await settlePending(context, send, record);
       await record.save();
     });
   } catch (thrown) {
     const { code } = asOperatingError(thrown);
-    host.log('warn', 'an interrupted change of "ostraka apply" is not recorded yet', { code });
+    context.log('warn', 'an interrupted change of "ostraka apply" is not recorded yet', { code });
   } finally {
     ended.abort();
   }

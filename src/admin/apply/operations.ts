@@ -5,7 +5,7 @@ import { gunzip } from 'node:zlib';
 import * as v from 'valibot';
 import { about, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import type { OperationContext, Origin } from '../api/host.js';
+import type { OperationContext, Origin } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { FILE_CONTENTS_BYTES_MAX } from '../limits.js';
@@ -40,11 +40,11 @@ async function unpackContents(packed: string): Promise<FileContents> {
   return parsed.output;
 }
 
-async function startApplying(host: OperationContext, { caller }: Origin, packed: string, mode: ApplyMode) {
+async function startApplying(context: OperationContext, { caller }: Origin, packed: string, mode: ApplyMode) {
   const file = await unpackContents(packed);
   const { applyFile } = await import('./run.js');
   const progress = { total: 0, examined: 0, unchanged: 0, unapplied: 0, stops_server: false };
-  return new PagedTask<ApplyFinding, ApplyProgress>(host.clock, progress, async (task) => {
+  return new PagedTask<ApplyFinding, ApplyProgress>(context.clock, progress, async (task) => {
     let isCancelled = false;
     void task.cancelled.then(() => (isCancelled = true));
     // The run holds the record, so it must not wait for a slow reader. The limit on entries bounds its findings.
@@ -57,7 +57,7 @@ async function startApplying(host: OperationContext, { caller }: Origin, packed:
     };
     // A step that has begun is completed and recorded even if the caller goes, so it needs a connection of its own.
     const ended = new AbortController();
-    await applyFile(host, { connection: ended.signal, caller }, file, mode, observer).finally(() => ended.abort());
+    await applyFile(context, { connection: ended.signal, caller }, file, mode, observer).finally(() => ended.abort());
   });
 }
 
@@ -81,9 +81,9 @@ export const applyOperations = [
       ...applyModeFields,
     },
     audit: { fields: ['prune', 'atStart', 'partition'] },
-    async run(host, { contents, ...mode }, origin) {
-      const task = await startApplying(host, origin, contents, mode);
-      return host.tasks.begin(origin.connection, 'apply', task);
+    async run(context, { contents, ...mode }, origin) {
+      const task = await startApplying(context, origin, contents, mode);
+      return context.tasks.begin(origin.connection, 'apply', task);
     },
   }),
   operation({

@@ -8,7 +8,7 @@ import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
 import { defaultSettings, newPoolSettings, settingKeys, type EffectiveSettings } from '../../pool/config/settings.js';
 import { findExpiredSnapshots, PERIODS, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { defaultOwner } from '../accounts/users.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import type { ListPage } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
 import {
@@ -160,7 +160,7 @@ function setBucketValues(bucket: ApplyAnswer<'bucket-show'>, values: EntryValues
 }
 
 async function readBuckets(
-  host: OperationContext,
+  context: OperationContext,
   send: ApplySender,
   { subjects, prunableBuckets }: Interest,
   values: EntryValues,
@@ -177,7 +177,7 @@ async function readBuckets(
     if (facts.has(name)) continue;
     if (values.get(sibling(subject, EXISTS)) === undefined) {
       // In a cluster, the partition of a new bucket is not known yet.
-      const found = host.cluster === undefined && (await lookUp(host.pool, name).catch(ignoreCodes('ENOENT')));
+      const found = context.cluster === undefined && (await lookUp(context.pool, name).catch(ignoreCodes('ENOENT')));
       facts.set(name, { isNameTaken: Boolean(found) });
       continue;
     }
@@ -219,8 +219,13 @@ async function readPartition(send: ApplySender, partition: number): Promise<[Con
   return found;
 }
 
-async function readPoolWide(host: OperationContext, send: ApplySender, { partition }: Interest, values: EntryValues) {
-  const count = host.cluster?.partitions() ?? 1;
+async function readPoolWide(
+  context: OperationContext,
+  send: ApplySender,
+  { partition }: Interest,
+  values: EntryValues,
+) {
+  const count = context.cluster?.partitions() ?? 1;
   const partitions = partition === 'all' ? Array.from({ length: count }, (_, number) => number) : [partition ?? 0];
   for (const number of partitions) {
     for (const [name, value] of await readPartition(send, number)) {
@@ -232,13 +237,17 @@ async function readPoolWide(host: OperationContext, send: ApplySender, { partiti
 }
 
 /** Reads only what the subjects need, so a partition that is down does not hold up a file with accounts alone. */
-export async function readPoolState(host: OperationContext, send: ApplySender, interest: Interest): Promise<PoolState> {
-  const { pool, store, clock, scheduler } = host;
+export async function readPoolState(
+  context: OperationContext,
+  send: ApplySender,
+  interest: Interest,
+): Promise<PoolState> {
+  const { pool, store, clock, scheduler } = context;
   const has = (...kinds: Subject['kind'][]): boolean => interest.subjects.some(({ kind }) => kinds.includes(kind));
   const values = new EntryValues();
-  const buckets = has('bucket', 'user') ? await readBuckets(host, send, interest, values) : new Map<string, never>();
+  const buckets = has('bucket', 'user') ? await readBuckets(context, send, interest, values) : new Map<string, never>();
   if (has('bucket', 'user')) await readQuotas(send, values);
-  if (has('setting', 'snapshots')) await readPoolWide(host, send, interest, values);
+  if (has('setting', 'snapshots')) await readPoolWide(context, send, interest, values);
   readAccounts(store.accounts, values);
 
   const nowSeconds = clock.now().seconds;
@@ -252,8 +261,8 @@ export async function readPoolState(host: OperationContext, send: ApplySender, i
     buckets,
     expiredKeys: new Set(expiredKeys.map(({ id }) => id)),
     classes: store.classes.names(),
-    blocksPublicAccess: host.server?.block_public_access === true,
-    isServer: host.isServer,
+    blocksPublicAccess: context.server?.block_public_access === true,
+    isServer: context.isServer,
     defaultOwner: defaultOwner(),
     initialSettings: { ...defaultSettings, ...pool.settingsStore.defaults, ...newPoolSettings },
     scheduledSnapshots: snapshots.filter(({ scheduled }) => scheduled).length,

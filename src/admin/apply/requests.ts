@@ -5,7 +5,7 @@ import type { groupOperations } from '../accounts/groups.js';
 import type { keyOperations } from '../accounts/keys.js';
 import type { policyOperations } from '../accounts/policies.js';
 import type { userOperations } from '../accounts/users.js';
-import type { OperationContext, Origin } from '../api/host.js';
+import type { OperationContext, Origin } from '../api/operation-context.js';
 import type { bucketOperations } from '../buckets/operations.js';
 import type { lifecycleOperations } from '../lifecycle/operations.js';
 import type { quotaOperations } from '../quotas/operations.js';
@@ -40,6 +40,6 @@ export type ApplyAnswer<Verb extends keyof UsedByVerb> = Infer<UsedByVerb[Verb][
 /** Sends a request, in a cluster as if to the socket of a partition. @throws OperatingError */
 export type ApplySender = <R extends ApplyRequest>(request: R, partition?: number) => Promise<ApplyAnswer<R['verb']>>;
 
-export function createApplySender(host: Pick<OperationContext, 'send'>, origin: Origin): ApplySender {
-  return (request, partition = 0) => host.send(request, origin, partition) as Promise<never>;
+export function createApplySender(context: Pick<OperationContext, 'send'>, origin: Origin): ApplySender {
+  return (request, partition = 0) => context.send(request, origin, partition) as Promise<never>;
 }

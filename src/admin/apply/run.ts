@@ -1,7 +1,7 @@
 /** Applies the contents of a file to a pool: it reads the state, and takes the steps that the planner decides. */
 import { asOperatingError } from '../../base/errors.js';
 import type { ManagedRecord } from '../../pool/managed-entries.js';
-import type { OperationContext, Origin } from '../api/host.js';
+import type { OperationContext, Origin } from '../api/operation-context.js';
 import { UNAPPLIED_NAMES_MAX } from '../limits.js';
 import { Agenda, recordedEntries, type AgendaItem } from './agenda.js';
 import { findSharedEntries } from './conflicts.js';
@@ -40,25 +40,25 @@ class ApplyPass {
   readonly #send: ApplySender;
 
   constructor(
-    private readonly host: OperationContext,
+    private readonly context: OperationContext,
     private readonly origin: Origin,
     private readonly file: FileContents,
     private readonly mode: ApplyMode,
     private readonly observer: ApplyObserver,
   ) {
-    this.#send = createApplySender(host, origin);
+    this.#send = createApplySender(context, origin);
   }
 
   async #readAgenda(record: ManagedRecord): Promise<Agenda> {
-    const { host, file, mode } = this;
-    await settlePending(host, this.#send, record);
+    const { context, file, mode } = this;
+    await settlePending(context, this.#send, record);
     const managed = recordedEntries(record, mode).flatMap(([entry, { files }]) =>
       files?.includes(file.name) ? entry : [],
     );
     const buckets = (entries: typeof managed): string[] =>
       entries.flatMap(({ kind, name }) => (kind === 'bucket' ? name : []));
     const listed = new Set(buckets([...file.entries]));
-    const pool = await readPoolState(host, this.#send, {
+    const pool = await readPoolState(context, this.#send, {
       subjects: [...file.entries, ...file.mistakes, ...managed],
       prunableBuckets: new Set(buckets(managed).filter((name) => !listed.has(name))),
       partition: mode.partition,
@@ -77,17 +77,17 @@ class ApplyPass {
   }
 
   async run(record: ManagedRecord): Promise<Planner> {
-    const { host, file, mode, observer } = this;
+    const { context, file, mode, observer } = this;
     const agenda = await this.#readAgenda(record);
     const items = agenda.sorted();
     this.#assumeApplied(items, record);
-    await adoptReleasedFacts(host.pool, items, agenda, record);
+    await adoptReleasedFacts(context.pool, items, agenda, record);
 
     const ledger = new ApplyLedger(record, agenda, file.name);
     const planner = new Planner(agenda, ledger, file.mistakes, (finding) => observer.report(finding));
     const execute = mode.dryRun
-      ? await rehearsingExecutor(host, this.origin)
-      : poolExecutor(host, this.#send, record, mode);
+      ? await rehearsingExecutor(context, this.origin)
+      : poolExecutor(context, this.#send, record, mode);
     for (const finding of ledger.noteDropped()) observer.report(finding);
     planner.refuseConflicts(items);
     Object.assign(observer.progress, { total: items.length, examined: 0 });
@@ -97,7 +97,7 @@ class ApplyPass {
         const step = planner.decide(item);
         if (step !== undefined) await takeStep(step, { planner, ledger, record, agenda, execute });
         observer.progress.examined++;
-        await host.clock.yield();
+        await context.clock.yield();
       }
     } finally {
       if (!mode.dryRun) await this.#save(record);
@@ -110,7 +110,7 @@ class ApplyPass {
   }
 
   async #save(record: ManagedRecord): Promise<void> {
-    const { pool } = this.host;
+    const { pool } = this.context;
     try {
       await record.save();
       if (pool.index.writable) await pool.index.durable();
@@ -161,7 +161,7 @@ function describeProblem(unapplied: ReadonlySet<string>): string {
 
 /** A server that has nothing to serve yet starts only with its whole file, and changes nothing otherwise. */
 async function refusesFirstStart(
-  host: OperationContext,
+  context: OperationContext,
   origin: Origin,
   file: FileContents,
   mode: ApplyMode,
@@ -169,8 +169,8 @@ async function refusesFirstStart(
 ) {
   const findings: ApplyFinding[] = [];
   const collector = { ...observer, report: (finding: ApplyFinding) => void findings.push(finding) };
-  const rehearsal = new ApplyPass(host, origin, file, { ...mode, dryRun: true }, collector);
-  await rehearsal.run(await host.pool.managed.read());
+  const rehearsal = new ApplyPass(context, origin, file, { ...mode, dryRun: true }, collector);
+  await rehearsal.run(await context.pool.managed.read());
   const failures = findings.filter(({ outcome }) => outcome === 'failed');
   for (const failure of failures) observer.report(failure);
   return failures.length + file.mistakes.length > 0;
@@ -178,20 +178,20 @@ async function refusesFirstStart(
 
 /** @throws OperatingError if the pool's state cannot be read, or if the run is cancelled */
 export async function applyFile(
-  host: OperationContext,
+  context: OperationContext,
   origin: Origin,
   file: FileContents,
   mode: ApplyMode,
   observer: ApplyObserver,
 ): Promise<void> {
-  const { managed, namespace } = host.pool;
+  const { managed, namespace } = context.pool;
   const isFirstStart = mode.atStart && namespace.metadataStore.counters.inodes <= 1;
-  if (isFirstStart && (await refusesFirstStart(host, origin, file, mode, observer))) {
+  if (isFirstStart && (await refusesFirstStart(context, origin, file, mode, observer))) {
     observer.progress.stops_server = true;
     return;
   }
 
-  const pass = new ApplyPass(host, origin, file, mode, observer);
+  const pass = new ApplyPass(context, origin, file, mode, observer);
   const planner = mode.dryRun ? await pass.run(await managed.read()) : await managed.edit((record) => pass.run(record));
   const isComplete = planner.unapplied.size === 0;
   observer.progress.unapplied = planner.unapplied.size;

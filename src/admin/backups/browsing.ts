@@ -11,7 +11,7 @@ import type { OpenPoint } from '../../copies/backup/restore/browse/backup-reader
 import { fileReportSchema } from '../../copies/backup/restore/browse/file-report.js';
 import { openDestination } from '../../copies/backup/destinations/open-destination.js';
 import { incompleteSchema, pointReportSchema } from '../../copies/backup/common/results.js';
-import type { BackupWork } from '../../copies/backup/common/site.js';
+import type { BackupWork } from '../../copies/backup/common/backup-context.js';
 import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import type { ArchiveSource, BackupSelection } from '../../frontend/console/api/archive-source.js';
 import { operation } from '../api/operation.js';
@@ -25,7 +25,7 @@ async function withPoint<T>(
   work: BackupWork,
   use: (point: OpenPoint) => Promise<T>,
 ): Promise<T> {
-  const { random, cluster } = backups.site;
+  const { random, cluster } = backups.backupContext;
   const backup = await backups.definitions.get(name);
   const { target, whole, damage } = backup;
   if (!destinationKind(target.address).listsNamesAlone) {
@@ -40,7 +40,7 @@ async function withPoint<T>(
   const connect = (address: string) => openDestination({ ...target, address }, { ...work, random });
   const reader = new BackupReader(connect, whole ?? target.address, partition);
   try {
-    const opened = await reader.open({ point, own: ownBackup(backups.site, backup), damaged: damage?.points });
+    const opened = await reader.open({ point, own: ownBackup(backups.backupContext, backup), damaged: damage?.points });
     return await use(opened);
   } finally {
     await reader.close();

@@ -10,7 +10,7 @@ import { formatCode } from '../../base/values/code.js';
 import { parseQuotaOwner } from '../../metadata/index/schema/quota-row.js';
 import { checkDefinition } from '../../pool/members/class-disks.js';
 import { parseAccess } from '../../copies/targets/access.js';
-import type { OperationContext, RestOfCluster } from '../api/host.js';
+import type { OperationContext, RestOfCluster } from '../api/operation-context.js';
 import { requireMembershipChanger } from '../api/members.js';
 
 type Ask = (request: Parameters<RestOfCluster['ask']>[1]) => Promise<unknown>;
@@ -28,8 +28,8 @@ async function inOthers({ cluster }: OperationContext, define: (ask: Ask) => Pro
   }
 }
 
-export function createDefiner(host: OperationContext): Definer {
-  const { pool, targets } = host;
+export function createDefiner(context: OperationContext): Definer {
+  const { pool, targets } = context;
   return {
     async defineClass(wanted) {
       const members = requireMembershipChanger(pool, 'storage classes cannot be changed');
@@ -38,7 +38,7 @@ export function createDefiner(host: OperationContext): Definer {
         await members.defineClass(wanted);
       });
       const { name, compressionLevel: compression, group: disks } = wanted;
-      await inOthers(host, async (ask) => {
+      await inOthers(context, async (ask) => {
         const status = await ask({ verb: 'status' });
         const { classes } = v.parse(classNamesSchema, status);
         if (classes.some((each) => each.name === name)) return;
@@ -49,14 +49,14 @@ export function createDefiner(host: OperationContext): Definer {
       await pool.namespace.ownerQuotas.set(owner, limits);
       const { kind, name } = parseQuotaOwner(owner);
       const whose = { [kind]: kind === 'user' ? name : Number(name) };
-      await inOthers(host, (ask) =>
+      await inOthers(context, (ask) =>
         ask({ verb: 'quota-owner-set', ...whose, bytes: limits.bytesMax, inodes: limits.inodesMax }),
       );
     },
     async addTarget(name, json, { buckets, backlogMax: backlog }) {
       const access = parseAccess(json);
       await targets.add(name, access, { buckets, backlogMax: backlog }, false);
-      await inOthers(host, (ask) => ask({ verb: 'target-add', name, ...access, buckets, backlog }));
+      await inOthers(context, (ask) => ask({ verb: 'target-add', name, ...access, buckets, backlog }));
     },
   };
 }

@@ -8,7 +8,7 @@ import { isDirectoryAddress, isInsideDirectory } from '../../data/disk/object/di
 import { isInMemory, type MountEntry, findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { diskOnSameDrive } from '../../pool/members/devices.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 
 /** No path here has symbolic links. */
 export interface MachineLayout {
@@ -100,15 +100,15 @@ export async function reachDirectory(
 
 /** Returns warnings about the directory of a new backup. @throws OperatingError */
 export async function checkDirectory(
-  host: OperationContext,
+  context: OperationContext,
   address: string,
   isEncrypted: boolean,
   signal: AbortSignal,
 ): Promise<string[]> {
-  await reachDirectory(host, address, signal);
+  await reachDirectory(context, address, signal);
   const resolver = await pathResolver();
   const real = async (path: string): Promise<string> => (await resolver(path)).path;
-  const disks = host.pool.diskSet.membership.members.map(({ directory }) => directory).filter(isDirectoryAddress);
+  const disks = context.pool.diskSet.membership.members.map(({ directory }) => directory).filter(isDirectoryAddress);
   const mounts = await mountTable();
   const mountpoints = await configuredMountpoints();
   const configured = await Promise.all(mountpoints.map(real));
@@ -121,7 +121,7 @@ export async function checkDirectory(
       `${path} is on the same drive (${shared.drive}) as the pool's disk ${shared.disk}, and would be lost with it.`,
     );
   }
-  if (host.cluster !== undefined) {
+  if (context.cluster !== undefined) {
     warnings.push(
       `The backup runs on the partition's leader, ` +
         `and fails on any node that has not mounted this same directory at ${address}.`,

@@ -4,7 +4,7 @@ import { about, flag, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import { type Excluding, backupExclusions } from '../../copies/backup/common/definitions.js';
-import { shown, stored } from '../../copies/backup/common/site.js';
+import { shown, stored } from '../../copies/backup/common/backup-context.js';
 import { checkPatterns, isAnchored, PathMatcher } from '../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { Parsed } from '../api/operation.js';

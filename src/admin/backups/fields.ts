@@ -8,7 +8,7 @@ import { credentialsSchema } from '../../copies/backup/common/definitions.js';
 import { isValidDestination } from '../../copies/backup/destinations/open-destination.js';
 import { repositoryKeySchema } from '../../copies/backup/repository/api.js';
 import { INCLUDED_PATHS_MAX } from '../../engine/namespace/api/included-paths.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';
 

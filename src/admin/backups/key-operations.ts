@@ -22,29 +22,29 @@ export const keyOperations = [
       ...recoverySchema.entries,
       sheet: about('The recovery sheet, as the command prints it.', v.optional(text)),
     }),
-    async run(host, { name }, { connection }) {
-      const backup = await host.backups.definitions.get(name);
+    async run(context, { name }, { connection }) {
+      const backup = await context.backups.definitions.get(name);
       const { target } = backup;
       const { key } = target;
       refuseSealed(target);
 
-      const { pool } = await host.status();
+      const { pool } = await context.status();
       const withSheet = (recovery: BackupRecoveryInfo) => ({
         ...recovery,
         sheet: sheetLines(pool, name, buildRecoverySheet(pool, recovery)).join('\n'),
       });
-      if (key?.master === undefined) return withSheet(describeRecovery(host, backup));
+      if (key?.master === undefined) return withSheet(describeRecovery(context, backup));
 
       const { backupRepositoryOptions, readCurrentSlot } = await import('./repository-access.js');
       // Another pool may have changed the key, so the pool's own copy serves only while the repository is away.
-      const slot = await host.backups
-        .perform(connection, (work) => readCurrentSlot(backupRepositoryOptions(host, target, work), key))
+      const slot = await context.backups
+        .perform(connection, (work) => readCurrentSlot(backupRepositoryOptions(context, target, work), key))
         .catch((thrown: unknown) => {
           crashOnBug(thrown);
           if (key.slot === undefined) throw thrown;
           return key.slot;
         });
-      return withSheet(describeRecovery(host, backup, slot));
+      return withSheet(describeRecovery(context, backup, slot));
     },
   }),
   operation({
@@ -71,10 +71,10 @@ export const keyOperations = [
         old_key_opens: answers.some((each) => each.old_key_opens),
       }),
     },
-    async run(host, { name, slotKey, keyFile: path }, { connection }) {
-      const { backups } = host;
+    async run(context, { name, slotKey, keyFile: path }, { connection }) {
+      const { backups } = context;
       const { changeRepositoryKey, backupRepositoryOptions } = await import('./repository-access.js');
-      needWritable(host);
+      needWritable(context);
       return backups.perform(connection, (work) =>
         backups.change(name, work, async (backup) => {
           const { target } = backup;
@@ -88,12 +88,12 @@ export const keyOperations = [
           }
           const file = path === undefined ? backup.keyFile && { ...backup.keyFile, isReplaced: true } : { path };
           const { slot, oldKeyOpens } = await changeRepositoryKey(
-            backupRepositoryOptions(host, target, work),
+            backupRepositoryOptions(context, target, work),
             target.key,
             slotKey,
             (key) => backups.definitions.put({ ...backup, keyFile: file, target: { ...target, key } }),
           );
-          return { recovery: describeRecovery(host, backup, slot), old_key_opens: oldKeyOpens };
+          return { recovery: describeRecovery(context, backup, slot), old_key_opens: oldKeyOpens };
         }),
       );
     },

@@ -5,7 +5,7 @@ import { refuse } from '../../base/errors.js';
 import { copiesReportSchema, massChangeSchema } from '../../copies/backup/common/backup-report.js';
 import { keepSchema } from '../../copies/backup/common/definitions.js';
 import { pointReportSchema } from '../../copies/backup/common/results.js';
-import { stored } from '../../copies/backup/common/site.js';
+import { stored } from '../../copies/backup/common/backup-context.js';
 import { operation, scoped } from '../api/operation.js';
 import { spelledInPool } from '../api/spelled-paths.js';
 import { browseOperations } from './browsing.js';
@@ -70,9 +70,9 @@ const definitionOperations = [
       mass_change: about('The change of files that is now confirmed.', v.optional(massChangeSchema)),
     }),
     audit: { fields: ['name'], answer: ['confirmed'] },
-    async run(host, { name }, { connection }) {
-      const { backups } = host;
-      needWritable(host);
+    async run(context, { name }, { connection }) {
+      const { backups } = context;
+      needWritable(context);
       const { massChange } = await backups.definitions.get(name);
       const confirmed = await backups.perform(connection, (work) => backups.confirm(name, work));
       return { name, confirmed, mass_change: massChange?.report };
@@ -119,8 +119,8 @@ const transferOperations = [
     },
     ...transfer,
     audit: { fields: ['name', 'force'], answer: ['outcome'] },
-    run: (host, { name, force }, { connection }) =>
-      TransferTask.begin(host, connection, async (work) => ({ ran: await host.backups.run(name, force, work) })),
+    run: (context, { name, force }, { connection }) =>
+      TransferTask.begin(context, connection, async (work) => ({ ran: await context.backups.run(name, force, work) })),
   }),
   operation({
     name: 'backup-check',
@@ -135,8 +135,10 @@ const transferOperations = [
     },
     ...transfer,
     audit: { fields: ['name'], answer: ['outcome'] },
-    run: (host, { name, ...how }, { connection }) =>
-      TransferTask.begin(host, connection, async (work) => ({ checked: await host.backups.check(name, how, work) })),
+    run: (context, { name, ...how }, { connection }) =>
+      TransferTask.begin(context, connection, async (work) => ({
+        checked: await context.backups.check(name, how, work),
+      })),
   }),
   operation({
     name: 'backup-forget',
@@ -154,9 +156,9 @@ const transferOperations = [
     },
     ...transfer,
     audit: { fields: ['name', 'points', 'lastCopy'], answer: ['outcome'] },
-    run: (host, { name, points, lastCopy }, { connection }) =>
-      TransferTask.begin(host, connection, async (work) => {
-        const { expired, notes } = await host.backups.forget(name, points, work, lastCopy);
+    run: (context, { name, points, lastCopy }, { connection }) =>
+      TransferTask.begin(context, connection, async (work) => {
+        const { expired, notes } = await context.backups.forget(name, points, work, lastCopy);
         return { forgot: { removed_points: expired, notes } };
       }),
   }),
@@ -171,7 +173,7 @@ const transferOperations = [
       incomplete: about('Returns an outcome that lacks some files, which is otherwise an error.', v.optional(flag)),
     },
     ...transfer,
-    run: (_host, { incomplete = false }, { connection }) => TransferTask.of(connection).page(incomplete),
+    run: (_context, { incomplete = false }, { connection }) => TransferTask.of(connection).page(incomplete),
   }),
   operation({
     name: 'backup-promote',
@@ -208,7 +210,7 @@ const transferOperations = [
     answer: v.object({ resume: v.nullable(text) }),
     async run({ backups }, { into }) {
       const { resumeToken } = await streams();
-      const token = await resumeToken(backups.site, splitBackupPath(into));
+      const token = await resumeToken(backups.backupContext, splitBackupPath(into));
       return { resume: token ?? null };
     },
   }),
@@ -231,21 +233,21 @@ const streamOperations = [
     },
     ...transfer,
     audit: { fields: ['snapshot', 'since', 'path', 'accounts'], answer: ['outcome'] },
-    async run(host, { snapshot, since, resume, accounts, plain, ...request }, { connection }) {
-      const { site } = host.backups;
+    async run(context, { snapshot, since, resume, accounts, plain, ...request }, { connection }) {
+      const { backupContext } = context.backups;
       const { resumed, sendStream, withoutSnapshot } = await streams();
       const named = (name: string) =>
-        host.pool.namespace.snapshots.get(name) ??
+        context.pool.namespace.snapshots.get(name) ??
         refuse('ENOENT', `there is no snapshot "${name}"`, '"ostraka snapshot list POOL" shows the snapshots.');
-      const top = await spelledInPool(host.pool, splitBackupPath(request.path));
+      const top = await spelledInPool(context.pool, splitBackupPath(request.path));
       const fromStart = () => ({
-        snapshot: snapshot === undefined ? withoutSnapshot(site) : named(snapshot),
+        snapshot: snapshot === undefined ? withoutSnapshot(backupContext) : named(snapshot),
         since: since === undefined ? since : named(since),
         path: top,
       });
-      const sending = resume === undefined ? fromStart() : await resumed(site, resume);
-      return TransferTask.begin(host, connection, async (work, { output }) => ({
-        sent: await sendStream(site, { ...sending, accounts, plain }, output, work),
+      const sending = resume === undefined ? fromStart() : await resumed(backupContext, resume);
+      return TransferTask.begin(context, connection, async (work, { output }) => ({
+        sent: await sendStream(backupContext, { ...sending, accounts, plain }, output, work),
       }));
     },
   }),
@@ -258,11 +260,11 @@ const streamOperations = [
     request: { into: path, force: off, accounts: off, bytes: v.optional(integer(0)) },
     ...transfer,
     audit: { fields: ['into', 'force', 'accounts'], answer: ['outcome'] },
-    async run(host, request, { connection }) {
+    async run(context, request, { connection }) {
       const options = { ...request, into: splitBackupPath(request.into) };
       const { receive } = await streams();
-      return TransferTask.begin(host, connection, async (work, { input }) => ({
-        received: await receive(host.backups.site, options, input, work),
+      return TransferTask.begin(context, connection, async (work, { input }) => ({
+        received: await receive(context.backups.backupContext, options, input, work),
       }));
     },
   }),
@@ -281,14 +283,14 @@ const streamOperations = [
     },
     ...transfer,
     audit: { fields: ['pool', 'into', 'keep', 'accounts', 'client'], answer: ['outcome'] },
-    async run(host, request, { connection }) {
+    async run(context, request, { connection }) {
       const options = {
         ...request,
         confinedTo: request.into === undefined ? undefined : splitBackupPath(request.into),
       };
       const { ServedSession } = await import('../../copies/backup/serve.js');
-      return TransferTask.begin(host, connection, async (work, pipes) => ({
-        served: await new ServedSession(host.backups.site, options, pipes, work).run(),
+      return TransferTask.begin(context, connection, async (work, pipes) => ({
+        served: await new ServedSession(context.backups.backupContext, options, pipes, work).run(),
       }));
     },
   }),
@@ -300,7 +302,7 @@ const streamOperations = [
     changes: false,
     request: { data: v.optional(bytes), ends: off, waits: off },
     answer: exchangedSchema,
-    run: (_host, { data, ends, waits }, { connection }) => TransferTask.of(connection).exchange(data, ends, waits),
+    run: (_context, { data, ends, waits }, { connection }) => TransferTask.of(connection).exchange(data, ends, waits),
   }),
 ];
 

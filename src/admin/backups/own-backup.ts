@@ -1,7 +1,7 @@
 /** Gives the choice of a point what the pool knows of its own backups. */
 import type { BackupService } from '../../copies/backup/backup-service.js';
 import type { Backup, DestinationAccess } from '../../copies/backup/common/definitions.js';
-import type { BackupContext } from '../../copies/backup/common/site.js';
+import type { BackupContext } from '../../copies/backup/common/backup-context.js';
 import type { OwnBackup } from '../../copies/backup/restore/points/choose-point.js';
 
 export const ownBackup = ({ id }: BackupContext, { lastState }: Backup): OwnBackup => ({ pool: id, lastState });

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 import { nameFromStored } from '../../base/printable.js';
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
-import { type BackupContext, stored } from '../../copies/backup/common/site.js';
+import { type BackupContext, stored } from '../../copies/backup/common/backup-context.js';
 import { listPathDirectories } from '../../engine/history/mirrors/tree-settings.js';
 import { isAnchored, PathMatcher } from '../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
@@ -90,7 +90,7 @@ async function walk({ pool, clock }: BackupContext, queue: Directory[], namesMax
 }
 
 async function searchTogether(
-  site: BackupContext,
+  backupContext: BackupContext,
   paths: readonly PoolPath[],
   all: Search[],
   namesMax: number,
@@ -98,11 +98,11 @@ async function searchTogether(
   const queue: Directory[] = [];
   for (const path of paths) {
     const searches = all.filter((search) => search.visit(path, true));
-    const directories = await listPathDirectories(site.pool.namespace.metadataStore, path);
+    const directories = await listPathDirectories(backupContext.pool.namespace.metadataStore, path);
     const top = directories[path.length];
     if (top !== undefined && searches.length > 0) queue.push({ ino: top.ino, path, searches });
   }
-  await walk(site, queue, namesMax).catch(ignoreReportedElsewhere);
+  await walk(backupContext, queue, namesMax).catch(ignoreReportedElsewhere);
   for (const { searches } of queue) {
     for (const { found } of searches) found.is_complete = false;
   }
@@ -110,7 +110,7 @@ async function searchTogether(
 
 /** Each pattern is taken by itself, within the directories that the backup copies. */
 export async function patternMatches(
-  site: BackupContext,
+  backupContext: BackupContext,
   settings: Pick<BackupSettings, 'path' | 'included' | 'exclude'>,
   namesMax: number = PATTERN_SEARCH.names,
 ): Promise<PatternMatches[]> {
@@ -119,7 +119,7 @@ export async function patternMatches(
   // A pattern that names its place gets its answer, however large the rest of the pool is.
   const narrow = searches.filter(({ isNarrow }) => isNarrow);
   const wide = searches.filter(({ isNarrow }) => !isNarrow);
-  await searchTogether(site, paths, narrow, namesMax);
-  await searchTogether(site, paths, wide, namesMax);
+  await searchTogether(backupContext, paths, narrow, namesMax);
+  await searchTogether(backupContext, paths, wide, namesMax);
   return searches.map(({ found }) => found);
 }

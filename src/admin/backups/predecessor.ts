@@ -1,7 +1,7 @@
 /** Tells the operator who defines a backup that its destination holds files which this pool has not restored. */
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
-import type { BackupWork } from '../../copies/backup/common/site.js';
-import type { OperationContext } from '../api/host.js';
+import type { BackupWork } from '../../copies/backup/common/backup-context.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /**
@@ -22,7 +22,7 @@ export async function predecessorWarnings(
   const { findPredecessor, predecessorText, refuseBeforeRestore, restoreAdvice } =
     await import('../../copies/backup/restore/points/predecessor.js');
   const finding = backups.withDestination(target, undefined, work, (opened) =>
-    findPredecessor(backups.site, opened, settings),
+    findPredecessor(backups.backupContext, opened, settings),
   );
   const predecessor = await finding.catch(ignoreAsUnknown);
   if (predecessor === undefined) return [];

@@ -5,10 +5,10 @@ import { about, flag, type Infer, text } from '../../base/data/schemas.js';
 import { connectionVariables, PROXY_VARIABLES } from '../../pool/config/connection-variables.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import type { Backup, DestinationAccess, Excluding } from '../../copies/backup/common/definitions.js';
-import { shown } from '../../copies/backup/common/site.js';
+import { shown } from '../../copies/backup/common/backup-context.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { excludedText } from '../monitoring/api/copies-text.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 
 export const recoverySchema = v.object({
   address: text,

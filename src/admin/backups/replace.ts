@@ -3,7 +3,7 @@ import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
 import { PARITY_PERCENT } from '../../copies/backup/limits.js';
 import { formatKeep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
-import { shown } from '../../copies/backup/common/site.js';
+import { shown } from '../../copies/backup/common/backup-context.js';
 import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import { VERIFY_SECONDS } from '../../copies/backup/run/verification.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';

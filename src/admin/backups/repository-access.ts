@@ -4,7 +4,7 @@ import { refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import type { DestinationAccess } from '../../copies/backup/common/definitions.js';
-import type { BackupWork } from '../../copies/backup/common/site.js';
+import type { BackupWork } from '../../copies/backup/common/backup-context.js';
 import { repositoryOptions } from '../../copies/backup/destinations/repository-destination.js';
 import type { RepositoryHeader, RepositoryOptions } from '../../copies/backup/repository/api.js';
 import {
@@ -13,7 +13,7 @@ import {
   readRepositoryHeader,
   storeRisks,
 } from '../../copies/backup/repository/open-repository.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { checkDirectory } from './directory-place.js';
 
 export { changeRepositoryKey, readCurrentSlot } from '../../copies/backup/repository/open-repository.js';
@@ -22,17 +22,17 @@ export const backupRepositoryOptions = (
   { backups }: OperationContext,
   destination: DestinationAccess,
   work: BackupWork,
-): RepositoryOptions => repositoryOptions(destination, { ...work, random: backups.site.random });
+): RepositoryOptions => repositoryOptions(destination, { ...work, random: backups.backupContext.random });
 
 async function examinePlace(
-  host: OperationContext,
+  context: OperationContext,
   destination: DestinationAccess,
   work: BackupWork,
 ): Promise<string[]> {
   if (isDirectoryAddress(destination.address)) {
-    return checkDirectory(host, destination.address, destination.key?.master !== undefined, work.signal);
+    return checkDirectory(context, destination.address, destination.key?.master !== undefined, work.signal);
   }
-  const risks = await storeRisks(backupRepositoryOptions(host, destination, work));
+  const risks = await storeRisks(backupRepositoryOptions(context, destination, work));
   const dangers = risks.filter(({ isCertain }) => isCertain).map(({ message }) => message);
   if (dangers.length > 0) {
     refuse('ENOTSUP', "the bucket's settings endanger a backup, so nothing was written", dangers.join(' '));
@@ -47,20 +47,20 @@ async function examinePlace(
  * @throws OperatingError if a danger is certain
  */
 export async function examineDestination(
-  host: OperationContext,
+  context: OperationContext,
   destination: DestinationAccess,
   header: RepositoryHeader | undefined,
   work: BackupWork,
   whole?: string,
 ): Promise<{ warnings: string[]; slot: KeySlot | undefined }> {
   const outer = { ...destination, address: whole ?? destination.address };
-  const warnings = await examinePlace(host, outer, work);
-  const options = backupRepositoryOptions(host, destination, work);
-  if (whole !== undefined && host.cluster?.partition !== 0) return { warnings, slot: undefined };
+  const warnings = await examinePlace(context, outer, work);
+  const options = backupRepositoryOptions(context, destination, work);
+  if (whole !== undefined && context.cluster?.partition !== 0) return { warnings, slot: undefined };
   if (whole !== undefined) {
     // The directory may not exist yet, or the address may hold the repositories of the partitions.
     const ignoreNoRepository = ignoreCodes('ENOENT', 'ENXIO', 'ENOTEMPTY');
-    const outerHeader = await readRepositoryHeader(backupRepositoryOptions(host, outer, work)).catch(
+    const outerHeader = await readRepositoryHeader(backupRepositoryOptions(context, outer, work)).catch(
       ignoreNoRepository,
     );
     if (outerHeader !== undefined) {

@@ -68,8 +68,8 @@ export const restoreOperations = [
       fields: ['name', 'address', 'into', 'path', 'paths', 'at', 'point', 'accounts', 'exact'],
       answer: ['outcome'],
     },
-    async run(host, request, { connection }) {
-      const { backups } = host;
+    async run(context, request, { connection }) {
+      const { backups } = context;
       const { name, address: from } = request;
       if ((name === undefined) === (from === undefined)) {
         refuse('EINVAL', 'the request needs either "name" or "address"');
@@ -81,36 +81,41 @@ export const restoreOperations = [
       const options = {
         ...request,
         at: request.at === SECONDS_MAX ? Infinity : request.at,
-        own: backup && ownBackup(backups.site, backup),
+        own: backup && ownBackup(backups.backupContext, backup),
         damaged: await knownDamage(backups, access),
-        into: await spelledInPool(host.pool, splitBackupPath(request.into)),
+        into: await spelledInPool(context.pool, splitBackupPath(request.into)),
         ...choosePaths(named),
         named,
         exact: request.exact === true,
-        definer: createDefiner(host),
+        definer: createDefiner(context),
       };
-      await refuseForeignBucket(host, options.into);
+      await refuseForeignBucket(context, options.into);
 
       const [{ restoreBackup, restoreCluster }, { holdsCluster, pointsOfPart }] = await Promise.all([
         import('../../copies/backup/restore/restore.js'),
         import('../../copies/backup/restore/partitions/choose-parts.js'),
       ]);
-      const { site } = backups;
-      return TransferTask.begin(host, connection, async (work) => {
+      const { backupContext } = backups;
+      return TransferTask.begin(context, connection, async (work) => {
         const fromParts = (use: (open: OpenPart) => Promise<ReceiveResult>): Promise<ReceiveResult> =>
           backups.readFromParts(access, backup?.whole ?? access.address, request.limit, work, use);
         if (backup?.whole !== undefined) {
-          const partition = site.cluster?.partition ?? 0;
-          return { received: await fromParts((open) => restoreCluster(site, open, partition, options, work)) };
+          const partition = backupContext.cluster?.partition ?? 0;
+          return { received: await fromParts((open) => restoreCluster(backupContext, open, partition, options, work)) };
         }
         const openPart: OpenPart = (partition) =>
-          openDestination({ address: partAddress(access.address, partition) }, { ...work, random: site.random });
+          openDestination(
+            { address: partAddress(access.address, partition) },
+            { ...work, random: backupContext.random },
+          );
         const mayHideCluster = backup === undefined && !destinationKind(access.address).refusesClusterAddress;
         if (mayHideCluster && (await holdsCluster(openPart))) {
-          return { received: await fromParts((open) => restoreCluster(site, open, 0, options, work)) };
+          return { received: await fromParts((open) => restoreCluster(backupContext, open, 0, options, work)) };
         }
         const received = await backups
-          .readFrom(access, request.limit, work, (destination) => restoreBackup(site, destination, options, work))
+          .readFrom(access, request.limit, work, (destination) =>
+            restoreBackup(backupContext, destination, options, work),
+          )
           .catch(async (thrown: unknown) => {
             const mayBeCluster =
               backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);
@@ -118,7 +123,7 @@ export const restoreOperations = [
             return fromParts(async (open) => {
               const points = await pointsOfPart(open, 0).catch(ignoreCodes('ENOTEMPTY', 'ENOTDIR'));
               if (points === undefined || points.length === 0) throw thrown;
-              return restoreCluster(site, open, 0, options, work);
+              return restoreCluster(backupContext, open, 0, options, work);
             });
           });
         return { received };

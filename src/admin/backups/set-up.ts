@@ -18,11 +18,11 @@ import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { formatKeep, parseKeep, type Keep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
 import { type DestinationKind, destinationKind, refuseUnused } from '../../copies/backup/destinations/kinds.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from '../../copies/backup/repository/api.js';
-import { shown, type BackupWork } from '../../copies/backup/common/site.js';
+import { shown, type BackupWork } from '../../copies/backup/common/backup-context.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { NO_SCHEDULE } from '../../pool/jobs/snapshot-schedule.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { always, operation, scoped, type Parsed } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
@@ -52,13 +52,13 @@ import { checkTiming, timingAfter, timingFields } from './timing.js';
 
 /** Returns undefined if the place is empty, or is a directory that does not exist yet. */
 async function headerAt(
-  host: OperationContext,
+  context: OperationContext,
   access: DestinationAccess,
   work: BackupWork,
 ): Promise<RepositoryHeader | undefined> {
   const isDirectory = isDirectoryAddress(access.address);
-  if (isDirectory) await reachDirectory(host, access.address, work.signal);
-  return host.backups.repositoryHeader(access, work).catch((thrown: unknown) => {
+  if (isDirectory) await reachDirectory(context, access.address, work.signal);
+  return context.backups.repositoryHeader(access, work).catch((thrown: unknown) => {
     if (!isDirectory || !isErrno(thrown, 'ENXIO')) throw thrown;
     return undefined;
   });
@@ -66,14 +66,14 @@ async function headerAt(
 
 /** Returns what the command would send in `key` and `header`. */
 function keyFrom(
-  host: OperationContext,
+  context: OperationContext,
   access: DestinationAccess,
   secret: string | null,
   connection: AbortSignal,
 ): Promise<DerivedKey> {
-  return host.backups.perform(connection, async (work) => {
+  return context.backups.perform(connection, async (work) => {
     const { deriveKey } = await import('./derive-key.js');
-    return deriveKey({ header: await headerAt(host, access, work), secret }, work.signal);
+    return deriveKey({ header: await headerAt(context, access, work), secret }, work.signal);
   });
 }
 
@@ -118,13 +118,13 @@ function checkSettings({ pool }: OperationContext, kind: DestinationKind, settin
 }
 
 async function examineRepository(
-  host: OperationContext,
+  context: OperationContext,
   { target, whole }: BackupSettings,
   header: RepositoryHeader | undefined,
   work: BackupWork,
 ) {
   const { examineDestination } = await import('./repository-access.js');
-  return examineDestination(host, target, header, work, whole);
+  return examineDestination(context, target, header, work, whole);
 }
 
 async function twinWarnings(
@@ -138,19 +138,19 @@ async function twinWarnings(
 }
 
 function define(
-  host: OperationContext,
+  context: OperationContext,
   kind: DestinationKind,
   settings: BackupSettings,
   header: RepositoryHeader | undefined,
   { replace, refuseUnrestored = false }: { readonly replace: boolean; readonly refuseUnrestored?: boolean | undefined },
   connection: AbortSignal,
 ) {
-  return host.backups.perform(connection, async (work) => {
-    const examined = kind.needsKey ? await examineRepository(host, settings, header, work) : undefined;
-    const ofPoints = header === undefined ? await predecessorWarnings(host, settings, refuseUnrestored, work) : [];
-    const report = await host.backups.add(settings, header, replace, work);
-    const warnings = [...(examined?.warnings ?? []), ...ofPoints, ...(await twinWarnings(host, settings))];
-    return { ...report, warnings, recovery: describeRecovery(host, settings, examined?.slot) };
+  return context.backups.perform(connection, async (work) => {
+    const examined = kind.needsKey ? await examineRepository(context, settings, header, work) : undefined;
+    const ofPoints = header === undefined ? await predecessorWarnings(context, settings, refuseUnrestored, work) : [];
+    const report = await context.backups.add(settings, header, replace, work);
+    const warnings = [...(examined?.warnings ?? []), ...ofPoints, ...(await twinWarnings(context, settings))];
+    return { ...report, warnings, recovery: describeRecovery(context, settings, examined?.slot) };
   });
 }
 
@@ -207,17 +207,17 @@ function movedTo(
 }
 
 async function changed(
-  host: OperationContext,
+  context: OperationContext,
   old: Backup,
   request: Parsed<typeof setFields>,
 ): Promise<BackupSettings> {
   const typed = request.paths?.map(splitBackupPath);
-  const choice = typed === undefined ? old : await directoriesOf(host, typed, old.whole);
+  const choice = typed === undefined ? old : await directoriesOf(context, typed, old.whole);
   const counts = { ...NO_SCHEDULE, ...old.keep };
   for (const name of KEEP_COUNTS) counts[name] = request.keep?.[name] ?? counts[name] ?? 0;
   return {
     name: old.name,
-    ...movedTo(host, old, request),
+    ...movedTo(context, old, request),
     path: choice.path,
     included: choice.included,
     ...exclusionsAfter(old, request),
@@ -267,9 +267,9 @@ export const setUpOperations = [
       ),
     }),
     audit: { fields: ['address'], when: always },
-    async run(host, request, { connection }) {
+    async run(context, request, { connection }) {
       const access = { ...request, address: normaliseDestination(request.address) };
-      const header = await host.backups.perform(connection, (work) => headerAt(host, access, work));
+      const header = await context.backups.perform(connection, (work) => headerAt(context, access, work));
       return { header: header ?? null };
     },
   }),
@@ -331,14 +331,14 @@ export const setUpOperations = [
     audit: {
       fields: ['name', 'address', 'path', ...AUDITED_SETTINGS, 'replace'],
     },
-    async run(host, request, { connection }) {
-      const { backups } = host;
+    async run(context, request, { connection }) {
+      const { backups } = context;
       const { name, secret, keep, accounts = false, expireOthers, replace } = request;
       const place = { address: normaliseDestination(request.address), credentials: request.credentials };
-      const partition = request.partitions === 'all' ? host.cluster?.partition : undefined;
+      const partition = request.partitions === 'all' ? context.cluster?.partition : undefined;
       const whole = partition === undefined ? undefined : place.address;
-      const choice = await directoriesOf(host, parseBackupPaths({ ...request, path: request.path ?? '/' }), whole);
-      needWritable(host);
+      const choice = await directoriesOf(context, parseBackupPaths({ ...request, path: request.path ?? '/' }), whole);
+      needWritable(context);
       if (secret !== undefined && (request.key ?? request.header) !== undefined) {
         refuse('EINVAL', '"secret" excludes "key" and "header"');
       }
@@ -346,7 +346,7 @@ export const setUpOperations = [
       const kind = destinationKind(place.address);
       refuseUnused(kind, { secrets: [secret, request.header] });
       const { header, key: repositoryKey } =
-        secret === undefined ? request : await keyFrom(host, place, secret, connection);
+        secret === undefined ? request : await keyFrom(context, place, secret, connection);
       const ownAddress = partition === undefined ? place.address : partAddress(place.address, partition);
       const destination = { ...place, address: ownAddress, key: repositoryKey };
       if (header !== undefined && header.id !== destination.key?.store) {
@@ -372,10 +372,10 @@ export const setUpOperations = [
       const old = replace ? await backups.definitions.get(name).catch(ignoreCodes('ENOENT')) : undefined;
       const { settings, warnings } =
         old === undefined ? { settings: wanted, warnings: [] } : replacing(old, wanted, request);
-      const ofPaths = await pathWarnings(backups.site, settings);
-      checkSettings(host, kind, settings);
-      const found = await patternMatches(backups.site, settings);
-      const answer = await define(host, kind, settings, header, request, connection);
+      const ofPaths = await pathWarnings(backups.backupContext, settings);
+      checkSettings(context, kind, settings);
+      const found = await patternMatches(backups.backupContext, settings);
+      const answer = await define(context, kind, settings, header, request, connection);
       const ofPatterns = patternWarnings(settings, found, settings.exclude);
       return { ...answer, matches: found, warnings: [...answer.warnings, ...warnings, ...ofPaths, ...ofPatterns] };
     },
@@ -392,23 +392,23 @@ export const setUpOperations = [
     audit: {
       fields: ['name', 'address', ...AUDITED_SETTINGS],
     },
-    async run(host, request, { connection }) {
-      const { backups } = host;
-      needWritable(host);
+    async run(context, request, { connection }) {
+      const { backups } = context;
+      needWritable(context);
       const warnings: string[] = [];
       const report = await backups.perform(connection, (work) =>
         backups.edit(request.name, work, async (old) => {
-          const settings = await changed(host, old, request);
+          const settings = await changed(context, old, request);
           const kind = destinationKind(settings.target.address);
-          checkSettings(host, kind, settings);
+          checkSettings(context, kind, settings);
           const dropped = droppedPaths(old, settings);
           if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
-          if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.site, settings)));
+          if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.backupContext, settings)));
           warnings.push(...expiryWarnings(old, settings));
           if (settings.target === old.target) return settings;
-          const examined = kind.needsKey ? await examineRepository(host, settings, undefined, work) : undefined;
+          const examined = kind.needsKey ? await examineRepository(context, settings, undefined, work) : undefined;
           warnings.push(...(examined?.warnings ?? []));
-          warnings.push(...(await predecessorWarnings(host, settings, false, work)));
+          warnings.push(...(await predecessorWarnings(context, settings, false, work)));
           return settings;
         }),
       );
@@ -418,7 +418,7 @@ export const setUpOperations = [
       if ((request.exclude ?? request.paths) === undefined) return { ...report, warnings };
 
       const backup = await backups.definitions.get(request.name);
-      const found = await patternMatches(backups.site, backup);
+      const found = await patternMatches(backups.backupContext, backup);
       // Other paths can leave an earlier pattern without a match.
       warnings.push(...patternWarnings(backup, found, request.paths === undefined ? request.exclude : backup.exclude));
       return { ...report, warnings, matches: found };

@@ -14,7 +14,7 @@ import type { BackupService } from '../../copies/backup/backup-service.js';
 import { TransferMeter } from '../../copies/backup/common/meter.js';
 import * as results from '../../copies/backup/common/results.js';
 import { BytePipe, isPieces } from '../../copies/backup/transfer/byte-pipe.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 
 /** The longest wait for an answer, and so the interval at which the command learns of progress. */

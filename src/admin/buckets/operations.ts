@@ -15,7 +15,7 @@ import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
 import type { AccessContext } from '../access/authoriser.js';
 import { defaultOwner, ownerFields } from '../accounts/users.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { type Parsed, operation } from '../api/operation.js';
 import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
@@ -135,11 +135,11 @@ async function directoryAt(pool: Pool, path: string): Promise<number> {
   throw new OperatingError('ENOTDIR', `"${posix.basename(path)}" is not a directory`, { path });
 }
 
-async function deleteBucket(host: OperationContext, name: string, keepFiles: boolean): Promise<BucketReport> {
-  const bucket = bucketNamed(host.store, name);
-  const report = await bucketReport(host, bucket);
+async function deleteBucket(context: OperationContext, name: string, keepFiles: boolean): Promise<BucketReport> {
+  const bucket = bucketNamed(context.store, name);
+  const report = await bucketReport(context, bucket);
   try {
-    await host.store.buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
+    await context.store.buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
   } catch (error) {
     if (!(error instanceof ObjectError) || error.reason !== 'BucketNotEmpty') throw error;
     const versions =
@@ -163,22 +163,23 @@ function lockReport(bucket: Bucket): BucketReport['object_lock'] {
   return { default_retention: retention, bypass: readBypass(bucket) };
 }
 
-async function bucketReport(host: OperationContext, bucket: Bucket): Promise<BucketReport> {
-  const [report] = await bucketReports(host, [bucket]);
+async function bucketReport(context: OperationContext, bucket: Bucket): Promise<BucketReport> {
+  const [report] = await bucketReports(context, [bucket]);
   return must(report, 'each bucket has a report');
 }
 
-async function bucketReports(host: OperationContext, buckets: readonly Bucket[]): Promise<BucketReport[]> {
+async function bucketReports(context: OperationContext, buckets: readonly Bucket[]): Promise<BucketReport[]> {
   const directories = buckets.map(({ directory }) => directory);
-  const paths = await directoryPaths(host.pool.index, host.clock, directories);
+  const paths = await directoryPaths(context.pool.index, context.clock, directories);
   const access = await bucketAccess();
-  const exposures = await access.exposures(host, buckets);
+  const exposures = await access.exposures(context, buckets);
   return buckets.map((bucket) => {
     const { name, directory, owner, madeDirectory, files, createdSeconds, versioning = null } = bucket;
     const path = paths.get(directory);
     return {
       bucket: name,
-      partition: host.pool.namespace.metadataStore.splitBuckets.get(directory)?.primary ?? host.cluster?.partition,
+      partition:
+        context.pool.namespace.metadataStore.splitBuckets.get(directory)?.primary ?? context.cluster?.partition,
       path: path === undefined ? null : `/${toText(path)}`,
       owner: owner === NO_OWNER ? null : owner,
       published: !madeDirectory,
@@ -205,7 +206,7 @@ export const bucketOperations = [
     // A directory means something only in the partition that was asked.
     route: { bucket: ({ name, directory }) => (directory === undefined ? name : undefined), creates: true },
     audit: { fields: ['name', 'directory', 'owner', 'uid', 'gid', 'versioning'] },
-    run: async (host, request) => bucketReport(host, await createBucket(host.pool, request)),
+    run: async (context, request) => bucketReport(context, await createBucket(context.pool, request)),
   }),
   operation({
     name: 'bucket-list',
@@ -230,9 +231,9 @@ export const bucketOperations = [
         return { items, next: next ?? (hasMore ? last : null) };
       },
     },
-    async run(host, { after }) {
-      const { items, next } = buildPage(host.store.buckets.all(), getName, after, (bucket) => bucket);
-      return { items: await bucketReports(host, items), next };
+    async run(context, { after }) {
+      const { items, next } = buildPage(context.store.buckets.all(), getName, after, (bucket) => bucket);
+      return { items: await bucketReports(context, items), next };
     },
   }),
   operation({
@@ -249,22 +250,22 @@ export const bucketOperations = [
       empty: about('The bucket lies in one partition, and has no object, version or upload.', v.optional(flag)),
     }),
     route: byName,
-    async run(host, { name, checkEmpty }) {
-      const bucket = bucketNamed(host.store, name);
+    async run(context, { name, checkEmpty }) {
+      const bucket = bucketNamed(context.store, name);
       // The ranges must be shown even if one of their partitions does not answer.
       let totals;
-      if (host.cluster === undefined) {
-        const byDirectory = await host.store.uploads.totals();
+      if (context.cluster === undefined) {
+        const byDirectory = await context.store.uploads.totals();
         totals = [byDirectory.get(bucket.directory)];
       } else {
-        totals = await host.cluster.ranges.uploadTotals(bucket).catch(ignoreAsUnknown);
+        totals = await context.cluster.ranges.uploadTotals(bucket).catch(ignoreAsUnknown);
       }
       const uploads = totals && summariseUploads(totals);
-      const ranges = host.cluster && (await rangesReport(host, name));
-      const report = await bucketReport(host, bucket);
+      const ranges = context.cluster && (await rangesReport(context, name));
+      const report = await bucketReport(context, bucket);
       const { accessReport } = await bucketAccess();
-      const empty = checkEmpty === true ? uploads?.count === 0 && (await hasNoKeys(host, bucket)) : undefined;
-      return { ...ranges, ...report, ...accessReport(host, bucket), uploads, empty };
+      const empty = checkEmpty === true ? uploads?.count === 0 && (await hasNoKeys(context, bucket)) : undefined;
+      return { ...ranges, ...report, ...accessReport(context, bucket), uploads, empty };
     },
   }),
   operation({
@@ -276,7 +277,7 @@ export const bucketOperations = [
     answer: bucketReportSchema,
     route: byName,
     audit: { fields: ['name', 'owner', 'versioning', 'policy', 'private', 'acls', 'uid', 'gid'] },
-    run: async (host, request) => bucketReport(host, await setBucket(host, request)),
+    run: async (context, request) => bucketReport(context, await setBucket(context, request)),
   }),
   operation({
     name: 'bucket-delete',
@@ -290,7 +291,7 @@ export const bucketOperations = [
     answer: bucketReportSchema,
     route: byName,
     audit: { fields: ['name', 'keepFiles'] },
-    run: (host, { name, keepFiles }) => deleteBucket(host, name, keepFiles),
+    run: (context, { name, keepFiles }) => deleteBucket(context, name, keepFiles),
   }),
   ...rangeOperations,
 ];

@@ -4,7 +4,7 @@ import { KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
 import { about, count, flag, integer, text, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { toText } from '../../engine/objects/keys.js';
-import type { OperationContext, RestOfCluster } from '../api/host.js';
+import type { OperationContext, RestOfCluster } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 import { getName } from '../api/page.js';
 
@@ -40,8 +40,8 @@ const shown = ({ start, end }: KeySpan): { start: string; end: string | null } =
   end: end === KEYS_END ? null : toText(end),
 });
 
-export async function rangesReport(host: OperationContext, name: string): Promise<RangesReport> {
-  const { layout, failure } = await clusterOf(host).ranges.status(name);
+export async function rangesReport(context: OperationContext, name: string): Promise<RangesReport> {
+  const { layout, failure } = await clusterOf(context).ranges.status(name);
   const { ranges, move } = layout;
   const error = failure === undefined ? null : { code: failure.code, message: failure.message };
   return {
@@ -64,7 +64,7 @@ export const rangeOperations = [
     summary: "Show the partitions of a bucket's keys, and the progress of its move",
     changes: false,
     request: { name: text },
-    run: (host, { name }) => rangesReport(host, name),
+    run: (context, { name }) => rangesReport(context, name),
   }),
   operation({
     ...common,
@@ -78,10 +78,10 @@ export const rangeOperations = [
       force: forceSchema,
     },
     audit: { fields: ['name', 'to', 'at', 'force'] },
-    async run(host, { name, to, at, force }) {
-      host.migrations.checkIdle(name);
-      await clusterOf(host).ranges.move(name, clusterOf(host).existing(to), at, force);
-      return rangesReport(host, name);
+    async run(context, { name, to, at, force }) {
+      context.migrations.checkIdle(name);
+      await clusterOf(context).ranges.move(name, clusterOf(context).existing(to), at, force);
+      return rangesReport(context, name);
     },
   }),
   operation({
@@ -96,12 +96,12 @@ export const rangeOperations = [
       force: forceSchema,
     },
     audit: { fields: ['name', 'to', 'at', 'force'] },
-    async run(host, { name, to, at, force }) {
-      host.migrations.checkIdle(name);
-      const cluster = clusterOf(host);
+    async run(context, { name, to, at, force }) {
+      context.migrations.checkIdle(name);
+      const cluster = clusterOf(context);
       const candidates = to === undefined ? await cluster.byLoad() : [cluster.existing(to)];
       await cluster.ranges.split(name, at, candidates, force);
-      return rangesReport(host, name);
+      return rangesReport(context, name);
     },
   }),
 ];

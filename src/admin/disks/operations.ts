@@ -13,7 +13,7 @@ import { parseGroup } from '../../pool/members/class-disks.js';
 import type { MembershipChanger } from '../../pool/members/membership-changer.js';
 import { spacePreviewSchema } from '../../pool/offline/space-preview.js';
 import type { Pool } from '../../pool/pool.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { probeDisksNow, memberNamed, requireMembershipChanger } from '../api/members.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { diskHardwareSchema } from '../monitoring/api/status-report.js';
@@ -40,9 +40,9 @@ const changing = { changes: true, route: 'stores', onStore: true } as const;
  * The operator has often just unplugged the old disk, and a drain must not try to copy from it.
  * @throws OperatingError EROFS
  */
-async function prepare(host: OperationContext): Promise<MembershipChanger> {
-  const members = requireMembershipChanger(host.pool, 'the disks cannot be changed');
-  await probeDisksNow(host);
+async function prepare(context: OperationContext): Promise<MembershipChanger> {
+  const members = requireMembershipChanger(context.pool, 'the disks cannot be changed');
+  await probeDisksNow(context);
   return members;
 }
 
@@ -59,12 +59,12 @@ export const diskOperations = [
     request: newDisk,
     answer: diskAnswerSchema,
     audit: { fields: ['directory', 'zone', 'group'] },
-    async run(host, request) {
-      const { pool } = host;
-      const members = await prepare(host);
+    async run(context, request) {
+      const { pool } = context;
+      const members = await prepare(context);
       const added = newDiskOf(request);
-      await refuseBare(host, added.directory);
-      const warnings = await host.checkNewDisk(pool, added.directory, added.zone);
+      await refuseBare(context, added.directory);
+      const warnings = await context.checkNewDisk(pool, added.directory, added.zone);
       const member = await joinAt(pool, added.directory, () => members.add(added));
       // Shards that had no disk to go to can now be rebuilt.
       await startJob(pool, 'heal');
@@ -95,13 +95,13 @@ export const diskOperations = [
     },
     answer: diskAnswerSchema,
     audit: { fields: ['disk', 'on', 'priority'] },
-    async run(host, request) {
-      const members = await prepare(host);
+    async run(context, request) {
+      const members = await prepare(context);
       const moved = request.on && isAbsolute(request.disk) ? await members.findAt(request.disk) : undefined;
-      const { number } = moved ?? memberNamed(host.pool, request.disk);
+      const { number } = moved ?? memberNamed(context.pool, request.disk);
       const member = await members.setDraining(number, request.on);
-      if (member.role === 'data' && request.on) await startDrain(host, request.priority);
-      return answer(host.pool, member);
+      if (member.role === 'data' && request.on) await startDrain(context, request.priority);
+      return answer(context.pool, member);
     },
   }),
   operation({
@@ -112,17 +112,17 @@ export const diskOperations = [
     request: { disk, directory, force, group },
     answer: diskAnswerSchema,
     audit: { fields: ['disk', 'directory', 'force', 'group'] },
-    async run(host, request) {
-      const { pool } = host;
-      const members = await prepare(host);
+    async run(context, request) {
+      const { pool } = context;
+      const members = await prepare(context);
       const { number, zone } = memberNamed(pool, request.disk);
       const newGroup = request.group === undefined ? undefined : parseGroup(request.group);
       const added = { directory: normalised(request.directory), zone: undefined, group: newGroup };
-      await refuseBare(host, added.directory);
-      const warnings = await host.checkNewDisk(pool, added.directory, zone, number);
+      await refuseBare(context, added.directory);
+      const warnings = await context.checkNewDisk(pool, added.directory, zone, number);
       const member = await joinAt(pool, added.directory, () => members.replace(number, added, request.force));
       await startJob(pool, 'heal');
-      if (pool.diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(host);
+      if (pool.diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(context);
       return answer(pool, member, warnings);
     },
   }),
@@ -134,9 +134,9 @@ export const diskOperations = [
     request: { disk, force },
     answer: diskAnswerSchema,
     audit: { fields: ['disk', 'force'] },
-    async run(host, request) {
-      const { pool } = host;
-      const members = await prepare(host);
+    async run(context, request) {
+      const { pool } = context;
+      const members = await prepare(context);
       const found = memberNamed(pool, request.disk);
       // A drain moves only the data that the index knows (I14).
       if (
@@ -212,14 +212,14 @@ export const diskOperations = [
     request: { group: about('A group of disks, or an empty text for all disks.', text) },
     answer: v.object({ group: v.nullable(text), voters: texts }),
     audit: { fields: ['group'] },
-    async run(host, request) {
-      const { pool } = host;
+    async run(context, request) {
+      const { pool } = context;
       const name = parseGroup(request.group);
       if (pool.log.external !== undefined) {
         throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
       }
 
-      const members = await prepare(host);
+      const members = await prepare(context);
       await members.placeIndex(name);
       // From now on, only a backup outlasts the loss of the whole group.
       const failure = await pool.backups.take().then(() => pool.services?.renewal.coverNow(), asOperatingError);
@@ -241,7 +241,7 @@ export const diskOperations = [
     request: { disk },
     answer: outageAnswerSchema,
     audit: { fields: ['disk'], as: () => 'disk-offline' },
-    run: (host, request) => changeOutage(host, request.disk, true),
+    run: (context, request) => changeOutage(context, request.disk, true),
   }),
   operation({
     name: 'online',
@@ -251,7 +251,7 @@ export const diskOperations = [
     request: { disk },
     answer: outageAnswerSchema,
     audit: { fields: ['disk'], as: () => 'disk-online' },
-    run: (host, request) => changeOutage(host, request.disk, false),
+    run: (context, request) => changeOutage(context, request.disk, false),
   }),
 ];
 
@@ -282,10 +282,10 @@ function answer(pool: Pool, member: PoolMember, warnings: readonly string[] = []
   return { disk: { ...namesOf(pool, member), state: member.state }, gone: false, warnings };
 }
 
-async function startDrain(host: OperationContext, priority?: Priority): Promise<void> {
+async function startDrain(context: OperationContext, priority?: Priority): Promise<void> {
   // The probe brings a read-only disk online, so that the drain can copy from it.
-  await probeDisksNow(host);
-  await startJob(host.pool, 'drain', priority && { priority });
+  await probeDisksNow(context);
+  await startJob(context.pool, 'drain', priority && { priority });
 }
 
 /** Starts a job if this daemon has that kind. A run that is in progress continues. */

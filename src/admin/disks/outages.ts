@@ -17,7 +17,7 @@ import { blobsThatNeed } from '../../pool/members/disk-use.js';
 import { takenOffline, type PlannedOutages } from '../../pool/members/planned-outages.js';
 import type { Pool } from '../../pool/pool.js';
 import { votersNeeded } from '../../metadata/quorum/change-membership.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { memberNamed, probeDisksNow, requireMembershipChanger } from '../api/members.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
@@ -44,8 +44,8 @@ export const outageAnswerSchema = v.object({
 export type OutageAnswer = Infer<typeof outageAnswerSchema>;
 
 /** @throws OperatingError EBUSY if the pool needs the disk; EROFS if it is to go offline while the pool is read-only */
-export async function changeOutage(host: OperationContext, name: string, offline: boolean): Promise<OutageAnswer> {
-  const { pool } = host;
+export async function changeOutage(context: OperationContext, name: string, offline: boolean): Promise<OutageAnswer> {
+  const { pool } = context;
   const { diskSet } = pool;
   if (pool.log.external !== undefined) {
     throw new OperatingError('ENOTSUP', 'the stores of a cluster are not taken offline or online by a command', {
@@ -58,9 +58,9 @@ export async function changeOutage(host: OperationContext, name: string, offline
   const outages = must(pool.outages, 'a pool that takes requests is on a real machine');
   const { number, id, role, voter, directory } = memberNamed(pool, name);
   const before = { path: diskSet.disk(number)?.directory ?? directory, offline: outages.has(id) };
-  const warnings = offline ? await takeOffline(host, outages, number) : [];
+  const warnings = offline ? await takeOffline(context, outages, number) : [];
   // The background services start heal when the disk has returned.
-  if (!offline) await outages.remove(id).then(() => probeDisksNow(host));
+  if (!offline) await outages.remove(id).then(() => probeDisksNow(context));
 
   const { disk, reason } = memberNumbered(pool, number);
   const state = { present: disk !== undefined, taken_offline: outages.has(id), reason: reason?.message ?? null };
@@ -78,8 +78,8 @@ function memberNumbered({ diskSet }: Pool, number: number): SetMember {
   return found;
 }
 
-async function takeOffline(host: OperationContext, outages: PlannedOutages, number: number): Promise<string[]> {
-  const { pool } = host;
+async function takeOffline(context: OperationContext, outages: PlannedOutages, number: number): Promise<string[]> {
+  const { pool } = context;
   const { diskSet } = pool;
   if (outages.has(memberNumbered(pool, number).member.id)) return [];
   const members = requireMembershipChanger(
@@ -87,7 +87,7 @@ async function takeOffline(host: OperationContext, outages: PlannedOutages, numb
     'a disk cannot be taken offline',
     'It was mounted read-only. Unmount it first.',
   );
-  await probeDisksNow(host);
+  await probeDisksNow(context);
 
   const open = diskSet.disk(number)?.directory;
   const realPath = open === undefined ? undefined : await realpath(open).catch(ignoreAsUnknown);
@@ -102,7 +102,7 @@ async function takeOffline(host: OperationContext, outages: PlannedOutages, numb
     diskSet.reportFailure(number, takenOffline(directory));
   });
   // The probe ends an attempt to open the disk that was already running.
-  await probeDisksNow(host);
+  await probeDisksNow(context);
 
   const closed = realPath === undefined || (await becomesUnused(realPath));
   const warnings = await exposureWarnings(pool);

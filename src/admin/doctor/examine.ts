@@ -1,5 +1,5 @@
 /**
- * Decides what could still lose a pool's files. A point is covered only by what was observed, such as a snapshot that
+ * Decides what could still lose a pool's files. A check is covered only by what was observed, such as a snapshot that
  * the schedule has taken or a message that a receiver has accepted, and never by a setting alone (I15). What only the
  * operator can know stays open until dismissed.
  */
@@ -68,7 +68,7 @@ export interface DoctorEvidence {
   readonly excluded?: readonly string[];
 }
 
-/** A dismissal lasts while the point has the same `cause`. */
+/** A dismissal lasts while the check has the same `cause`. */
 export type DoctorFinding = DoctorCheck & { readonly cause: string };
 
 type Verdict = Pick<DoctorFinding, 'state' | 'message' | 'command' | 'action' | 'cause'>;
@@ -145,7 +145,7 @@ function rebuild({
   rebuildObstacles,
   neighbours = [],
 }: DoctorEvidence): Verdict | undefined {
-  // Without parity nothing can be rebuilt, which the point `redundancy` says.
+  // Without parity nothing can be rebuilt, which the check `redundancy` says.
   if ((classes ?? [{ code }]).every((each) => each.code.endsWith('+0'))) return undefined;
   const risk = 'so the pool stays short of redundancy until you replace it';
   if (rebuildObstacles === undefined) {
@@ -273,7 +273,7 @@ function intruder({ status: { backups } }: DoctorEvidence): Verdict | undefined 
     'Whoever controls this machine can delete its snapshots, and every backup that it can write to. ' +
     'Keep one backup on a disk that is unplugged, in a bucket with Object Lock, or behind a restricted ssh key. ' +
     'The pool does not verify that, so dismiss this once it is so.';
-  // Without a backup, the point `backup` says what to do first.
+  // Without a backup, the check `backup` says what to do first.
   return backups?.length ? open(backups.map(({ target }) => target).join(' '), message, null, 'backups') : undefined;
 }
 
@@ -339,7 +339,7 @@ function backupState({ status: { pool }, now, fleeting }: DoctorEvidence, backup
   const idle = backup.unchanged_at === undefined ? '' : ' Runs are skipped while nothing changes.';
   const isRegular = every !== null || backup.away_seconds !== undefined;
   if (isRegular) return covered(`${age}, and runs ${runsText(backup)}.${idle}`);
-  // The point returns when the operator has forgotten the backup for a month.
+  // The check returns when the operator has forgotten the backup for a month.
   const isOld = now - good.at > PERIOD_DAYS.monthly * DAY_SECONDS;
   return open(isOld ? `manual ${good.at}` : 'manual', `${age}, but runs only on request.`, run, 'backups');
 }
@@ -353,7 +353,7 @@ function offSite(evidence: DoctorEvidence): Verdict | undefined {
   if (good !== undefined) {
     return covered(`Backup "${good.name}" is on another machine. Only you know whether that is in another building.`);
   }
-  // The point of that backup is open.
+  // The check of that backup is open.
   if (remote.length > 0 || candidates.length === 0) return undefined;
 
   const message =
@@ -428,7 +428,7 @@ function running({ status: { pool, state } }: DoctorEvidence): Verdict | undefin
 }
 
 function startAtBoot({ status: { pool, state, mountpoint }, boot }: DoctorEvidence): Verdict | undefined {
-  // The point `running` has the same remedy.
+  // The check `running` has the same remedy.
   if (boot === undefined || boot.startsPool || state === 'unmounted') return undefined;
   const message =
     'Neither a service nor /etc/fstab starts the pool at boot, so a reboot ends its schedules and its alerts. ' +

@@ -5,11 +5,11 @@ import { asOperatingError, isErrno } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { MiB } from '../../base/limits.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
-import type { BackupWork } from '../../copies/backup/common/site.js';
+import type { BackupWork } from '../../copies/backup/common/backup-context.js';
 import { HeldDirectory } from '../../data/disk/device/held-directory.js';
 import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { BACKUPS_MAX } from '../../pool/limits.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { deriveKey } from '../backups/derive-key.js';
 
 /** The command accepts no larger key file. */

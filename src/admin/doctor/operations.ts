@@ -1,4 +1,4 @@
-/** The operations that report what could still lose a pool's files, and that dismiss such a point. */
+/** The operations that report what could still lose a pool's files, and that dismiss such a check. */
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
@@ -15,7 +15,7 @@ import { dismissedKey, encodeSetting, jsonSetting } from '../../metadata/index/s
 import { clusterOfPartition } from '../../pool/config/partition-name.js';
 import { readBootState } from '../../pool/config/units.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 import { fleetingDirectories } from '../disks/bare-directories.js';
 import type { DoctorEvidence, DoctorFinding } from './examine.js';
@@ -40,27 +40,27 @@ async function isInOwnBucket({ store }: OperationContext, address: string): Prom
 }
 
 async function fleetingPlaces(
-  host: OperationContext,
+  context: OperationContext,
   { disks, survival }: StatusReport,
   backups: readonly string[],
 ): Promise<Map<string, string>> {
   const places = disks.map(({ path }) => path);
   const addresses = [...places, ...backups];
-  // If all disks share one device, another point says that its failure loses everything.
+  // If all disks share one device, another check says that its failure loses everything.
   const found = await fleetingDirectories(
     addresses.filter(isDirectoryAddress),
-    host.isServer,
+    context.isServer,
     survival?.on_one_device === true ? [] : places.filter(isDirectoryAddress),
   );
   for (const address of addresses.filter(isStoreAddress)) {
-    const isInPool = await isInOwnBucket(host, address).catch(orElse(false));
+    const isInPool = await isInOwnBucket(context, address).catch(orElse(false));
     if (isInPool) found.set(address, 'lies in a bucket of this pool, and is lost with it');
   }
   return found;
 }
 
 async function backupEvidence(
-  host: OperationContext,
+  context: OperationContext,
   backups: readonly Backup[],
 ): Promise<Pick<DoctorEvidence, 'elsewhere' | 'keyFileFlaws' | 'uncovered'>> {
   const elsewhere = new Set<string>();
@@ -68,13 +68,13 @@ async function backupEvidence(
   for (const backup of backups) {
     const isElsewhere = await isOnOtherMachine(backup).catch(orElse(false));
     if (isElsewhere) elsewhere.add(backup.target.address);
-    const flaw = await keyFileFlaw(host, backup);
+    const flaw = await keyFileFlaw(context, backup);
     if (flaw !== undefined) keyFileFlaws.set(backup.name, flaw);
   }
   return {
     elsewhere,
     keyFileFlaws,
-    uncovered: await uncoveredPaths(host.backups.site, backups).catch(ignoreAsUnknown),
+    uncovered: await uncoveredPaths(context.backups.backupContext, backups).catch(ignoreAsUnknown),
   };
 }
 
@@ -91,9 +91,9 @@ async function mountEvidence(
   };
 }
 
-async function findings(host: OperationContext): Promise<DoctorFinding[]> {
-  const { pool, clock, backups, events, scheduler } = host;
-  const status = await host.status();
+async function findings(context: OperationContext): Promise<DoctorFinding[]> {
+  const { pool, clock, backups, events, scheduler } = context;
+  const status = await context.status();
   const definitions = await backups.definitions.all().catch(orElse([]));
   // The address of a disk that is away leads to some other file system.
   const present = definitions.filter(({ awaySeconds, isAway }) => awaySeconds === undefined || isAway !== true);
@@ -106,7 +106,7 @@ async function findings(host: OperationContext): Promise<DoctorFinding[]> {
   }
 
   const { poolId, members } = pool.diskSet.membership;
-  const neighbours = await findNeighbours(host.folders, poolId, members);
+  const neighbours = await findNeighbours(context.folders, poolId, members);
 
   const { examinePool } = await import('./examine.js');
   return examinePool({
@@ -122,16 +122,16 @@ async function findings(host: OperationContext): Promise<DoctorFinding[]> {
     scheduleFailure: scheduler.task.failure?.message,
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
-    cluster: host.cluster && {
-      name: clusterOfPartition(status.pool, host.cluster.partition),
-      problems: (await host.cluster.shared?.problems()) ?? [],
+    cluster: context.cluster && {
+      name: clusterOfPartition(status.pool, context.cluster.partition),
+      problems: (await context.cluster.shared?.problems()) ?? [],
     },
     backupKeys,
-    boot: host.isServer || host.cluster !== undefined ? undefined : await readBootState(status.pool),
-    fleeting: await fleetingPlaces(host, status, addresses),
+    boot: context.isServer || context.cluster !== undefined ? undefined : await readBootState(status.pool),
+    fleeting: await fleetingPlaces(context, status, addresses),
     excluded: excludedEverywhere(definitions),
-    ...(await backupEvidence(host, definitions)),
-    ...(await mountEvidence(host, status)),
+    ...(await backupEvidence(context, definitions)),
+    ...(await mountEvidence(context, status)),
   });
 }
 
@@ -147,8 +147,8 @@ async function report({ pool, cluster }: OperationContext, found: readonly Docto
     found.map((finding): DoctorCheck => {
       const { id, threat, state, message, command, action } = finding;
       const shown = state === 'open' && marks.includes(markOf(finding)) ? 'dismissed' : state;
-      const point: DoctorCheck = { id, threat, state: shown, message, command, action };
-      return cluster === undefined ? point : { ...point, partition: cluster.partition };
+      const check: DoctorCheck = { id, threat, state: shown, message, command, action };
+      return cluster === undefined ? check : { ...check, partition: cluster.partition };
     }),
   );
 }
@@ -156,8 +156,8 @@ async function report({ pool, cluster }: OperationContext, found: readonly Docto
 const route = { merge: (answers: readonly DoctorReport[]) => doctorReport(answers.flatMap(({ points }) => points)) };
 
 function unanswered(partition: number, { message }: OperatingError): DoctorReport {
-  const point = { id: 'partition', threat: 'disk', state: 'open', command: null, action: null, partition } as const;
-  return doctorReport([{ ...point, message: `This partition could not be examined: ${message}.` }]);
+  const check = { id: 'partition', threat: 'disk', state: 'open', command: null, action: null, partition } as const;
+  return doctorReport([{ ...check, message: `This partition could not be examined: ${message}.` }]);
 }
 
 export const doctorOperations = [
@@ -169,7 +169,7 @@ export const doctorOperations = [
     request: {},
     answer: doctorReportSchema,
     route: { ...route, unanswered },
-    run: async (host) => report(host, await findings(host)),
+    run: async (context) => report(context, await findings(context)),
   }),
   operation({
     name: 'doctor-dismiss',
@@ -184,16 +184,16 @@ export const doctorOperations = [
     answer: doctorReportSchema,
     route,
     audit: { fields: ['id', 'dismissed', 'partition'] },
-    async run(host, { id, dismissed, partition }) {
-      const { pool, cluster } = host;
-      const found = await findings(host);
+    async run(context, { id, dismissed, partition }) {
+      const { pool, cluster } = context;
+      const found = await findings(context);
       const open = found.filter(({ state }) => state === 'open');
       const chosen =
         partition === undefined || partition === cluster?.partition ? open.find((each) => each.id === id) : undefined;
       if (chosen === undefined && cluster === undefined) {
         refuse('ENOENT', `the point "${id}" is not open`, '"ostraka doctor" lists the points.');
       }
-      if (chosen === undefined) return report(host, found);
+      if (chosen === undefined) return report(context, found);
       pool.namespace.objects.checkWritable();
       await pool.index.transact(async (tx) => {
         const before = await readMarks(tx);
@@ -202,7 +202,7 @@ export const doctorOperations = [
         tx.put(dismissedKey(), encodeSetting(JSON.stringify(marks)));
       });
       await pool.index.durable();
-      return report(host, found);
+      return report(context, found);
     },
   }),
 ];

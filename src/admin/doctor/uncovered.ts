@@ -1,7 +1,7 @@
 /** Finds the files and directories that no backup copies. */
 import { openSavedState } from '../../copies/backup/common/carried-definitions.js';
 import { type Backup, backupExclusions } from '../../copies/backup/common/definitions.js';
-import { isAmong, shown, type BackupContext, stored } from '../../copies/backup/common/site.js';
+import { isAmong, shown, type BackupContext, stored } from '../../copies/backup/common/backup-context.js';
 import { pathText } from '../../engine/history/mirrors/tree-states.js';
 import { choosePaths, chosenPaths, includedNames, type PathChoice } from '../../engine/namespace/api/included-paths.js';
 import { S_IFDIR } from '../../engine/namespace/api/modes.js';
@@ -14,7 +14,7 @@ import { excludedText } from '../monitoring/api/copies-text.js';
 const FOUND_MAX = 1000;
 
 /** Returns the highest paths that are left out. It reads only the directories above those of the backups. */
-export async function uncoveredPaths(site: BackupContext, backups: readonly PathChoice[]): Promise<string[]> {
+export async function uncoveredPaths(backupContext: BackupContext, backups: readonly PathChoice[]): Promise<string[]> {
   if (backups.length === 0) return ['/'];
   const outermost = choosePaths(backups.flatMap(chosenPaths));
   const covered = chosenPaths(outermost).map(stored);
@@ -22,7 +22,7 @@ export async function uncoveredPaths(site: BackupContext, backups: readonly Path
   const visit = async (directory: number, path: readonly string[]): Promise<void> => {
     const leading = includedNames(covered, path);
     if (leading === undefined || found.length >= FOUND_MAX) return;
-    const rows = await openSavedState(site).scan(orderRange(directory, 0, FOUND_MAX + leading.size));
+    const rows = await openSavedState(backupContext).scan(orderRange(directory, 0, FOUND_MAX + leading.size));
     for (const { value } of rows) {
       const { name, ino, type } = decodeOrder(value);
       if (leading.has(name) && type === S_IFDIR) await visit(ino, [...path, name]);

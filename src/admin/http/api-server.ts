@@ -17,7 +17,7 @@ import { ControlConnections } from '../../frontend/console/control-connections.j
 import { bytesResponse, errorResponse, jsonResponse } from '../../frontend/console/responses.js';
 import { isRead, refuseRequest, bearerToken } from '../../frontend/console/screen.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
-import type { SiteRequest } from '../../frontend/s3/api/site.js';
+import type { ApplicationRequest } from '../../frontend/s3/api/application.js';
 import { parseQuery } from '../../frontend/s3/protocol/request-uri.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { partitionSteps, listReachFields } from '../api/reach.js';
@@ -61,7 +61,7 @@ export class ApiServer {
   }
 
   /** @throws OperatingError, S3Error */
-  async answer(request: SiteRequest): Promise<S3Response> {
+  async answer(request: ApplicationRequest): Promise<S3Response> {
     const { table, index, clock } = this.#options;
     const [path = ''] = request.url.split('?', 1);
     const name = path.slice(API_PATH.length);
@@ -117,7 +117,7 @@ export class ApiServer {
     return refusal === undefined ? this.#running.run(() => this.#run(request, token, parsed)) : deny(403, refusal);
   }
 
-  async #run({ headers, client }: SiteRequest, token: AdminToken, first: ParsedRequest): Promise<S3Response> {
+  async #run({ headers, client }: ApplicationRequest, token: AdminToken, first: ParsedRequest): Promise<S3Response> {
     const { closesServers } = first.operation;
     const steps = stepsOf(first);
     const json = first.request.all_partitions === true ? undefined : first.operation.json;
@@ -190,7 +190,7 @@ function overlongList(answer: unknown): { name: string; list: unknown[] } | unde
 }
 
 /** A parameter that is silently ignored could turn a dry run into a real one. */
-async function bodyFields(request: SiteRequest, query: ReadonlyMap<string, string>): Promise<RequestFields> {
+async function bodyFields(request: ApplicationRequest, query: ReadonlyMap<string, string>): Promise<RequestFields> {
   if (query.size > 0) throw new OperatingError('EINVAL', 'a POST takes its fields in the body, and none in the URL');
   const body = request.bodyBytes === 0 ? {} : await readJsonBody(request, v.unknown(), JSON_BYTES_MAX);
   if (body !== asFields(body) || Array.isArray(body)) {

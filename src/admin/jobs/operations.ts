@@ -12,7 +12,7 @@ import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
 import { hasScrubTimer } from '../../pool/config/units.js';
 import { nextScrub, scrubWaitSeconds } from '../../pool/jobs/scrub-schedule.js';
 import type { Pool } from '../../pool/pool.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { probeDisksNow } from '../api/members.js';
 import { nothing, operation, scoped } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
@@ -164,11 +164,11 @@ export const jobOperations = [
     },
     answer: v.object({ job: jobSchema, history: about('The finished runs, newest first.', v.array(runSchema)) }),
     audit: { fields: ['kind', 'action', 'options'], as: ({ action }) => `job-${action}` },
-    async run(host, request) {
+    async run(context, request) {
       const starts = request.action === 'start';
-      if (starts) await probeDisksNow(host);
-      const options = starts ? await startOptions(host, request.kind, request.options) : request.options;
-      return host.pool.jobs.request(request.kind, request.action, options);
+      if (starts) await probeDisksNow(context);
+      const options = starts ? await startOptions(context, request.kind, request.options) : request.options;
+      return context.pool.jobs.request(request.kind, request.action, options);
     },
   }),
   // The console may not call `settings`, with which a stolen session could turn the audit log off.

@@ -7,7 +7,7 @@ import {
   lifecycleReportSchema,
   cursorSchema,
 } from '../../pool/lifecycle/lifecycle-report.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { type Parsed, type Steps, ofBucket, operation } from '../api/operation.js';
 
 const change = {

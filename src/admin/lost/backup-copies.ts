@@ -16,7 +16,7 @@ import { describeMissingRange } from '../../engine/history/mirrors/missing-range
 import { SavedTree } from '../../engine/history/mirrors/saved-tree.js';
 import { findPathRow } from '../../engine/history/mirrors/tree-states.js';
 import type { PointReport } from '../../copies/backup/common/results.js';
-import { type CopiedTree, type BackupContext, stored } from '../../copies/backup/common/site.js';
+import { type CopiedTree, type BackupContext, stored } from '../../copies/backup/common/backup-context.js';
 import type { BackupDestination } from '../../copies/backup/destinations/destination.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
@@ -49,13 +49,13 @@ export class BackupCopies {
 
   static async open(
     pool: Pool,
-    site: BackupContext,
+    backupContext: BackupContext,
     destination: BackupDestination,
     backup: CopiedTree,
     unverified: boolean,
   ): Promise<BackupCopies> {
     const { path } = backup;
-    const kept = await site.statesOf(backup);
+    const kept = await backupContext.statesOf(backup);
     const states = new Map(kept.map(({ state, snapshot }) => [state.id as string, snapshot]));
     const listed = await destination.points();
     const points = listed.map((point) => ({ ...point, snapshot: states.get(point.state) }));

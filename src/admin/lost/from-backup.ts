@@ -4,9 +4,9 @@ import { checkDisks, type LostExtent, type LostFile } from '../../engine/durabil
 import { asOperatingError } from '../../base/errors.js';
 import { inodeStorageClass } from '../../metadata/index/schema/class-rows.js';
 import { toText } from '../../engine/objects/keys.js';
-import type { BackupWork } from '../../copies/backup/common/site.js';
+import type { BackupWork } from '../../copies/backup/common/backup-context.js';
 import type { PutBackResult } from '../../copies/backup/common/results.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { BackupCopies, type BackupCopyCandidate } from './backup-copies.js';
 import {
   changeLostFiles,
@@ -43,7 +43,7 @@ export async function putBackFromBackup(
 
   const { hasUnverified } = await changeLostFiles(pool, (open) =>
     backups.readFrom(backup.target, backup.limit, work, async (destination) => {
-      const copies = await BackupCopies.open(pool, backups.site, destination, backup, unverified);
+      const copies = await BackupCopies.open(pool, backups.backupContext, destination, backup, unverified);
       work.gauge.begin('receiving');
       work.gauge.expect({ count: 0, bytes: before.bytes });
       for await (const id of findFilesByExtent(pool, await lostNow())) {

@@ -47,10 +47,10 @@ export const lostOperations = [
     request: { name: about('A backup of this pool.', text), unverified: v.optional(flag, false) },
     ...transfer,
     audit: { fields: ['name', 'unverified'], answer: ['outcome'] },
-    async run(host, { name, unverified }, { connection }) {
+    async run(context, { name, unverified }, { connection }) {
       const { putBackFromBackup } = await import('./from-backup.js');
-      return TransferTask.begin(host, connection, async (work) => ({
-        put_back: await putBackFromBackup(host, name, unverified, work),
+      return TransferTask.begin(context, connection, async (work) => ({
+        put_back: await putBackFromBackup(context, name, unverified, work),
       }));
     },
   }),

@@ -10,7 +10,7 @@ import type { Quota } from '../../engine/namespace/transactions/quotas.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { placeFields, findPlace } from '../api/paths.js';
 import { limitField, ownerQuotaOperations } from './owners.js';
@@ -50,14 +50,14 @@ async function clear({ namespace }: Pool, ino: number, bucket: string | undefine
   }
 }
 
-async function list(host: OperationContext, from: number): Promise<QuotaAnswer> {
-  const { quotas } = host.pool.namespace.metadataStore;
+async function list(context: OperationContext, from: number): Promise<QuotaAnswer> {
+  const { quotas } = context.pool.namespace.metadataStore;
   const behind = quotas
     .all()
     .filter(([quota, { state }]) => quota >= from && state !== 'clearing')
     .sort(([a], [b]) => a - b);
   const page = behind.slice(0, PAGE_QUOTAS);
-  return { quotas: await reports(host, page), next: behind[PAGE_QUOTAS]?.[0] ?? null };
+  return { quotas: await reports(context, page), next: behind[PAGE_QUOTAS]?.[0] ?? null };
 }
 
 async function reports(
@@ -81,9 +81,9 @@ async function reports(
   });
 }
 
-async function around(host: OperationContext, ino: number): Promise<QuotaAnswer> {
-  const quotas = await host.pool.namespace.quotasAround(ino);
-  return { quotas: await reports(host, quotas), next: null };
+async function around(context: OperationContext, ino: number): Promise<QuotaAnswer> {
+  const quotas = await context.pool.namespace.quotasAround(ino);
+  return { quotas: await reports(context, quotas), next: null };
 }
 
 const holderFields = { ...placeFields, bucket: about('A bucket, in place of `path`.', v.optional(text)) };
@@ -99,10 +99,10 @@ async function inodeOf({ pool, store }: OperationContext, { bucket, ...place }: 
 }
 
 /** The other partitions of a split bucket copy the quota of its primary. */
-async function changeable(host: OperationContext, holder: Holder): Promise<number> {
-  const ino = await inodeOf(host, holder);
-  const layout = host.pool.namespace.metadataStore.splitBuckets.get(ino);
-  if (layout === undefined || layout.primary === host.cluster?.partition) return ino;
+async function changeable(context: OperationContext, holder: Holder): Promise<number> {
+  const ino = await inodeOf(context, holder);
+  const layout = context.pool.namespace.metadataStore.splitBuckets.get(ino);
+  if (layout === undefined || layout.primary === context.cluster?.partition) return ino;
   return refuse(
     'EINVAL',
     'the directory is a part of a split bucket',
@@ -120,11 +120,11 @@ export const quotaOperations = [
     route,
     answer: quotaAnswerSchema,
     audit: { fields: ['path', 'ino', 'bucket', 'bytes', 'inodes'] },
-    async run(host, request) {
-      const ino = await changeable(host, request);
-      await host.pool.namespace.setQuota(ino, { bytesMax: request.bytes, inodesMax: request.inodes });
-      await host.pool.index.durable();
-      return around(host, ino);
+    async run(context, request) {
+      const ino = await changeable(context, request);
+      await context.pool.namespace.setQuota(ino, { bytesMax: request.bytes, inodesMax: request.inodes });
+      await context.pool.index.durable();
+      return around(context, ino);
     },
   }),
   operation({
@@ -135,7 +135,7 @@ export const quotaOperations = [
     request: holderFields,
     route,
     answer: quotaAnswerSchema,
-    run: async (host, place) => around(host, await inodeOf(host, place)),
+    run: async (context, place) => around(context, await inodeOf(context, place)),
   }),
   operation({
     name: 'quota-list',
@@ -145,7 +145,7 @@ export const quotaOperations = [
     changes: false,
     request: { from: about('The `next` of the previous page.', v.optional(integer(0), 0)) },
     answer: quotaAnswerSchema,
-    run: (host, { from }) => list(host, from),
+    run: (context, { from }) => list(context, from),
   }),
   operation({
     name: 'quota-clear',
@@ -159,10 +159,10 @@ export const quotaOperations = [
       directory: about("The directory's inode number.", v.optional(count)),
     }),
     audit: { fields: ['path', 'ino', 'bucket'] },
-    async run(host, place) {
-      const ino = await changeable(host, place);
-      await clear(host.pool, ino, place.bucket);
-      await host.pool.index.durable();
+    async run(context, place) {
+      const ino = await changeable(context, place);
+      await clear(context.pool, ino, place.bucket);
+      await context.pool.index.durable();
       return { quotas: [], next: null, directory: ino };
     },
   }),

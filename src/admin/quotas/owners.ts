@@ -10,7 +10,7 @@ import { QUOTA_KINDS, quotaUsageSchema, type QuotaUsage } from '../monitoring/ap
 import { isNearlyFull } from '../monitoring/api/quota-share.js';
 import { quotaUsage } from '../monitoring/status/quota-usage.js';
 import { userNamed } from '../../engine/objects/accounts/references.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { nothing, operation, type Parsed } from '../api/operation.js';
 import { pageFields, buildPage, pageSchema, type ListPage } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
@@ -86,10 +86,10 @@ export const ownerQuotaOperations = [
     answer: nothing,
     audit: { fields: ['user', 'uid', 'gid', 'bytes', 'inodes'] },
     route: { merge: () => ({}) },
-    async run(host, request) {
+    async run(context, request) {
       const owner = ownerOf(request);
-      checkUser(host, owner);
-      await host.pool.namespace.ownerQuotas.set(owner, { bytesMax: request.bytes, inodesMax: request.inodes });
+      checkUser(context, owner);
+      await context.pool.namespace.ownerQuotas.set(owner, { bytesMax: request.bytes, inodesMax: request.inodes });
       return {};
     },
   }),

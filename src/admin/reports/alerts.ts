@@ -11,7 +11,7 @@ import {
   removing,
 } from '../monitoring/alerts/receivers.js';
 import { deliveryReportSchema, receiverReportSchema, SEVERITIES } from '../monitoring/api/event-report.js';
-import type { ReceiverStore, ControlService } from '../api/host.js';
+import type { ReceiverStore, ControlService } from '../api/operation-context.js';
 import { declaring } from '../api/operation.js';
 
 const alertOperation = declaring<ControlService, { readonly on: 'service'; readonly anyNode: true }>({

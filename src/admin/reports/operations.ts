@@ -7,7 +7,7 @@ import { about, decimal, text, integer } from '../../base/data/schemas.js';
 import { auditSearchFields, auditPageSchema } from '../monitoring/api/audit-page.js';
 import { EVENT_PAGE_MAX, eventReportSchema, alertTestSchema } from '../monitoring/api/event-report.js';
 import { type TrafficSample, trafficSampleSchema, trafficHistorySchema } from '../monitoring/api/traffic-report.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 
 /** A daemon opens one pool once. Its pid does not identify it, because a restart keeps the pid. */

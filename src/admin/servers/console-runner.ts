@@ -5,7 +5,7 @@
 import { hostname } from 'node:os';
 import type { Log } from '../../base/log.js';
 import type { Folders } from '../../pool/config/folders.js';
-import type { LoginReport } from '../api/host.js';
+import type { LoginReport } from '../api/operation-context.js';
 import { OperatingError } from '../../base/errors.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
 import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../../pool/config/pool-definition.js';

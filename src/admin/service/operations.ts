@@ -10,7 +10,7 @@ import { withSnakeCase, RELEASED_JOB_FIELDS } from '../monitoring/api/json.js';
 import { s3ReportSchema, consoleReportSchema, websiteServerReportSchema } from '../monitoring/api/server-report.js';
 import { statusReportSchema } from '../monitoring/api/status-report.js';
 import { withOwnHeap } from '../../pool/process/own-memory.js';
-import { loginReportSchema, stoppedSchema, stopProgressSchema } from '../api/host.js';
+import { loginReportSchema, stoppedSchema, stopProgressSchema } from '../api/operation-context.js';
 import { serviceOperation, operation, nothing, scoped } from '../api/operation.js';
 
 /** The most words in a restart command: program, V8 options and main module. */

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { about, text, texts, flag } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { serverOptionsSchema } from '../../pool/config/server-settings.js';
-import type { ControlService, ServerControl } from '../api/host.js';
+import type { ControlService, ServerControl } from '../api/operation-context.js';
 import { nothing, operation, serviceOperation } from '../api/operation.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 

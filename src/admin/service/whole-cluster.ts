@@ -17,7 +17,7 @@ import {
 import { clusterStatusSchema, missingSchema } from '../monitoring/api/whole-cluster.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
-import type { ControlService, WholeCluster } from '../api/host.js';
+import type { ControlService, WholeCluster } from '../api/operation-context.js';
 import { declaring } from '../api/operation.js';
 import { SCOPES } from '../../pool/config/cluster-settings.js';
 import { receiverChangeEdit, receiverChangeSchema } from '../monitoring/alerts/receiver-change.js';

@@ -6,7 +6,7 @@ import { nameFromStored, storedName, unescapeName } from '../../base/printable.j
 import { SUBCODES } from '../../base/subcodes.js';
 import { respell } from '../../base/values/spellings.js';
 import type { EntrySpace, FileVersion, FoundPath, SpaceSums } from '../../engine/namespace/api/path-history.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { always, operation, type Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { FOUND_PATHS_MAX, HISTORY_PATH_DEPTH_MAX, SPACE_LIST_MAX } from '../limits.js';
@@ -34,11 +34,11 @@ export async function storedPath(
 
 /** Runs work on a path, and names the path in its error. In a cluster, another partition may have it. */
 export async function onPath<T>(
-  host: OperationContext,
+  context: OperationContext,
   request: Parsed<typeof pathFields>,
   work: (path: string[]) => Promise<T>,
 ): Promise<T> {
-  const path = await storedPath(host, request);
+  const path = await storedPath(context, request);
   return work(path).catch((thrown: unknown) => {
     const error = asOperatingError(thrown);
     if (!['ENOENT', 'ENOTDIR', 'EISDIR'].includes(error.code)) throw error;
@@ -112,13 +112,13 @@ async function addAll<Item>(task: Pick<PagedTask<Item, unknown>, 'add' | 'pace'>
 }
 
 function spaceTask(
-  host: OperationContext,
+  context: OperationContext,
   request: Parsed<typeof pathFields> & { readonly limit: number },
 ): PagedTask<EntrySpaceReport, Infer<typeof spaceStateSchema>> {
   const start: Infer<typeof spaceStateSchema> = { examined: 0, result: null };
-  return new PagedTask(host.clock, start, (task) =>
-    onPath(host, request, async (path) => {
-      const space = await host.pool.namespace.history.space(path, request.limit, (names) => {
+  return new PagedTask(context.clock, start, (task) =>
+    onPath(context, request, async (path) => {
+      const space = await context.pool.namespace.history.space(path, request.limit, (names) => {
         task.state = { examined: names, result: null };
         return task.pace();
       });
@@ -196,14 +196,14 @@ function nameTest(wanted: string): (stored: string) => boolean {
 }
 
 function findTask(
-  host: OperationContext,
+  context: OperationContext,
   request: Parsed<typeof pathFields> & { readonly name: string; readonly limit: number },
 ): PagedTask<FoundPathReport, Infer<typeof findStateSchema>> {
   const start: Infer<typeof findStateSchema> = { examined: 0, is_cut: false };
   const { name, limit } = request;
-  return new PagedTask(host.clock, start, (task) =>
-    onPath(host, request, async (top) => {
-      const found = await host.pool.namespace.history.find(top, nameTest(name), limit + 1, (names) => {
+  return new PagedTask(context.clock, start, (task) =>
+    onPath(context, request, async (top) => {
+      const found = await context.pool.namespace.history.find(top, nameTest(name), limit + 1, (names) => {
         task.state = { ...task.state, examined: names };
         return task.pace();
       });
@@ -235,7 +235,7 @@ export const historyOperations = [
     request: { ...pathFields, limit: v.optional(integer(0, SPACE_LIST_MAX), SPACE_LIST_MAX) },
     answer: taskPageSchema(entrySpaceSchema, spaceStateSchema),
     steps,
-    run: (host, request, { connection }) => host.tasks.begin(connection, 'list', spaceTask(host, request)),
+    run: (context, request, { connection }) => context.tasks.begin(connection, 'list', spaceTask(context, request)),
   }),
   operation({
     name: 'snapshot-versions',
@@ -246,12 +246,12 @@ export const historyOperations = [
     request: pathFields,
     answer: taskPageSchema(fileVersionSchema, v.null()),
     steps,
-    run(host, request, { connection }) {
-      const task = new PagedTask<FileVersionReport, null>(host.clock, null, async (own) => {
-        const versions = await onPath(host, request, (path) => host.pool.namespace.history.versions(path));
+    run(context, request, { connection }) {
+      const task = new PagedTask<FileVersionReport, null>(context.clock, null, async (own) => {
+        const versions = await onPath(context, request, (path) => context.pool.namespace.history.versions(path));
         await addAll(own, versions.map(versionReport));
       });
-      return host.tasks.begin(connection, 'list', task);
+      return context.tasks.begin(connection, 'list', task);
     },
   }),
   operation({
@@ -268,7 +268,7 @@ export const historyOperations = [
     answer: taskPageSchema(foundPathSchema, findStateSchema),
     steps,
     audit: { fields: ['path', 'name'], when: always },
-    run: (host, request, { connection }) => host.tasks.begin(connection, 'list', findTask(host, request)),
+    run: (context, request, { connection }) => context.tasks.begin(connection, 'list', findTask(context, request)),
   }),
   operation({
     name: 'snapshot-exclude',
@@ -282,9 +282,9 @@ export const historyOperations = [
       changed: about('False if the directory was already marked in this way.', flag),
     }),
     audit: { fields: ['path', 'excluded'] },
-    run: (host, request) =>
-      onPath(host, request, async (path) => {
-        const changed = await host.pool.namespace.snapshots.exclusions.set(path, request.excluded);
+    run: (context, request) =>
+      onPath(context, request, async (path) => {
+        const changed = await context.pool.namespace.snapshots.exclusions.set(path, request.excluded);
         return { path: formatSnapshotPath(path), changed };
       }),
   }),
@@ -297,16 +297,16 @@ export const historyOperations = [
     request: {},
     answer: taskPageSchema(excludedSchema, v.null()),
     steps,
-    run(host, _, { connection }) {
-      const task = new PagedTask<ExcludedReport, null>(host.clock, null, async (own) => {
-        const listed = await host.pool.namespace.snapshots.exclusions.list();
+    run(context, _, { connection }) {
+      const task = new PagedTask<ExcludedReport, null>(context.clock, null, async (own) => {
+        const listed = await context.pool.namespace.snapshots.exclusions.list();
         const reports = listed.map(({ path, obstacle }) => ({
           path: formatSnapshotPath(path),
           obstacle: obstacle ?? null,
         }));
         await addAll(own, reports);
       });
-      return host.tasks.begin(connection, 'list', task);
+      return context.tasks.begin(connection, 'list', task);
     },
   }),
 ];

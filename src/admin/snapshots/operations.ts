@@ -5,7 +5,7 @@ import { about, count, flag, integer, text, texts, uuid } from '../../base/data/
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { timeName, findScheduledSnapshot } from '../../pool/jobs/snapshot-schedule.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { operation, always } from '../api/operation.js';
 import {
   holdsWhole,
@@ -74,9 +74,9 @@ export const snapshotOperations = [
     plan: planCreation,
     answer: v.object({ ...snapshotReportSchema.entries, excluded: gapFields.excluded }),
     audit: { fields: ['name'], answer: ['name'] },
-    async run(host, { name, identity, complete }) {
-      const snapshot = await create(host, name, identity, complete);
-      return { ...snapshotReport(snapshot, host.pool), ...(await listSnapshotGaps(host.pool, snapshot)) };
+    async run(context, { name, identity, complete }) {
+      const snapshot = await create(context, name, identity, complete);
+      return { ...snapshotReport(snapshot, context.pool), ...(await listSnapshotGaps(context.pool, snapshot)) };
     },
   }),
   operation({
@@ -88,7 +88,7 @@ export const snapshotOperations = [
     request: { sizes: about('Counts the space that deleting each would free.', v.optional(flag, false)) },
     answer: taskPageSchema(listedSnapshotSchema, about('The number of snapshots.', count)),
     steps,
-    run: (host, { sizes }, { connection }) => host.tasks.begin(connection, 'list', listTask(host, sizes)),
+    run: (context, { sizes }, { connection }) => context.tasks.begin(connection, 'list', listTask(context, sizes)),
   }),
   operation({
     name: 'snapshot-at',
@@ -118,10 +118,10 @@ export const snapshotOperations = [
     changes: false,
     request: rollbackFields,
     answer: v.object({ whole: flag }),
-    async run(host, { name, path, escaped }) {
-      const snapshot = snapshotNamed(host, name);
-      const { saved } = await storedPaths(host, snapshot, path, escaped);
-      return { whole: await holdsWhole(host, snapshot, saved) };
+    async run(context, { name, path, escaped }) {
+      const snapshot = snapshotNamed(context, name);
+      const { saved } = await storedPaths(context, snapshot, path, escaped);
+      return { whole: await holdsWhole(context, snapshot, saved) };
     },
   }),
   operation({
@@ -138,10 +138,10 @@ export const snapshotOperations = [
     ),
     steps,
     audit: { fields: ['from', 'to'], when: always },
-    run(host, { from, to }, { connection }) {
-      const earlier = snapshotNamed(host, from);
-      const later = to === undefined ? undefined : snapshotNamed(host, to);
-      return host.tasks.begin(connection, 'diff', diffTask(host, earlier, later));
+    run(context, { from, to }, { connection }) {
+      const earlier = snapshotNamed(context, from);
+      const later = to === undefined ? undefined : snapshotNamed(context, to);
+      return context.tasks.begin(connection, 'diff', diffTask(context, earlier, later));
     },
   }),
   operation({
@@ -163,7 +163,8 @@ export const snapshotOperations = [
     ),
     steps,
     audit: { fields: ['name', 'path', 'to', 'oldPermissions'], answer: ['state'] },
-    run: (host, request, { connection }) => host.tasks.begin(connection, 'restore', restoreTask(host, request)),
+    run: (context, request, { connection }) =>
+      context.tasks.begin(connection, 'restore', restoreTask(context, request)),
   }),
   operation({
     name: 'snapshot-rollback-summary',
@@ -175,7 +176,7 @@ export const snapshotOperations = [
     plan: planReading,
     answer: taskPageSchema(v.unknown(), rollbackSummarySchema),
     steps,
-    run: (host, request, { connection }) => host.tasks.begin(connection, 'diff', summaryTask(host, request)),
+    run: (context, request, { connection }) => context.tasks.begin(connection, 'diff', summaryTask(context, request)),
   }),
   operation({
     name: 'snapshot-rollback',
@@ -189,7 +190,8 @@ export const snapshotOperations = [
     steps,
     audit: { fields: ['name', 'path'], answer: ['state'] },
     // Like a restore, it must not overlap with a mount that cannot notify the kernel.
-    run: (host, request, { connection }) => host.tasks.begin(connection, 'restore', rollbackTask(host, request)),
+    run: (context, request, { connection }) =>
+      context.tasks.begin(connection, 'restore', rollbackTask(context, request)),
   }),
   operation({
     name: 'snapshot-delete',
@@ -202,7 +204,7 @@ export const snapshotOperations = [
     answer: taskPageSchema(v.unknown(), deletionStateSchema),
     steps,
     audit: { fields: ['name'], answer: ['state'] },
-    run: (host, { name }, { connection }) => host.tasks.begin(connection, 'delete', deleteTask(host, name)),
+    run: (context, { name }, { connection }) => context.tasks.begin(connection, 'delete', deleteTask(context, name)),
   }),
   operation({
     name: 'snapshot-more',
@@ -225,10 +227,10 @@ export const snapshotOperations = [
     plan: planHold,
     answer: snapshotReportSchema,
     audit: { fields: ['name', 'until'] },
-    run: async (host, { name, until }) => {
-      host.pool.namespace.metadataStore.clockWatch.checkForNewLock();
-      const held = await host.pool.namespace.snapshots.hold(snapshotNamed(host, name).name, until);
-      return snapshotReport(held, host.pool);
+    run: async (context, { name, until }) => {
+      context.pool.namespace.metadataStore.clockWatch.checkForNewLock();
+      const held = await context.pool.namespace.snapshots.hold(snapshotNamed(context, name).name, until);
+      return snapshotReport(held, context.pool);
     },
   }),
   scheduleOperation,

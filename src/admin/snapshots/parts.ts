@@ -11,7 +11,7 @@ import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { ClusterPart } from '../../metadata/index/schema/snapshot-rows.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import { type PartitionCoverage, fanOut, numbersBelow } from '../api/fan-out.js';
-import type { OperationContext, RestOfCluster } from '../api/host.js';
+import type { OperationContext, RestOfCluster } from '../api/operation-context.js';
 import { type AnyRequest, never, type Partitions, type Plan } from '../api/operation.js';
 import type { TaskPage } from '../api/paged-task.js';
 import { SNAPSHOT_GAP_MS } from '../limits.js';

@@ -11,7 +11,7 @@ import { hasPathPrefix } from '../../engine/history/snapshots/restore-run.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { PurgeSurvey } from '../../engine/namespace/api/path-history.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { onPath, pathFields } from './history.js';
@@ -117,14 +117,14 @@ function refuseSkipped(reports: readonly PurgedSnapshot[]): never {
 
 /** @throws OperatingError ENOENT; EPERM if a held snapshot has the path */
 async function choose(
-  host: OperationContext,
+  context: OperationContext,
   path: readonly string[],
   { skipHeld, skipBases }: PurgeRequest,
 ): Promise<Choice> {
-  const { pool } = host;
+  const { pool } = context;
   if (path.length === 0) refuse('EINVAL', "the pool's root cannot be purged", 'Delete the snapshots instead.');
   const { snapshots: holders, isPresent } = await pool.namespace.purges.holders(path);
-  const backups = await host.backups.definitions.readable();
+  const backups = await context.backups.definitions.readable();
   const covering = backups.filter((backup) => covers(backup, path));
   if (holders.length === 0) {
     const hint = covering.length > 0 ? '"ostraka backup find --from" shows whether a backup has it.' : undefined;
@@ -167,13 +167,13 @@ async function choose(
 type PurgeTask = PagedTask<PurgedSnapshot, PurgeState>;
 
 async function run(
-  host: OperationContext,
+  context: OperationContext,
   task: PurgeTask,
   path: readonly string[],
   choice: Choice,
   isDry: boolean,
 ): Promise<void> {
-  const { purges, space } = host.pool.namespace;
+  const { purges, space } = context.pool.namespace;
   const onExamined = (examined: number): Promise<void> => {
     task.state = { ...task.state, examined };
     return task.pace();
@@ -190,7 +190,7 @@ async function run(
 
   const purge = await purges.begin(path, choice.purged, { onExamined, onSurveyed });
   task.state = { ...task.state, is_recorded: true };
-  host.log('info', 'a path is being purged from snapshots', {
+  context.log('info', 'a path is being purged from snapshots', {
     path: formatSnapshotPath(path),
     snapshots: choice.purged.length,
   });
@@ -198,16 +198,16 @@ async function run(
   ended.catch(ignoreReportedElsewhere);
   for (let hasEnded = false; !hasEnded;) {
     await task.pace();
-    hasEnded = (await Promise.race([ended, host.clock.sleep(POLL_MS)])) === true;
+    hasEnded = (await Promise.race([ended, context.clock.sleep(POLL_MS)])) === true;
     task.state = { ...task.state, removed: purges.removedNames };
   }
   await Promise.race([space.reclaim(), task.cancelled]);
 }
 
-function purgeTask(host: OperationContext, request: PurgeRequest, isDry: boolean): PurgeTask {
+function purgeTask(context: OperationContext, request: PurgeRequest, isDry: boolean): PurgeTask {
   const start: PurgeState = { examined: 0, removed: 0, is_recorded: false, outcome: null };
-  return new PagedTask(host.clock, start, (task: PurgeTask) =>
-    onPath(host, request, async (path) => run(host, task, path, await choose(host, path, request), isDry)),
+  return new PagedTask(context.clock, start, (task: PurgeTask) =>
+    onPath(context, request, async (path) => run(context, task, path, await choose(context, path, request), isDry)),
   );
 }
 
@@ -223,7 +223,8 @@ export const purgeOperations = [
     request: purgeFields,
     answer,
     steps,
-    run: (host, request, { connection }) => host.tasks.begin(connection, 'diff', purgeTask(host, request, true)),
+    run: (context, request, { connection }) =>
+      context.tasks.begin(connection, 'diff', purgeTask(context, request, true)),
   }),
   operation({
     name: 'snapshot-purge',
@@ -235,6 +236,7 @@ export const purgeOperations = [
     answer,
     steps,
     audit: { fields: ['path', 'skipHeld', 'skipBases'], answer: ['state'] },
-    run: (host, request, { connection }) => host.tasks.begin(connection, 'delete', purgeTask(host, request, false)),
+    run: (context, request, { connection }) =>
+      context.tasks.begin(connection, 'delete', purgeTask(context, request, false)),
   }),
 ];

@@ -5,7 +5,7 @@ import { refuse } from '../../base/errors.js';
 import { hasPathPrefix } from '../../engine/history/snapshots/restore-run.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { createSnapshotPart } from './parts.js';
@@ -50,11 +50,11 @@ export type RollbackItem = Infer<typeof rollbackItemSchema>;
 
 /** A rollback of either spelling would leave two directories whose names look the same, or none. */
 async function topOf(
-  host: OperationContext,
+  context: OperationContext,
   snapshot: Snapshot,
   request: Parsed<typeof rollbackFields>,
 ): Promise<string[]> {
-  const { saved, present } = await storedPaths(host, snapshot, request.path, request.escaped);
+  const { saved, present } = await storedPaths(context, snapshot, request.path, request.escaped);
   const respelled = saved.findIndex((name, depth) => name !== present[depth]);
   if (respelled < 0) return saved;
   refuse(
@@ -65,14 +65,14 @@ async function topOf(
 }
 
 export function summaryTask(
-  host: OperationContext,
+  context: OperationContext,
   request: Parsed<typeof rollbackFields>,
 ): PagedTask<never, RollbackSummary> {
-  const { rollbacks, snapshots, purges } = host.pool.namespace;
-  const snapshot = snapshotNamed(host, request.name);
+  const { rollbacks, snapshots, purges } = context.pool.namespace;
+  const snapshot = snapshotNamed(context, request.name);
   const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
-  return new PagedTask<never, RollbackSummary>(host.clock, counts, async (task) => {
-    const top = await topOf(host, snapshot, request);
+  return new PagedTask<never, RollbackSummary>(context.clock, counts, async (task) => {
+    const top = await topOf(context, snapshot, request);
     const marked = await snapshots.exclusions.list();
     const spared = [...marked, ...purges.of(snapshot)].map(({ path }) => path).filter((path) => path.length > 0);
     const isInside = (path: readonly string[] | undefined): boolean =>
@@ -89,21 +89,21 @@ export function summaryTask(
 }
 
 export function rollbackTask(
-  host: OperationContext,
+  context: OperationContext,
   request: Parsed<typeof rollbackFields> & { readonly identity?: string | undefined },
 ): PagedTask<RollbackItem, RollbackState> {
-  const { rollbacks, snapshots } = host.pool.namespace;
-  const snapshot = snapshotNamed(host, request.name);
+  const { rollbacks, snapshots } = context.pool.namespace;
+  const snapshot = snapshotNamed(context, request.name);
   const named = (time: string): string => `before-rollback-${time}`;
-  const presentName = named(timeName(host.clock.now().seconds, (time) => snapshots.get(named(time)) !== undefined));
+  const presentName = named(timeName(context.clock.now().seconds, (time) => snapshots.get(named(time)) !== undefined));
   const none = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
-  return new PagedTask<RollbackItem, RollbackState>(host.clock, none, async (task) => {
-    const top = await topOf(host, snapshot, request);
+  return new PagedTask<RollbackItem, RollbackState>(context.clock, none, async (task) => {
+    const top = await topOf(context, snapshot, request);
     try {
       const totals = await rollbacks.run(snapshot, top, {
         presentName,
-        presentPart: host.cluster && (await createSnapshotPart(host.cluster, request.identity)),
-        moved: host.cluster?.movedBuckets(),
+        presentPart: context.cluster && (await createSnapshotPart(context.cluster, request.identity)),
+        moved: context.cluster?.movedBuckets(),
         onPresent: ({ name }) => (task.state = { ...task.state, present: name }),
         onProgress: (progress) => {
           task.state = { ...task.state, ...progress };
@@ -114,7 +114,7 @@ export function rollbackTask(
       });
       task.state = { ...task.state, ...totals };
     } finally {
-      host.log('info', 'a rollback has ended', {
+      context.log('info', 'a rollback has ended', {
         snapshot: snapshot.name,
         path: formatSnapshotPath(top),
         ...task.state,

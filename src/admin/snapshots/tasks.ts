@@ -5,7 +5,7 @@ import { decodeName, unescapeName, storedName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../engine/namespace/api/modes.js';
 import type { Difference, RestoreProgress, Snapshot } from '../../engine/namespace/api/snapshots.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { spelledInBoth } from '../api/spelled-paths.js';
@@ -119,38 +119,38 @@ export function diffTask(
 }
 
 export function restoreTask(
-  host: OperationContext,
+  context: OperationContext,
   request: Parsed<typeof restoreFields>,
 ): PagedTask<RestoreFailure | RestoreOmission, RestoreProgress> {
   const { path, to, escaped = false, oldPermissions, omissions } = request;
-  const snapshot = snapshotNamed(host, request.name);
+  const snapshot = snapshotNamed(context, request.name);
   const none = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
-  return new PagedTask<RestoreFailure | RestoreOmission, RestoreProgress>(host.clock, none, async (task) => {
+  return new PagedTask<RestoreFailure | RestoreOmission, RestoreProgress>(context.clock, none, async (task) => {
     try {
-      const { saved } = await storedPaths(host, snapshot, path, escaped);
-      const { present } = await storedPaths(host, snapshot, to, escaped);
-      task.state = await host.pool.namespace.snapshots.restore(snapshot, saved, present, {
+      const { saved } = await storedPaths(context, snapshot, path, escaped);
+      const { present } = await storedPaths(context, snapshot, to, escaped);
+      task.state = await context.pool.namespace.snapshots.restore(snapshot, saved, present, {
         onProgress: (progress) => {
           task.state = progress;
           return task.pace();
         },
         oldPermissions,
-        moved: host.cluster?.movedBuckets(),
+        moved: context.cluster?.movedBuckets(),
         onOmission: (omission) => {
           if (omissions === true) task.add({ ...omission, path: formatSnapshotPath(omission.path) });
         },
         onFailure: (failed, reason) => task.add({ path: formatSnapshotPath(failed), reason }),
       });
     } finally {
-      host.log('info', 'a restore has ended', { snapshot: snapshot.name, to: `/${to.join('/')}`, ...task.state });
+      context.log('info', 'a restore has ended', { snapshot: snapshot.name, to: `/${to.join('/')}`, ...task.state });
     }
   });
 }
 
-export function deleteTask(host: OperationContext, name: string): PagedTask<never, DeletionState> {
-  const { pool, clock, log } = host;
+export function deleteTask(context: OperationContext, name: string): PagedTask<never, DeletionState> {
+  const { pool, clock, log } = context;
   const store = pool.namespace.snapshots;
-  const snapshot = snapshotNamed(host, name);
+  const snapshot = snapshotNamed(context, name);
   const { held_until: heldUntil } = snapshotReport(snapshot, pool);
   if (heldUntil !== null) {
     throw new OperatingError('EPERM', `snapshot "${name}" is held until ${formatMoment(heldUntil * 1000)}`);
@@ -159,11 +159,11 @@ export function deleteTask(host: OperationContext, name: string): PagedTask<neve
     clock,
     { deleted: false, done_bytes: 0, total_bytes: null },
     async (task) => {
-      const bases = await host.backups.bases();
+      const bases = await context.backups.bases();
       // A damaged snapshot must be deletable too.
       const total = await store.freedBytes(snapshot).catch(orElse(null));
       await task.pace();
-      if (snapshotNamed(host, name).id !== snapshot.id) {
+      if (snapshotNamed(context, name).id !== snapshot.id) {
         throw new OperatingError('ENOENT', `another command has deleted snapshot "${name}"`);
       }
 

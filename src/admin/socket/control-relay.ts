@@ -1,7 +1,7 @@
 /**
  * Passes requests on to other control sockets: from a node to the leaders, and from a cluster's console to its node.
  */
-import type { Origin } from '../api/host.js';
+import type { Origin } from '../api/operation-context.js';
 import type { ControlClient } from './control-client.js';
 
 export class ControlRelay {

@@ -16,7 +16,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { callerSchema, type AuditCaller } from '../monitoring/audit/caller.js';
 import { type SerialisedError, serialiseError } from '../../base/serialised-error.js';
-import type { Origin } from '../api/host.js';
+import type { Origin } from '../api/operation-context.js';
 import type { AdminOperation, OperationCall, ParsedRequest } from '../api/operation.js';
 import type { OperationTable, TableOperation } from '../api/table.js';
 import { CONTROL_LINE_BYTES_MAX, CONTROL_CONNECTIONS_MAX } from '../limits.js';

@@ -7,7 +7,7 @@ import { OperatingError, refuse } from '../../base/errors.js';
 import { issuerName } from '../../frontend/s3/sso/issuers.js';
 import { providerNamed } from '../../engine/objects/accounts/references.js';
 import { alreadyExists, changing, reading } from '../accounts/names.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 import {
   changedSettings,
@@ -116,7 +116,7 @@ export const ssoOperations = [
     request: settingFields,
     answer: providerReportSchema,
     audit: { fields: RECORDED },
-    run: (host, request) => change(host, request, false),
+    run: (context, request) => change(context, request, false),
   }),
   // With this operation, a stolen session of the console could make itself permanent.
   operation({
@@ -130,7 +130,7 @@ export const ssoOperations = [
     },
     answer: providerReportSchema,
     audit: { fields: [...RECORDED, 'adminGroups'] },
-    run: (host, request) => change(host, request, true),
+    run: (context, request) => change(context, request, true),
   }),
   operation({
     name: 'sso-test',

@@ -17,7 +17,7 @@ import { noSuchTarget } from '../../engine/objects/outbox/target-queues.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import { BACKLOG_DEFAULT } from '../../copies/targets/limits.js';
 import { mergeTargetReports, targetReportSchema, type TargetReport } from '../../copies/targets/target-report.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { always, ofBucket, operation } from '../api/operation.js';
 import { addFields, type Definition, replaced, setFields, withTargetChange } from './definitions.js';
 
@@ -27,9 +27,9 @@ const off = v.optional(flag, false);
  * A partition may lack a target if an earlier request has failed half-way, so only the whole cluster can tell that
  * there is none.
  */
-async function ifPresent(host: OperationContext, name: string, act: () => Promise<unknown>): Promise<Changed> {
-  const found = host.targets.has(name);
-  if (!found && host.cluster === undefined) noSuchTarget(name);
+async function ifPresent(context: OperationContext, name: string, act: () => Promise<unknown>): Promise<Changed> {
+  const found = context.targets.has(name);
+  if (!found && context.cluster === undefined) noSuchTarget(name);
   const result = found ? await act() : undefined;
   return { name, found, discarded: typeof result === 'number' ? result : 0 };
 }
@@ -84,7 +84,7 @@ const targets = [
     request: {},
     answer: v.object({ items: v.array(targetReportSchema) }),
     route: { merge: (answers) => ({ items: mergeTargetReports(answers.flatMap(({ items }) => items)) }) },
-    run: async (host) => ({ items: await host.targets.reports() }),
+    run: async (context) => ({ items: await context.targets.reports() }),
   }),
   operation({
     name: 'target-add',
@@ -95,11 +95,11 @@ const targets = [
     answer: v.object({ ...targetReportSchema.entries, warnings: v.optional(texts) }),
     route: { merge: mergeOne },
     audit: { fields: ['name', 'kind', 'buckets', 'backlog', 'replace'], answer: ['address'] },
-    async run(host, request) {
-      const present = request.replace ? host.targets.definitionOf(request.name) : undefined;
-      if (present === undefined) return define(host, request, request.replace);
+    async run(context, request) {
+      const present = request.replace ? context.targets.definitionOf(request.name) : undefined;
+      if (present === undefined) return define(context, request, request.replace);
       const { wanted, warnings } = replaced(present, request);
-      const report = await define(host, wanted, true);
+      const report = await define(context, wanted, true);
       return { ...report, warnings };
     },
   }),
@@ -112,9 +112,9 @@ const targets = [
     answer: targetReportSchema,
     route: { merge: mergeOne },
     audit: { fields: ['name', 'kind', 'buckets', 'backlog'], answer: ['address'] },
-    run(host, request) {
-      const present = host.targets.definitionOf(request.name) ?? noSuchTarget(request.name);
-      return define(host, withTargetChange(present, request), true);
+    run(context, request) {
+      const present = context.targets.definitionOf(request.name) ?? noSuchTarget(request.name);
+      return define(context, withTargetChange(present, request), true);
     },
   }),
   operation({
@@ -127,9 +127,9 @@ const targets = [
     request: { name: text, connectOnly: about('No event is sent, so a webhook is not contacted.', off) },
     answer: v.object({ name: text, warnings: texts }),
     audit: { fields: ['name'], when: always },
-    run: async (host, { name, connectOnly }, { connection }) => ({
+    run: async (context, { name, connectOnly }, { connection }) => ({
       name,
-      warnings: await host.targets.test(name, !connectOnly, connection),
+      warnings: await context.targets.test(name, !connectOnly, connection),
     }),
   }),
   operation({
@@ -138,7 +138,7 @@ const targets = [
     ...changed,
     request: { name: text, force: about('Removes the target even if rules name it, or changes wait for it.', off) },
     audit: { fields: ['name', 'force'] },
-    run: (host, { name, force }) => ifPresent(host, name, () => host.targets.remove(name, force)),
+    run: (context, { name, force }) => ifPresent(context, name, () => context.targets.remove(name, force)),
   }),
   operation({
     name: 'target-clear',
@@ -146,7 +146,7 @@ const targets = [
     ...changed,
     request: { name: text, oldest: about('Only this many are discarded, in each partition.', v.optional(integer(0))) },
     audit: { fields: ['name', 'oldest'], answer: ['discarded'] },
-    run: (host, { name, oldest }) => ifPresent(host, name, () => host.targets.clear(name, oldest)),
+    run: (context, { name, oldest }) => ifPresent(context, name, () => context.targets.clear(name, oldest)),
   }),
   operation({
     name: 'target-resync',
@@ -154,7 +154,7 @@ const targets = [
     ...changed,
     request: { name: text, all: about('The versions that were copied before are sent again.', off) },
     audit: { fields: ['name', 'all'] },
-    run: (host, { name, all }) => ifPresent(host, name, () => host.targets.resync(name, all)),
+    run: (context, { name, all }) => ifPresent(context, name, () => context.targets.resync(name, all)),
   }),
 ];
 
@@ -219,8 +219,8 @@ export const targetOperations = [
       remove: v.optional(text),
     },
     audit: { fields: ['bucket', 'rule', 'remove'] },
-    run: (host, { bucket, rule, remove }) =>
-      edit(host, bucket, (old) => ({ notification: edited(old.notification, rule, remove) })),
+    run: (context, { bucket, rule, remove }) =>
+      edit(context, bucket, (old) => ({ notification: edited(old.notification, rule, remove) })),
   }),
   operation({
     name: 'replication-set',
@@ -232,7 +232,7 @@ export const targetOperations = [
       remove: v.optional(text),
     },
     audit: { fields: ['bucket', 'rule', 'remove'] },
-    run: (host, { bucket, rule, remove }) =>
-      edit(host, bucket, (old) => ({ replication: edited(old.replication, rule, remove) })),
+    run: (context, { bucket, rule, remove }) =>
+      edit(context, bucket, (old) => ({ replication: edited(old.replication, rule, remove) })),
   }),
 ];

@@ -6,7 +6,7 @@ import { uploadIdText, parseUploadId } from '../../frontend/s3/operations/upload
 import { toMs } from '../../engine/namespace/api/locks.js';
 import type { Bucket, MultipartUpload } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { operation, ofBucket } from '../api/operation.js';
 
 /** The most uploads in one answer. Each may have 10,000 parts to read. */
@@ -58,12 +58,12 @@ export const uploadOperations = [
     },
     answer: v.object({ items: v.array(uploadReportSchema), next: v.nullable(cursor) }),
     route: ofBucket,
-    async run(host, { bucket: name, prefix, from }) {
-      const bucket = bucketNamed(host.store, name);
+    async run(context, { bucket: name, prefix, from }) {
+      const bucket = bucketNamed(context.store, name);
       const options = { prefix, delimiter: '', after: from?.key ?? '', afterId: from?.id, limit: PAGE_UPLOADS };
-      const { uploads, next = null } = await host.store.uploads.list(bucket, options);
+      const { uploads, next = null } = await context.store.uploads.list(bucket, options);
       const items: UploadReport[] = [];
-      for (const upload of uploads) items.push(await reportOf(host, bucket, upload));
+      for (const upload of uploads) items.push(await reportOf(context, bucket, upload));
       return { items, next };
     },
   }),
@@ -81,12 +81,12 @@ export const uploadOperations = [
     answer: uploadReportSchema,
     route: ofBucket,
     audit: { fields: ['bucket', 'key', 'id'] },
-    async run(host, { bucket: name, key, id, idleMs }) {
-      const bucket = bucketNamed(host.store, name);
-      const upload = await host.store.uploads.get(bucket, { key, id: parseUploadId(id) ?? 0 });
-      const report = await reportOf(host, bucket, upload);
-      await host.store.uploads.abort(bucket, upload, ({ activeMs }) => {
-        if (idleMs !== undefined && activeMs > toMs(host.clock.now()) - idleMs) {
+    async run(context, { bucket: name, key, id, idleMs }) {
+      const bucket = bucketNamed(context.store, name);
+      const upload = await context.store.uploads.get(bucket, { key, id: parseUploadId(id) ?? 0 });
+      const report = await reportOf(context, bucket, upload);
+      await context.store.uploads.abort(bucket, upload, ({ activeMs }) => {
+        if (idleMs !== undefined && activeMs > toMs(context.clock.now()) - idleMs) {
           refuse('EBUSY', 'the upload is still receiving parts');
         }
       });

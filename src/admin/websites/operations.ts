@@ -6,7 +6,7 @@ import { validWebsite, readWebsite, websiteSchema } from '../../frontend/s3/webs
 import { WEBSITE_SETTING, PRIVATE_FILES_SETTING } from '../../engine/namespace/api/access-settings.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import type { OperationContext } from '../api/host.js';
+import type { OperationContext } from '../api/operation-context.js';
 import { ofBucket, operation } from '../api/operation.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
@@ -56,11 +56,11 @@ async function privateFilesOf(
   return found;
 }
 
-async function reportOf(host: OperationContext, bucket: Bucket): Promise<WebsiteReport> {
+async function reportOf(context: OperationContext, bucket: Bucket): Promise<WebsiteReport> {
   const { exposures } = await import('../buckets/bucket-access.js');
   const website = readWebsite(bucket) ?? null;
-  const files = website === null ? {} : { private_files: await privateFilesOf(host, bucket) };
-  const exposure = await exposures(host, [bucket]);
+  const files = website === null ? {} : { private_files: await privateFilesOf(context, bucket) };
+  const exposure = await exposures(context, [bucket]);
   return { bucket: bucket.name, website, ...files, private: exposure.get(bucket) === 'no' };
 }
 
@@ -92,7 +92,7 @@ export const websiteOperations = [
     request: { bucket: text },
     answer: reportSchema,
     route: ofBucket,
-    run: (host, { bucket }) => reportOf(host, bucketNamed(host.store, bucket)),
+    run: (context, { bucket }) => reportOf(context, bucketNamed(context.store, bucket)),
   }),
   operation({
     name: 'website-set',
@@ -111,8 +111,8 @@ export const websiteOperations = [
     answer: reportSchema,
     route: ofBucket,
     audit: { fields: ['bucket', 'servePrivateFiles'], answer: ['website'] },
-    run: async (host, { bucket, document, servePrivateFiles: serves }) => {
-      const { store } = host;
+    run: async (context, { bucket, document, servePrivateFiles: serves }) => {
+      const { store } = context;
       const stored = document === undefined ? undefined : JSON.stringify(validWebsite(parseJson(document)));
       if (serves !== undefined) {
         await store.buckets.configure(bucketNamed(store, bucket), PRIVATE_FILES_SETTING, serves ? 'serve' : 'refuse');
@@ -120,7 +120,7 @@ export const websiteOperations = [
       if (stored !== undefined || serves === undefined) {
         await store.buckets.configure(bucketNamed(store, bucket), WEBSITE_SETTING, stored);
       }
-      return reportOf(host, bucketNamed(store, bucket));
+      return reportOf(context, bucketNamed(store, bucket));
     },
   }),
 ];

@@ -13,7 +13,7 @@ import { assert, must } from '../../base/assert.js';
 import { limitWait, type Cancel } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import { ownPoint } from '../../metadata/quorum/api/point.js';
+import { copyLogPoint } from '../../metadata/quorum/api/log-point.js';
 import type { QuorumOptions } from '../../metadata/quorum/api/quorum-log.js';
 import type { EntryKind, LogPoint } from '../../metadata/quorum/api/state-machine.js';
 import { encodeLogRecord as encodeEntry, type LogRecord } from '../../metadata/quorum/format/record.js';
@@ -31,7 +31,7 @@ import {
   storedPoint,
   type Head,
   type PartitionLogState,
-  type StoredPoint,
+  type StoredLogPoint,
 } from './layout.js';
 import {
   BACKLOG_BYTES_MAX,
@@ -44,7 +44,7 @@ import {
   RESEND_MS,
   RETRY_PAUSE_MS,
 } from './limits.js';
-import type { SeenPoint } from './rollback-check.js';
+import type { SeenLogPoint } from './rollback-check.js';
 
 export type AppenderOptions = Pick<
   QuorumOptions,
@@ -54,7 +54,7 @@ export type AppenderOptions = Pick<
 /** The log in etcd, as its leader reaches it. */
 export interface LedLog {
   readonly leadership: PartitionLeadership;
-  readonly seen: SeenPoint;
+  readonly seen: SeenLogPoint;
   /** The factor by which the operator has stretched the time limits of etcd. */
   readonly timeoutFactor?: number | undefined;
 }
@@ -107,7 +107,7 @@ export class Appender {
     return this.#head.missingStores;
   }
 
-  get durablePoint(): StoredPoint {
+  get durablePoint(): StoredLogPoint {
     return this.#head.point;
   }
 
@@ -148,7 +148,7 @@ export class Appender {
       payload,
       this.#options.cipher,
     );
-    this.#point = ownPoint(record.point);
+    this.#point = copyLogPoint(record.point);
     this.#backlog.push(record);
     this.#backlogBytes += record.bytes.length;
     this.#options.working.apply({ kind, point: this.#point, payload: record.payload });

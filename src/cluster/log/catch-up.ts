@@ -4,8 +4,8 @@
  * leader never made durable.
  */
 import { isErrno, OperatingError } from '../../base/errors.js';
-import { compareAdvance, ownPoint, samePoint } from '../../metadata/quorum/api/point.js';
-import { followsPoint } from '../../metadata/quorum/format/record.js';
+import { compareAdvance, copyLogPoint, isSameLogPoint } from '../../metadata/quorum/api/log-point.js';
+import { followsLogPoint } from '../../metadata/quorum/format/record.js';
 import type { StoredValue } from '../api/key-value.js';
 import { checkpointPosition, readCheckpoint } from './checkpoint-record.js';
 import { decodeBatch, logPoint, nextLimit, storedPoint, type PartitionLogState } from './layout.js';
@@ -32,9 +32,9 @@ export async function applyBatch(options: CatchUpOptions, batch: StoredValue): P
   for (const record of decodeBatch(batch, ciphers.log)) {
     const { point } = replica;
     if (point !== undefined && record.position <= point.position) continue;
-    if (point === undefined || !followsPoint(record, point)) return false;
+    if (point === undefined || !followsLogPoint(record, point)) return false;
     for (let room = replica.room(); room !== undefined; room = replica.room()) await room;
-    replica.apply({ kind: record.kind, point: ownPoint(record.point), payload: record.payload });
+    replica.apply({ kind: record.kind, point: copyLogPoint(record.point), payload: record.payload });
     options.seen.raise(storedPoint(record.point));
   }
   return true;
@@ -55,7 +55,7 @@ export async function catchUp(options: CatchUpOptions): Promise<PartitionLogStat
     limit = nextLimit(state.batches, limit);
     await applyPage(options, state);
     const { point } = replica;
-    if (point !== undefined && samePoint(point, logPoint(state.head.point))) return state;
+    if (point !== undefined && isSameLogPoint(point, logPoint(state.head.point))) return state;
     options.behind?.();
     if (point?.position !== before) continue;
     if (options.keepsAhead === true && point !== undefined && compareAdvance(point, logPoint(state.head.point)) > 0) {

@@ -97,7 +97,7 @@ export async function readCheckpointManifest(
 }
 
 /** Returns the names of the runs in a store, including incomplete ones. */
-export async function listRuns(client: ObjectClient): Promise<string[]> {
+export async function listCheckpointRuns(client: ObjectClient): Promise<string[]> {
   const names: string[] = [];
   for await (const { prefixes } of listPages(client, PREFIX, true)) {
     names.push(...prefixes.map((each) => each.slice(PREFIX.length, -1)));
@@ -105,7 +105,7 @@ export async function listRuns(client: ObjectClient): Promise<string[]> {
   return names.filter((name) => /^\d{7}-\d{10}$/.test(name));
 }
 
-export async function deleteRun(client: ObjectClient, name: string): Promise<void> {
+export async function deleteCheckpointRun(client: ObjectClient, name: string): Promise<void> {
   await client.delete([manifestKey(name)]);
   for await (const { objects } of listPages(client, `${PREFIX}${name}/`)) {
     if (objects.length > 0) await client.delete(objects.map(({ key }) => key));

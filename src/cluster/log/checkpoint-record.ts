@@ -45,7 +45,7 @@ export interface RecordedCheckpoint extends LogCheckpoint {
 }
 
 /** Returns the runs that the stores must keep. */
-export function keptRuns({ runs, trimmed, incremental }: LogCheckpoint): readonly CheckpointRun[] {
+export function keptCheckpointRuns({ runs, trimmed, incremental }: LogCheckpoint): readonly CheckpointRun[] {
   return incremental || trimmed === null || trimmed.name === runs[0]?.name ? runs : [...runs, trimmed];
 }
 

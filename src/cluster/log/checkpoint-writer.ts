@@ -2,9 +2,9 @@
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
-import { deleteRun, groupIntoParts, writeManifest, writePart } from './checkpoint-objects.js';
+import { deleteCheckpointRun, groupIntoParts, writeManifest, writePart } from './checkpoint-objects.js';
 import type { CheckpointRun } from './layout.js';
-import { checkSignal, exportRun, type RunAccess, type RunContent } from './run-rows.js';
+import { checkSignal, exportRun, type CheckpointRunAccess, type CheckpointRunContent } from './run-rows.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** Orders stores so that each zone has one before any has two. */
@@ -30,9 +30,9 @@ export function storesNeeded(
   return Math.max(1, Math.min(m + 1, active.length - Math.max(m, missing)));
 }
 
-export interface RunWriting extends RunAccess {
+export interface CheckpointRunWriting extends CheckpointRunAccess {
   readonly name: string;
-  readonly content: RunContent;
+  readonly content: CheckpointRunContent;
   readonly membership: Membership;
   readonly stores: readonly string[];
   /** Called for each store that fails. The others continue. */
@@ -42,7 +42,7 @@ export interface RunWriting extends RunAccess {
 }
 
 /** Resolves with the run, whose `stores` are those that have all of it. There may be none. */
-export async function writeRun(options: RunWriting): Promise<CheckpointRun> {
+export async function writeCheckpointRun(options: CheckpointRunWriting): Promise<CheckpointRun> {
   const { name, content, membership, connect, clock, signal, failed, keep = (_, client) => client.close() } = options;
   const { from, point, level, seconds, logBytes } = content;
   const startMs = clock.monotonicMs();
@@ -69,7 +69,7 @@ export async function writeRun(options: RunWriting): Promise<CheckpointRun> {
       clients.delete(address);
       failed(address, error);
       // A full store gets its space back. If this fails too, a later checkpoint removes the parts.
-      void deleteRun(client, name)
+      void deleteCheckpointRun(client, name)
         .catch(ignoreUntilRetry)
         .finally(() => client.close());
     };

@@ -24,7 +24,7 @@ import type { CatchUpOptions } from './catch-up.js';
 import {
   hasRun,
   isCheckpointComplete,
-  keptRuns,
+  keptCheckpointRuns,
   checkpointPosition,
   readCheckpoint,
   recordRun,
@@ -45,11 +45,11 @@ import {
   UNTRIMMED_RUNS,
 } from './limits.js';
 import { dueMerges, type Merge } from './run-chains.js';
-import { fullContent, incrementAfter, mergedContent, type RunContent } from './run-rows.js';
-import { RunStores, type RunStoresOptions } from './run-stores.js';
+import { fullContent, incrementAfter, mergedContent, type CheckpointRunContent } from './run-rows.js';
+import { CheckpointStores, type CheckpointStoresOptions } from './checkpoint-stores.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
-export interface CheckpointerOptions extends RunStoresOptions, Pick<CatchUpOptions, 'partition' | 'replica'> {
+export interface CheckpointerOptions extends CheckpointStoresOptions, Pick<CatchUpOptions, 'partition' | 'replica'> {
   readonly kv: KeyValueStore;
   readonly leadership: PartitionLeadership;
   /** The most that this partition's log may take in etcd. It shrinks when partitions are added. */
@@ -88,7 +88,7 @@ export class Checkpointer {
   recordFeature: (() => Promise<void>) | undefined;
   readonly #options: CheckpointerOptions;
   readonly #appender: Appender;
-  readonly #stores: RunStores;
+  readonly #stores: CheckpointStores;
   readonly #compactor: HistoryCompactor;
   readonly #background = new PendingWork();
   readonly #stopping = new AbortController();
@@ -118,7 +118,7 @@ export class Checkpointer {
     this.#appender = appender;
     this.#checkpoint = checkpoint;
     this.#mayIncrement = checkpoint.incremental;
-    this.#stores = new RunStores(this.#options, appender);
+    this.#stores = new CheckpointStores(this.#options, appender);
     this.#compactor = new HistoryCompactor({ ...options, kv: options.logEtcd ?? options.kv });
     this.#limitBytes = Math.max(
       options.logBytesMax(),
@@ -282,7 +282,7 @@ export class Checkpointer {
   }
 
   /** Resolves with undefined if the next run must be a full one. */
-  async #nextIncrement(): Promise<RunContent | undefined> {
+  async #nextIncrement(): Promise<CheckpointRunContent | undefined> {
     const last = this.#checkpoint.runs.at(-1);
     if (last === undefined || !this.#mayIncrement || this.#isFullRunDue) return undefined;
     return incrementAfter(this.#options, last).catch((thrown: unknown) => {
@@ -368,7 +368,7 @@ export class Checkpointer {
   async #merge({ runs, level }: Merge, attempts: MergeAttempts): Promise<void> {
     const content = mergedContent(this.#options, runs, level);
     const reading = { failed: false };
-    const pages: RunContent['pages'] = async function* () {
+    const pages: CheckpointRunContent['pages'] = async function* () {
       try {
         yield* content.pages();
       } catch (error) {
@@ -421,7 +421,7 @@ export class Checkpointer {
       this.#isUncertain = false;
       if (this.#keptBytes < logBytesMax()) this.#limitBytes = logBytesMax();
       this.#appender.room.open();
-      this.#stores.recorded(keptRuns(this.#checkpoint), await this.#sparedBelow());
+      this.#stores.recorded(keptCheckpointRuns(this.#checkpoint), await this.#sparedBelow());
       await this.#compactIfDue(alone);
     });
   }

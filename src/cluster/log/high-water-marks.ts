@@ -24,10 +24,10 @@ import type { PartitionLeadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { storesNeeded } from './checkpoint-writer.js';
 import { guarded } from './guarded-stores.js';
-import type { PartitionLogState, StoredPoint } from './layout.js';
+import type { PartitionLogState, StoredLogPoint } from './layout.js';
 import { MARK_CLOSE_MS, MARK_INTERVAL_MS, MARKS_KEPT_MAX } from './limits.js';
 import { markKey, readMarks } from './mark-objects.js';
-import { halt, hasForked, lacksPoint, readCheckedLog, sameHead, type CheckedLogSource } from './rollback-check.js';
+import { halt, hasForked, lacksLogPoint, readCheckedLog, sameHead, type CheckedLogSource } from './rollback-check.js';
 import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
 /** Some stores mishandle empty objects. */
@@ -45,7 +45,7 @@ export interface MarksOptions extends CheckedLogSource {
 
 /** The log of this leadership. */
 export interface MarkedLog {
-  readonly durablePoint: () => StoredPoint;
+  readonly durablePoint: () => StoredLogPoint;
   readonly disks: Pick<DiskSet, 'membership' | 'disk'>;
 }
 
@@ -163,7 +163,7 @@ export class HighWaterMarks {
   async #check(address: string, store: StoreState): Promise<void> {
     const { connect, poolId, partition, leadership } = this.#options;
     const { keys, point } = await withStore(connect, address, (client) => readMarks(client, poolId));
-    if (point !== undefined && lacksPoint(this.#state, point)) {
+    if (point !== undefined && lacksLogPoint(this.#state, point)) {
       const forked = this.#log !== undefined || hasForked(this.#state, point);
       // The guard of the leadership tells the mark of a successor from that of a lost history.
       const conditions = this.#log === undefined ? [sameHead(partition, this.#state)] : [];

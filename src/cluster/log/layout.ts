@@ -5,7 +5,7 @@ import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
-import { compareAdvance } from '../../metadata/quorum/api/point.js';
+import { compareAdvance } from '../../metadata/quorum/api/log-point.js';
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
 import { decodeLogRecord as decodeEntry, type LogRecord } from '../../metadata/quorum/format/record.js';
 import type { KeyValueStore, KeyValueOperation, StoredValue } from '../api/key-value.js';
@@ -74,7 +74,7 @@ export const runSchema = v.object({
   durationMs: integer(0),
 });
 
-export type StoredPoint = v.InferOutput<typeof pointSchema>;
+export type StoredLogPoint = v.InferOutput<typeof pointSchema>;
 /** The record in etcd of the point that a partition's log has reached. */
 export type Head = v.InferOutput<typeof headSchema>;
 /** The description of a run of a checkpoint: the point that it reaches, its level and its size. */
@@ -82,16 +82,16 @@ export type CheckpointManifest = v.InferOutput<typeof manifestSchema>;
 /** A run of a checkpoint: its manifest, and the stores that hold a copy. */
 export type CheckpointRun = v.InferOutput<typeof runSchema>;
 
-export function storedPoint({ position, epoch, chain }: LogPoint): StoredPoint {
+export function storedPoint({ position, epoch, chain }: LogPoint): StoredLogPoint {
   return { position, epoch, chain: Buffer.from(chain).toString('hex') };
 }
 
-export function logPoint({ position, epoch, chain }: StoredPoint): LogPoint {
+export function logPoint({ position, epoch, chain }: StoredLogPoint): LogPoint {
   return { position, epoch, chain: Buffer.from(chain, 'hex') };
 }
 
 /** Positive if `a` is more advanced than `b`, as `compareAdvance`. */
-export const compareStored = (a: StoredPoint, b: StoredPoint): number => compareAdvance(logPoint(a), logPoint(b));
+export const compareStored = (a: StoredLogPoint, b: StoredLogPoint): number => compareAdvance(logPoint(a), logPoint(b));
 
 /** Identifies a log, and gives access to it. */
 export interface PartitionLogSource {
@@ -108,7 +108,7 @@ export interface PartitionLogState {
   /** The revision that created the head. A recovery creates it again. */
   readonly headCreated: number;
   /** The last points of the recent epochs before the head's, the oldest first. */
-  readonly ends: readonly StoredPoint[];
+  readonly ends: readonly StoredLogPoint[];
   readonly batches: readonly StoredValue[];
 }
 

@@ -10,15 +10,15 @@ import {
   type AuditedPart,
   type AuditOptions,
 } from '../../metadata/quorum/api/audit.js';
-import { originPoint, ownPoint } from '../../metadata/quorum/api/point.js';
+import { originLogPoint, copyLogPoint } from '../../metadata/quorum/api/log-point.js';
 import type { VerificationPause } from '../../metadata/quorum/api/state-machine.js';
-import { followsPoint } from '../../metadata/quorum/format/record.js';
+import { followsLogPoint } from '../../metadata/quorum/format/record.js';
 import { readCheckpointManifest, readPart, withStore } from './checkpoint-objects.js';
 import {
   hasRun,
   incompleteError,
   isCheckpointComplete,
-  keptRuns,
+  keptCheckpointRuns,
   checkpointPosition,
   readCheckpoint,
 } from './checkpoint-record.js';
@@ -28,7 +28,7 @@ import { AUDIT_ROUNDS_MAX } from './limits.js';
 
 async function verifyLog(options: CheckpointerOptions, pause: VerificationPause): Promise<string | undefined> {
   const end = (await readLog(options)).head.point.position;
-  for (let point = originPoint; point.position < end;) {
+  for (let point = originLogPoint; point.position < end;) {
     const { batches } = await readLog(options, point.position);
     const checkpoint = await readCheckpoint(options);
     if (!isCheckpointComplete(checkpoint)) return incompleteError().message;
@@ -41,8 +41,8 @@ async function verifyLog(options: CheckpointerOptions, pause: VerificationPause)
       try {
         for (const record of decodeBatch(batch, options.ciphers.log)) {
           if (record.position <= point.position) continue;
-          if (!followsPoint(record, point)) return `the log in etcd does not continue after entry ${point.position}`;
-          point = ownPoint(record.point);
+          if (!followsLogPoint(record, point)) return `the log in etcd does not continue after entry ${point.position}`;
+          point = copyLogPoint(record.point);
         }
       } catch (thrown) {
         return asOperatingError(thrown).message;
@@ -84,14 +84,14 @@ async function verifyCopies(
 ): Promise<string | undefined> {
   const verified: CheckpointRun[] = [];
   for (let round = 0; round < AUDIT_ROUNDS_MAX; round++) {
-    const runs = keptRuns(await readCheckpoint(options));
+    const runs = keptCheckpointRuns(await readCheckpoint(options));
     const left = runs.filter(
       (run) => run.stores.includes(address) && (run.from?.position ?? 0) < end && !hasRun(verified, run),
     );
     for (const run of left) {
       const damage = await verifyCopy(options, run, address, pause);
       if (damage === undefined) verified.push(run);
-      else if (hasRun(keptRuns(await readCheckpoint(options)), run)) return damage;
+      else if (hasRun(keptCheckpointRuns(await readCheckpoint(options)), run)) return damage;
     }
     if (left.every((run) => hasRun(verified, run))) return undefined;
   }
@@ -114,7 +114,8 @@ async function verifyShared(
       return;
     }
     for (const { number, directory, state } of disks.membership.members) {
-      if (state === 'failed' || !keptRuns(checkpoint).some(({ stores }) => stores.includes(directory))) continue;
+      if (state === 'failed' || !keptCheckpointRuns(checkpoint).some(({ stores }) => stores.includes(directory)))
+        continue;
       const outcome = await runVerification(() => {
         if (disks.disk(number) === undefined) throw new OperatingError('ENODEV', 'the store is offline');
         return verifyCopies(options, checkpointPosition(checkpoint), directory, pause);

@@ -13,19 +13,19 @@ import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
 import {
   incompleteError,
   isCheckpointComplete,
-  keptRuns,
+  keptCheckpointRuns,
   checkpointPosition,
   type LogCheckpoint,
 } from './checkpoint-record.js';
 import { logPoint, storedPoint, type PartitionLogState, type CheckpointRun } from './layout.js';
-import { checkSignal, readCheckpointRun, verifyRun, type RunAccess } from './run-rows.js';
+import { checkSignal, readCheckpointRun, verifyCheckpointRun, type CheckpointRunAccess } from './run-rows.js';
 
 export interface RestorableReplica extends ReadableReplica {
   /** Declares that the rows applied so far are the state at `point`. */
   resumeAt(point: LogPoint): Promise<void>;
 }
 
-export interface ReplicaRestoreOptions extends RunAccess {
+export interface ReplicaRestoreOptions extends CheckpointRunAccess {
   readonly replica: RestorableReplica;
   readonly log: Log;
 }
@@ -117,10 +117,10 @@ async function applyRuns(
   const isNeeded = ({ from }: CheckpointRun): boolean =>
     from === undefined || from.position < (trimmed?.point.position ?? 0);
   if ((options.replica.point?.epoch ?? 0) > 0) {
-    for (const run of runs.filter(isNeeded)) await verifyRun(options, run);
+    for (const run of runs.filter(isNeeded)) await verifyCheckpointRun(options, run);
   }
   for (const [at, run] of runs.entries()) {
-    if (!isNeeded(run)) await verifyRun(options, run);
+    if (!isNeeded(run)) await verifyCheckpointRun(options, run);
     await applyRun(options, run, runs[at - 1]?.point ?? reached);
   }
   const last = runs.at(-1);
@@ -179,7 +179,7 @@ export async function restoreReplica(
     const isContinued = point !== undefined && point.epoch > 0 && reachedInLog(point, state, checkpoint) !== undefined;
     const suffices =
       isContinued && point.position >= (trimmed?.point.position ?? 0) && point.position !== reached?.position;
-    const earlier = keptRuns(checkpoint).slice(runs.length);
+    const earlier = keptCheckpointRuns(checkpoint).slice(runs.length);
     if (!suffices && trimmed !== null && earlier.length === 0) throw thrown;
     log('warn', `the newest checkpoint cannot be used, so the log is replayed from an earlier point: ${message}`);
     if (!suffices) await applyRuns(options, earlier, trimmed);

@@ -13,20 +13,20 @@ import {
   readLog,
   type PartitionLogSource,
   type PartitionLogState,
-  type StoredPoint,
+  type StoredLogPoint,
 } from './layout.js';
 
 /** The latest point of a log that a node has seen in etcd. It outlives the node's processes. */
-export interface SeenPoint {
-  readonly point: StoredPoint | undefined;
+export interface SeenLogPoint {
+  readonly point: StoredLogPoint | undefined;
   /** Records a point that was in etcd, unless a later one is recorded. */
-  raise(point: StoredPoint): void;
+  raise(point: StoredLogPoint): void;
   /** Resolves when another process would find the point. */
   saved(): Promise<void>;
 }
 
 export interface CheckedLogSource extends PartitionLogSource {
-  readonly seen: SeenPoint;
+  readonly seen: SeenLogPoint;
 }
 
 /** Runs a transaction, as `PartitionLeadership.transact` does. */
@@ -39,7 +39,7 @@ type Transact = (
  * Returns true if the history in etcd is known to lack a point that was durable before `state` was read. A recovery
  * discards the ends of the earlier epochs, so the points that the operator has given up no longer count.
  */
-export function lacksPoint({ head, ends }: PartitionLogState, point: StoredPoint): boolean {
+export function lacksLogPoint({ head, ends }: PartitionLogState, point: StoredLogPoint): boolean {
   if (point.epoch > head.epoch) return true;
   const end = point.epoch === head.epoch ? head.point : ends.find(({ epoch }) => epoch === point.epoch);
   return (
@@ -57,7 +57,7 @@ export function sameHead(partition: number, { headRevision }: PartitionLogState)
 }
 
 /** Returns true if the log has continued without a point that it lacks, so that there are two histories. */
-export function hasForked({ head }: PartitionLogState, lacking: StoredPoint): boolean {
+export function hasForked({ head }: PartitionLogState, lacking: StoredLogPoint): boolean {
   return lacking.epoch < head.epoch;
 }
 
@@ -73,7 +73,7 @@ export async function halt(
     point,
     forked,
     ...rest
-  }: Omit<RollbackRecord, 'position' | 'epoch'> & { readonly point: StoredPoint; readonly forked: boolean },
+  }: Omit<RollbackRecord, 'position' | 'epoch'> & { readonly point: StoredLogPoint; readonly forked: boolean },
 ): Promise<never> {
   const record = { ...rest, position: point.position, epoch: point.epoch };
   const notes = forked ? [{ put: forkedKey(rest.partition), value: new Uint8Array(0) }] : [];
@@ -111,7 +111,7 @@ export async function readCheckedLog(
       forked: false,
     });
   });
-  if (point !== undefined && lacksPoint(state, point)) {
+  if (point !== undefined && lacksLogPoint(state, point)) {
     const forked = hasForked(state, point);
     // The end of an earlier epoch never changes, but the head of a history that has continued does.
     const condition = forked

@@ -14,7 +14,7 @@ import { allRows, exportPages, ExportReader } from '../../metadata/index/export.
 import { visitWrites, type DecodedWrite } from '../../metadata/index/kv/entry.js';
 import { compareKeys } from '../../metadata/index/kv/keys.js';
 import type { ReplicaView } from '../../metadata/index/kv/readable-replica.js';
-import { followsPoint } from '../../metadata/quorum/format/record.js';
+import { followsLogPoint } from '../../metadata/quorum/format/record.js';
 import { readParts, type ConnectStore } from './checkpoint-objects.js';
 import {
   decodeBatch,
@@ -35,7 +35,7 @@ export interface Ciphers {
 }
 
 /** What is needed to read and write the runs of a checkpoint in the stores. */
-export interface RunAccess {
+export interface CheckpointRunAccess {
   readonly poolId: string;
   readonly connect: ConnectStore;
   readonly ciphers: Ciphers;
@@ -48,7 +48,7 @@ export interface RunAccess {
 type Pages = AsyncIterable<readonly DecodedWrite[]> | Iterable<readonly DecodedWrite[]>;
 
 /** What a new run will hold. */
-export interface RunContent extends Pick<CheckpointRun, 'from' | 'point' | 'level' | 'seconds' | 'logBytes'> {
+export interface CheckpointRunContent extends Pick<CheckpointRun, 'from' | 'point' | 'level' | 'seconds' | 'logBytes'> {
   /** Each call begins with the first row. */
   pages(): Pages;
 }
@@ -62,20 +62,20 @@ const ownerOf = (poolId: string, { from }: Pick<CheckpointRun, 'from'>): string 
   from === undefined ? poolId : `${poolId}+${from.chain}`;
 
 /** Throws ECANCELED if the work was aborted. */
-export function checkSignal({ signal }: Pick<RunAccess, 'signal'>): void {
+export function checkSignal({ signal }: Pick<CheckpointRunAccess, 'signal'>): void {
   if (signal?.aborted === true) throw new OperatingError('ECANCELED', 'the work on the checkpoint was cancelled');
 }
 
-async function pause(access: RunAccess): Promise<void> {
+async function pause(access: CheckpointRunAccess): Promise<void> {
   await access.clock.yield();
   checkSignal(access);
 }
 
 /** Yields the export that holds a run. @param counts is raised for each row */
 export function exportRun(
-  access: RunAccess,
+  access: CheckpointRunAccess,
   membership: Membership,
-  content: RunContent,
+  content: CheckpointRunContent,
   counts: Pick<CheckpointManifest, 'rows' | 'deletions'> = { rows: 0, deletions: 0 },
 ): AsyncGenerator<Buffer> {
   async function* stored(): AsyncGenerator<Row[]> {
@@ -100,7 +100,7 @@ export function exportRun(
 
 /** @throws OperatingError EIO if no store has a part intact; EBADMSG if the parts hold something else */
 export async function* readCheckpointRun(
-  access: RunAccess,
+  access: CheckpointRunAccess,
   run: CheckpointRun,
 ): AsyncGenerator<readonly DecodedWrite[], void> {
   const { name, from, point } = run;
@@ -123,7 +123,7 @@ export async function* readCheckpointRun(
 }
 
 /** @throws OperatingError as `readCheckpointRun` */
-export async function verifyRun(access: RunAccess, run: CheckpointRun): Promise<void> {
+export async function verifyCheckpointRun(access: CheckpointRunAccess, run: CheckpointRun): Promise<void> {
   // Reading a page verifies it.
   const pages = readCheckpointRun(access, run);
   let page = await pages.next();
@@ -167,7 +167,11 @@ async function* mergePages(
 }
 
 /** Returns the run that has the effect of several consecutive ones. */
-export function mergedContent(access: RunAccess, runs: readonly CheckpointRun[], level = 0): RunContent {
+export function mergedContent(
+  access: CheckpointRunAccess,
+  runs: readonly CheckpointRun[],
+  level = 0,
+): CheckpointRunContent {
   const { point, seconds, logBytes } = must(runs.at(-1), 'the list of runs is not empty');
   return {
     from: runs[0]?.from,
@@ -180,7 +184,7 @@ export function mergedContent(access: RunAccess, runs: readonly CheckpointRun[],
 }
 
 /** The view must be durable, or the best that a recovery has. */
-export function fullContent(view: ReplicaView, clock: Clock, logBytes = 0): RunContent {
+export function fullContent(view: ReplicaView, clock: Clock, logBytes = 0): CheckpointRunContent {
   return {
     point: storedPoint(view.point),
     seconds: clock.now().seconds,
@@ -195,7 +199,10 @@ export function fullContent(view: ReplicaView, clock: Clock, logBytes = 0): RunC
  * size of an increment.
  * @throws OperatingError EBADMSG if the log is damaged, or has no such entry
  */
-export async function incrementAfter(source: PartitionLogSource & RunAccess, last: CheckpointRun): Promise<RunContent> {
+export async function incrementAfter(
+  source: PartitionLogSource & CheckpointRunAccess,
+  last: CheckpointRun,
+): Promise<CheckpointRunContent> {
   const changes = new Map<string, DecodedWrite>();
   const { seconds } = source.clock.now();
   let point = logPoint(last.point);
@@ -215,7 +222,7 @@ export async function incrementAfter(source: PartitionLogSource & RunAccess, las
       if (isFull()) break;
       for (const record of decodeBatch(batch, source.ciphers.log)) {
         if (record.position <= point.position) continue;
-        if (!followsPoint(record, point)) throw gap();
+        if (!followsLogPoint(record, point)) throw gap();
         ({ point } = record);
         if (record.kind === 'data') {
           visitWrites(record.payload, (key, value) => changes.set(key.toString('latin1'), { key, value }));

@@ -14,7 +14,7 @@ import { Heartbeats } from '../peers/heartbeats.js';
 import { OutageAlert } from './outage-alert.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
-import type { Origin, ControlService, StopProgress } from '../../admin/api/host.js';
+import type { Origin, ControlService, StopProgress } from '../../admin/api/operation-context.js';
 import { type OperationCall, isChange } from '../../admin/api/operation.js';
 import { nodeMountpoint } from '../../admin/client/node-mount-client.js';
 import { operations } from '../../admin/operations.js';

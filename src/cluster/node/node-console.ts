@@ -3,7 +3,7 @@
  * leader of partition 0, which has the accounts and the sessions. The listener's code is loaded only if the console is
  * enabled.
  */
-import type { LoginReport } from '../../admin/api/host.js';
+import type { LoginReport } from '../../admin/api/operation-context.js';
 import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { NO_LEADER_MS } from '../peers/limits.js';

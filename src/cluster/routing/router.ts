@@ -9,13 +9,13 @@ import type { RequestPeer } from '../../frontend/s3/api/caller.js';
 import type { Compat, S3Response } from '../../frontend/s3/api/exchange.js';
 import type { BodyBytes, S3Limits } from '../../frontend/s3/api/load.js';
 import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
-import type { ScreenedRequest } from '../../frontend/s3/api/site.js';
+import type { ScreenedRequest } from '../../frontend/s3/api/application.js';
 import type { HttpConnection } from '../../frontend/s3/http/connection.js';
 import { checkHeaderCount, type AcceptedRequest } from '../../frontend/s3/http/dispatcher.js';
 import { HttpRequestReader } from '../../frontend/s3/http/incoming.js';
 import { startListener, type ListenerOptions, type Responder } from '../../frontend/s3/http/listener.js';
 import { errorDocument, HttpResponseWriter } from '../../frontend/s3/http/outgoing.js';
-import { screenedRequest } from '../../frontend/s3/http/site-request.js';
+import { screenedRequest } from '../../frontend/s3/http/application-request.js';
 import { Ticket } from '../../frontend/s3/http/ticket.js';
 import { addressGroup, type Proxies } from '../../frontend/s3/overload/addresses.js';
 import type { RequestAdmission } from '../../frontend/s3/overload/admission.js';
@@ -23,7 +23,7 @@ import { asS3Error, S3Error } from '../../frontend/s3/protocol/errors.js';
 import { FAILURE_LOG_MS, HEADERS_MS, STALL_MS } from '../../frontend/s3/protocol/limits.js';
 import { storedTarget } from '../../frontend/s3/protocol/leading-slashes.js';
 import { createsBucket, parseRequestUri } from '../../frontend/s3/protocol/request-uri.js';
-import { bucketOfSite, errorPage, parseSiteTarget, WEBSITE_HOP } from '../../frontend/s3/protocol/website.js';
+import { bucketOfWebsite, errorPage, parseWebsiteTarget, WEBSITE_HOP } from '../../frontend/s3/protocol/website.js';
 import type { BucketLocator } from '../partitions/bucket-map.js';
 import type { Peers } from '../peers/peers.js';
 import { ConnectionPool } from './connection-pool.js';
@@ -193,7 +193,7 @@ class Router implements Responder {
   ): Promise<Omit<ForwardedRequest, 'signed'>> {
     const { method = '', url = '' } = arrival.request;
     const { websites } = this.options;
-    const website = websites && bucketOfSite(incoming.headers.get('host'), websites);
+    const website = websites && bucketOfWebsite(incoming.headers.get('host'), websites);
     const partition =
       this.options.console === undefined ? this.#locate(method, url, incoming, website) : (): number => 0;
     const rawHeaders = headersToForward(arrival.request, incoming.headers);
@@ -218,7 +218,7 @@ class Router implements Responder {
     const target =
       website === undefined
         ? storedTarget(parseRequestUri(url, headers.get('host') ?? '', this.#domain), compat)
-        : parseSiteTarget(method, url, website);
+        : parseWebsiteTarget(method, url, website);
     return () =>
       buckets.partitionOf(target.bucket, target.key) ?? buckets.choose(peers.view, createsBucket(method, target));
   }

@@ -41,8 +41,8 @@ import {
   withDestination,
 } from './destinations/open-destination.js';
 import { backupReport, checkResult, mirrorReport } from './reports.js';
-import type { BackupCheckResult, PointReport, RunResult } from './common/results.js';
-import { BackupContext, type SiteOptions, type BackupWork } from './common/site.js';
+import type { BackupCheckResult, PointReport, BackupRunResult } from './common/results.js';
+import { BackupContext, type BackupContextOptions, type BackupWork } from './common/backup-context.js';
 import type { Delivered, BackupDestination, DestinationOptions } from './destinations/destination.js';
 import { BackupDiskWatch } from './destinations/disk-watch.js';
 import { forgetPoints } from './run/forget.js';
@@ -53,7 +53,7 @@ import { Verification } from './run/verification.js';
 import { partAddress } from './transfer/part-address.js';
 import { ignoreAsUnknown, ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-errors.js';
 
-type Restored = Pick<RunResult, 'incomplete'>;
+type Restored = Pick<BackupRunResult, 'incomplete'>;
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. */
 const POLL_MS = 5000;
@@ -94,7 +94,7 @@ function guardAfterEdit(old: Backup, settings: BackupSettings): Backup['guard'] 
 }
 
 export class BackupService implements CopiesReporter {
-  readonly site: BackupContext;
+  readonly backupContext: BackupContext;
   readonly definitions: Definitions;
   readonly #performing = new Map<AbortableWork, Promise<unknown>>();
   /** What has each backup to itself. */
@@ -108,10 +108,10 @@ export class BackupService implements CopiesReporter {
   readonly #adding = new Mutex();
   readonly #task: Task;
 
-  constructor(options: SiteOptions) {
-    this.site = new BackupContext(options);
+  constructor(options: BackupContextOptions) {
+    this.backupContext = new BackupContext(options);
     this.definitions = new Definitions(options.pool.index, options.pool.secrets);
-    this.#idleRuns = new IdleRuns(this.site, this.definitions);
+    this.#idleRuns = new IdleRuns(this.backupContext, this.definitions);
     const tasks = options.pool.namespace.tasks.group(options);
     // A pool that is read-only or undecided needs its copy most. Each run asks the gate before it lets points expire.
     this.#task = tasks.add({
@@ -143,7 +143,7 @@ export class BackupService implements CopiesReporter {
 
   /** Starts the schedules. Commands work without it. */
   start(): void {
-    if (this.#task.stopped) this.site.mirrors.resume();
+    if (this.#task.stopped) this.backupContext.mirrors.resume();
     this.#task.start();
   }
 
@@ -153,17 +153,17 @@ export class BackupService implements CopiesReporter {
     for (const { abort } of this.#performing.keys()) {
       abort.abort(new OperatingError('ECANCELED', why, { hint: 'Run the command again.' }));
     }
-    await Promise.all([this.#task.stop(), this.site.mirrors.pause(), ...this.#performing.values()]);
+    await Promise.all([this.#task.stop(), this.backupContext.mirrors.pause(), ...this.#performing.values()]);
   }
 
   /** @param connection ends the work when it aborts */
   perform<T>(
     connection: AbortSignal | undefined,
     act: (work: AbortableWork) => Promise<T>,
-    gauge = new TransferMeter(this.site.clock),
+    gauge = new TransferMeter(this.backupContext.clock),
   ): Promise<T> {
     const abort = new AbortController();
-    const work = { clock: this.site.clock, gauge, signal: abort.signal, abort };
+    const work = { clock: this.backupContext.clock, gauge, signal: abort.signal, abort };
     const end = (): void => abort.abort(cancelled('the command has ended'));
     const run = async (): Promise<T> => {
       if (this.#task.stopped || connection?.aborted === true) throw cancelled('the daemon is stopping or restarting');
@@ -199,7 +199,7 @@ export class BackupService implements CopiesReporter {
   }
 
   #report(backup: Backup): BackupReport {
-    const nowSeconds = this.site.clock.now().seconds;
+    const nowSeconds = this.backupContext.clock.now().seconds;
     const progress = this.#owners.get(backup.name)?.work.gauge.report() ?? null;
     return backupReport(backup, nowSeconds, progress);
   }
@@ -207,7 +207,7 @@ export class BackupService implements CopiesReporter {
   async reports(): Promise<CopiesReport> {
     const stored = await this.definitions.all();
     const backups = await Promise.all(stored.map((backup) => this.#idleRuns.withSkippedRuns(backup)));
-    const replicas = await this.site.mirrors.all();
+    const replicas = await this.backupContext.mirrors.all();
     return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(mirrorReport) };
   }
 
@@ -217,7 +217,7 @@ export class BackupService implements CopiesReporter {
     work: Omit<DestinationOptions, 'random'>,
     use: (destination: BackupDestination) => Promise<T>,
   ): Promise<T> {
-    return withDestination(access, { ...work, random: this.site.random, limit }, use);
+    return withDestination(access, { ...work, random: this.backupContext.random, limit }, use);
   }
 
   #withDestinationOf<T>(
@@ -244,14 +244,14 @@ export class BackupService implements CopiesReporter {
     const place = await destination.place?.();
     if (place === undefined) return;
     const { freeBytes: bytes, isThisMachine } = place;
-    const freeSpace = bytes === undefined ? undefined : { bytes, at: this.site.clock.now().seconds };
+    const freeSpace = bytes === undefined ? undefined : { bytes, at: this.backupContext.clock.now().seconds };
     await this.definitions.update(name, { freeSpace, isThisMachine });
   }
 
   /** Follows a failure to open a destination. The absence of a disk that is meant to be away is no fault. */
   async #refuseIfAway({ name, target, awaySeconds, lastFailure }: Backup, thrown: unknown): Promise<void> {
     if (awaySeconds === undefined || !DISK_IS_AWAY.includes(asOperatingError(thrown).code)) return;
-    this.#retries.set(name, { failures: 0, atMs: this.site.clock.monotonicMs() + AWAY_RETRY_MS });
+    this.#retries.set(name, { failures: 0, atMs: this.backupContext.clock.monotonicMs() + AWAY_RETRY_MS });
     const wasUnplugged = DISK_IS_AWAY.includes(lastFailure?.code ?? '');
     await this.definitions.update(name, { isAway: true, lastFailure: wasUnplugged ? undefined : lastFailure });
     refuse(
@@ -290,7 +290,7 @@ export class BackupService implements CopiesReporter {
     work: BackupWork,
     use: (open: OpenPart) => Promise<T>,
   ): Promise<T> {
-    const { cluster, random } = this.site;
+    const { cluster, random } = this.backupContext;
     const part = (partition: number): DestinationAccess => ({ ...access, address: partAddress(whole, partition) });
     return this.#noteDamage(part(cluster?.partition ?? 0), work, (opened) => {
       const attempt = (): Promise<T> =>
@@ -354,7 +354,7 @@ export class BackupService implements CopiesReporter {
       import('./repository/open-repository.js'),
       import('./destinations/repository-destination.js'),
     ]);
-    const options = repositoryOptions(access, { ...work, random: this.site.random });
+    const options = repositoryOptions(access, { ...work, random: this.backupContext.random });
     const { header } = await findRepository(options);
     return header;
   }
@@ -430,13 +430,15 @@ export class BackupService implements CopiesReporter {
       isDeepStrictEqual(chosenPaths(old), chosenPaths(settings)) &&
       isSameDestination(old.target, target) &&
       (old.target.address === target.address || points.some(({ state }) => state === old.lastState));
-    const history = isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] };
+    const history = isSame
+      ? old
+      : { createdSeconds: this.backupContext.clock.now().seconds, snapshots: old?.snapshots ?? [] };
     // No change of the settings confirms a mass change, or hides one that the next run would find.
     const guard = settings.guardsChanges === false ? undefined : old && guardAfterEdit(old, settings);
     const backup = { ...history, guard, massChange: old?.massChange, ...settings, lastPoint: undefined };
     await this.definitions.put(backup);
     this.#retries.delete(name);
-    return backupReport(backup, this.site.clock.now().seconds, null);
+    return backupReport(backup, this.backupContext.clock.now().seconds, null);
   }
 
   /** Creates a repository with `header`. The further partitions of a cluster make theirs like that of partition 0. */
@@ -445,13 +447,13 @@ export class BackupService implements CopiesReporter {
     header: RepositoryHeader | undefined,
     work: BackupWork,
   ): Promise<void> {
-    const follows = whole !== undefined && target.key !== undefined && this.site.cluster?.partition !== 0;
+    const follows = whole !== undefined && target.key !== undefined && this.backupContext.cluster?.partition !== 0;
     if (header === undefined && !follows) return;
     const [{ createRepository, createSibling }, { repositoryOptions }] = await Promise.all([
       import('./repository/open-repository.js'),
       import('./destinations/repository-destination.js'),
     ]);
-    const options = repositoryOptions(target, { ...work, random: this.site.random });
+    const options = repositoryOptions(target, { ...work, random: this.backupContext.random });
     if (follows) await createSibling(options, target.key, partAddress(whole, 0));
     else if (header !== undefined) await createRepository(options, header, undefined, whole);
   }
@@ -468,11 +470,11 @@ export class BackupService implements CopiesReporter {
       if (!names.includes(name)) noSuchBackup(name);
       // A definition that cannot be read must be removable too.
       const backup = await this.definitions.get(name).catch(ignoreAsUnknown);
-      const all = this.site.pool.namespace.snapshots.all();
+      const all = this.backupContext.pool.namespace.snapshots.all();
       const kept = all.filter(
         (snapshot) => keepsSnapshots || (backup !== undefined && isHeldByGuard(backup, snapshot)),
       );
-      const left = await dropOwnSnapshots(this.site, backup?.snapshots ?? [], kept);
+      const left = await dropOwnSnapshots(this.backupContext, backup?.snapshots ?? [], kept);
       await this.definitions.delete(name);
       this.#retries.delete(name);
       this.#disks.forget(name);
@@ -482,8 +484,8 @@ export class BackupService implements CopiesReporter {
     });
   }
 
-  run(name: string, force: boolean, work: AbortableWork, isScheduled = false): Promise<RunResult> {
-    const { site, definitions } = this;
+  run(name: string, force: boolean, work: AbortableWork, isScheduled = false): Promise<BackupRunResult> {
+    const { backupContext, definitions } = this;
     return this.#exclusively(name, work, false, async () => {
       const backup = await definitions.get(name);
       let isOpen = false;
@@ -492,12 +494,16 @@ export class BackupService implements CopiesReporter {
         const result = await this.#withDestinationOf(backup, work, async (destination) => {
           isOpen = true;
           const record = new BackupRecord(await definitions.get(name), (fields) => definitions.update(name, fields));
-          if (isScheduled) await refuseEmptyRun(site, record.backup, destination);
-          const run = new BackupRun(site, record, destination, { ...work, force, isScheduled });
+          if (isScheduled) await refuseEmptyRun(backupContext, record.backup, destination);
+          const run = new BackupRun(backupContext, record, destination, { ...work, force, isScheduled });
           return runBackup(run, await definitions.readable());
         });
         this.#retries.delete(name);
-        site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
+        backupContext.log('info', 'a backup has run', {
+          name,
+          snapshot: result.snapshot,
+          sentBytes: result.sent_bytes,
+        });
         return result;
       } catch (thrown) {
         const { code, message } = asOperatingError(thrown);
@@ -505,8 +511,8 @@ export class BackupService implements CopiesReporter {
         if (!isOpen) await this.#refuseIfAway(backup, thrown);
         const failures = (this.#retries.get(name)?.failures ?? 0) + 1;
         const pauseMs = Math.min(backoffMs(RETRY, failures), 1000 * (backup.everySeconds ?? Infinity));
-        this.#retries.set(name, { failures, atMs: site.clock.monotonicMs() + pauseMs });
-        site.log('error', `a backup has failed: ${message}`, { name, code });
+        this.#retries.set(name, { failures, atMs: backupContext.clock.monotonicMs() + pauseMs });
+        backupContext.log('error', `a backup has failed: ${message}`, { name, code });
         await this.#recordFailure(backup, { code, message }, isOpen, false);
         throw thrown;
       }
@@ -520,7 +526,7 @@ export class BackupService implements CopiesReporter {
     isOpen: boolean,
     isCheck: boolean,
   ): Promise<void> {
-    const at = this.site.clock.now().seconds;
+    const at = this.backupContext.clock.now().seconds;
     const isUnplugged = code === 'ENXIO' && isDirectoryAddress(backup.target.address);
     const isGone = !isOpen && !isUnplugged && REPOSITORY_IS_GONE.includes(code) && backup.lastState !== undefined;
     const fullMessage = isCheck ? `the check has failed: ${message}` : message;
@@ -546,10 +552,10 @@ export class BackupService implements CopiesReporter {
         isOpen = true;
         work.gauge.begin('checking');
         const record = this.#recordOf(backup);
-        await new KnownPoints(this.site, record, destination).compare();
-        const verdict = await new Verification(this.site, destination, record).onRequest(how);
+        await new KnownPoints(this.backupContext, record, destination).compare();
+        const verdict = await new Verification(this.backupContext, destination, record).onRequest(how);
         if (backup.checkFailed === true) await record.update({ lastFailure: undefined, checkFailed: undefined });
-        return checkResult(record.backup, verdict, this.site.name);
+        return checkResult(record.backup, verdict, this.backupContext.name);
       }).catch(async (thrown: unknown) => {
         if (!isOpen) await this.#refuseIfAway(backup, thrown);
         if (!work.signal.aborted) await this.#recordFailure(backup, asOperatingError(thrown), isOpen, true);
@@ -567,11 +573,11 @@ export class BackupService implements CopiesReporter {
   ): Promise<Delivered> {
     return this.#exclusively(name, work, false, async () => {
       const backup = await this.definitions.get(name);
-      if (this.site.pool.namespace.gate.undecided) {
+      if (this.backupContext.pool.namespace.gate.undecided) {
         refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
       }
       return this.#withDestinationOf(backup, work, (destination) =>
-        forgetPoints(this.site, destination, this.#recordOf(backup), named, takesLastCopy),
+        forgetPoints(this.backupContext, destination, this.#recordOf(backup), named, takesLastCopy),
       );
     });
   }
@@ -587,7 +593,7 @@ export class BackupService implements CopiesReporter {
 
   /** Returns the ids of the snapshots that the snapshot schedule must not delete. */
   async neededSnapshots(): Promise<ReadonlySet<number>> {
-    const { index, namespace } = this.site.pool;
+    const { index, namespace } = this.backupContext.pool;
     const backups = await this.definitions.readable();
     const held = namespace.snapshots
       .all()
@@ -618,7 +624,7 @@ export class BackupService implements CopiesReporter {
 
   /** Starts the runs that are due, the longest overdue first. */
   async round(): Promise<void> {
-    const { clock } = this.site;
+    const { clock } = this.backupContext;
     const busy = new Set(this.#owners.keys());
     const backups = await this.definitions.readable();
     for (const backup of backups.filter(({ awaySeconds }) => awaySeconds !== undefined)) {

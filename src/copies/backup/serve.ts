@@ -13,7 +13,7 @@ import { PRESENT_FILES } from '../../engine/namespace/api/present-files.js';
 import type { KeptState, OutgoingTransfer, PoolOutgoing } from '../../engine/namespace/api/mirrors.js';
 import { isSamePosition, START } from '../../engine/namespace/api/tree-changes.js';
 import { SNAPSHOTS_MAX } from '../../engine/namespace/limits.js';
-import { barriersAbove } from '../../engine/history/mirrors/tree-settings.js';
+import { listPrivateAncestors } from '../../engine/history/mirrors/tree-settings.js';
 import { findPathRow } from '../../engine/history/mirrors/tree-states.js';
 import { chosenPaths, type PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { BytePipe } from './transfer/byte-pipe.js';
@@ -34,7 +34,7 @@ import { type Holding, lastCopies } from './common/last-copies.js';
 import type { ServeResult } from './common/results.js';
 import { expiredPoints, parseKeep, type Keep } from './common/retention.js';
 import { isOccupied } from './restore/restore.js';
-import { isAmong, shown, type BackupContext, stored, type BackupWork } from './common/site.js';
+import { isAmong, shown, type BackupContext, stored, type BackupWork } from './common/backup-context.js';
 import { machineMark } from './ssh/machine-mark.js';
 import { applyStream, writeStream } from './streams.js';
 import { ignoreAsUnknown, ignoreDisconnect, ignoreOptionalStep } from '../../base/expected-errors.js';
@@ -69,12 +69,12 @@ export class ServedSession {
   #isInStream = false;
 
   constructor(
-    private readonly site: BackupContext,
+    private readonly backupContext: BackupContext,
     private readonly options: ServeOptions,
     pipes: { readonly input: BytePipe; readonly output: BytePipe },
     private readonly work: BackupWork,
   ) {
-    this.#channel = new SshChannel(pipes.input, pipes.output, protocol.requestSchema, site.clock);
+    this.#channel = new SshChannel(pipes.input, pipes.output, protocol.requestSchema, backupContext.clock);
   }
 
   /**
@@ -82,7 +82,7 @@ export class ServedSession {
    * @throws the error of the last request, which the source has got too
    */
   async run(): Promise<ServeResult> {
-    const stop = repeatEvery(this.site.clock, PROGRESS_MS, () =>
+    const stop = repeatEvery(this.backupContext.clock, PROGRESS_MS, () =>
       this.#channel.offer({ kind: 'progress', progress: this.work.gauge.report() }),
     );
     let failure: unknown;
@@ -142,7 +142,7 @@ export class ServedSession {
     if (request.kind === 'open') {
       if (request.accounts) this.#refuseIfConfined("read this pool's accounts");
       const outgoing = await this.#outgoing(path, request.state, request);
-      this.#opened = { outgoing, accounts: request.accounts ? await this.site.exportAccounts() : undefined };
+      this.#opened = { outgoing, accounts: request.accounts ? await this.backupContext.exportAccounts() : undefined };
       return this.#answer({ transfer: outgoing.transfer, ...(await this.#surroundings(path, request)) });
     }
 
@@ -166,7 +166,7 @@ export class ServedSession {
   }
 
   async #hello({ version, pool, path }: RequestOf<'hello'>): Promise<protocol.SshHello> {
-    const { site, options } = this;
+    const { backupContext, options } = this;
     const { confinedTo = [] } = options;
     if (version !== protocol.PROTOCOL_VERSION) {
       refuse(
@@ -186,13 +186,13 @@ export class ServedSession {
 
     this.#path = path;
     // In this order, a state that is being published appears in at least one of the two.
-    const { holds, receipt } = (await site.mirrors.at(stored(path))) ?? {};
-    const kept = await site.states(path);
+    const { holds, receipt } = (await backupContext.mirrors.at(stored(path))) ?? {};
+    const kept = await backupContext.states(path);
     const states = kept.map(({ state, snapshot, isReceived }) => ({
       state,
       snapshot: snapshot.name,
       isReceived,
-      purged: site.purgedPaths(snapshot, path),
+      purged: backupContext.purgedPaths(snapshot, path),
     }));
     return {
       states,
@@ -207,11 +207,11 @@ export class ServedSession {
     path: readonly string[],
     { transfer, force, ...request }: RequestOf<'receive'>,
   ): Promise<protocol.Published> {
-    const { site, options, work } = this;
+    const { backupContext, options, work } = this;
     const isConfined = options.confinedTo !== undefined;
     if (force) this.#refuseIfConfined('use --force');
     // Each run would copy the copy again.
-    if (transfer.source === site.id && `${shown(path)}/`.startsWith(transfer.path.replace(/\/?$/, '/'))) {
+    if (transfer.source === backupContext.id && `${shown(path)}/`.startsWith(transfer.path.replace(/\/?$/, '/'))) {
       refuse(
         'EINVAL',
         `${shown(path)} lies inside the directory that the backup copies`,
@@ -225,7 +225,7 @@ export class ServedSession {
     const keep = request.keepsAll === true ? undefined : (options.keep ?? requested);
     // A source must not get round this pool's counts to use up its snapshots.
     const suspendsOwnCounts = options.keep !== undefined && keep === undefined;
-    if (suspendsOwnCounts && site.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2) {
+    if (suspendsOwnCounts && backupContext.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2) {
       refuse(
         'EMLINK',
         'the pool has too many snapshots to take a state without expiring any',
@@ -235,9 +235,9 @@ export class ServedSession {
 
     // Points also expire before the transfer, because a lower count is the way to make room in a full pool.
     let expired = await this.#expire(path, keep);
-    const incoming = await site.mirrors
+    const incoming = await backupContext.mirrors
       .incoming({
-        pool: site.id,
+        pool: backupContext.id,
         path: stored(path),
         transfer,
         from: 'any',
@@ -269,11 +269,17 @@ export class ServedSession {
     const notes = [...received.notes];
     const takesSecrets = options.accounts || !isConfined;
     if (reader.accounts !== undefined) {
-      const accountNotes = await site.importAccounts(transfer.source, reader.accounts, takesSecrets);
+      const accountNotes = await backupContext.importAccounts(transfer.source, reader.accounts, takesSecrets);
       notes.push(...accountNotes);
     }
     if (request.definitions !== undefined) {
-      const definitionNotes = await keepDefinitions(site, received.snapshot, path, request.definitions, takesSecrets);
+      const definitionNotes = await keepDefinitions(
+        backupContext,
+        received.snapshot,
+        path,
+        request.definitions,
+        takesSecrets,
+      );
       notes.push(...definitionNotes);
     }
     if (request.keep !== undefined && (isConfined || options.keep !== undefined)) {
@@ -282,28 +288,28 @@ export class ServedSession {
       );
     }
     expired += await this.#expire(path, keep);
-    const missing = await site.mirrors.knownMissing(stored(path), received.snapshot);
+    const missing = await backupContext.mirrors.knownMissing(stored(path), received.snapshot);
     const freeBytes = await this.#freeBytes(path).catch(ignoreAsUnknown);
     return { expired, notes, missing, freeBytes, machine: await machineMark() };
   }
 
   /** A quota on the directory counts. */
   async #freeBytes(path: readonly string[]): Promise<number> {
-    const directory = await findPathRow(openSavedState(this.site), stored(path));
-    const { blocksAvailable, blockBytes } = await this.site.pool.namespace.statfs(directory?.ino);
+    const directory = await findPathRow(openSavedState(this.backupContext), stored(path));
+    const { blocksAvailable, blockBytes } = await this.backupContext.pool.namespace.statfs(directory?.ino);
     return Math.min(blocksAvailable * blockBytes, Number.MAX_SAFE_INTEGER);
   }
 
   /** A mirror with only some files of a directory must not come back in its place. */
   async #refusePartialReturn(path: readonly string[]): Promise<void> {
-    const { pool, mirrors } = this.site;
+    const { pool, mirrors } = this.backupContext;
     const mirror = await mirrors.at(stored(path));
     if (mirror !== undefined) return;
     const backups = await new Definitions(pool.index, pool.secrets).readable();
     for (const { name, target, path: top, included, snapshots } of backups) {
       if (!isSshAddress(target.address)) continue;
       const hasExcluded = snapshots.some(({ exclusions }) => exclusions !== undefined);
-      if (hasExcluded && isAmong(shown(path), [shown(top)]) && (await isOccupied(this.site, path))) {
+      if (hasExcluded && isAmong(shown(path), [shown(top)]) && (await isOccupied(this.backupContext, path))) {
         refuse(
           'ENOTEMPTY',
           `the backup "${name}" excludes some files from its mirror, and this copy would remove them from ${shown(path)}`,
@@ -321,12 +327,17 @@ export class ServedSession {
 
   /** The mirror store words its hints for `ostraka receive`. */
   async #explainRefusal(path: readonly string[], { base }: TreeTransfer, thrown: unknown): Promise<never> {
-    const { site, options } = this;
+    const { backupContext, options } = this;
     const { code, message } = asOperatingError(thrown);
     const otherKey = options.confinedTo === undefined ? '' : ', and with a key that has no forced command';
     const force = `run the backup with --force${otherKey}`;
-    const isWritable = site.pool.readOnlyReason === undefined && (await site.mirrors.at(stored(path))) === undefined;
-    if (code === 'EROFS' && isWritable && (await site.states(path)).some(({ state }) => state.id === base?.id)) {
+    const isWritable =
+      backupContext.pool.readOnlyReason === undefined && (await backupContext.mirrors.at(stored(path))) === undefined;
+    if (
+      code === 'EROFS' &&
+      isWritable &&
+      (await backupContext.states(path)).some(({ state }) => state.id === base?.id)
+    ) {
       refuse(
         'ENOTEMPTY',
         `${shown(path)} is not a mirror any more`,
@@ -346,12 +357,12 @@ export class ServedSession {
    * The periods are those in which the states have arrived. A source can forge the times of its states, but not these.
    */
   async #expire(path: readonly string[], keep: Keep | undefined): Promise<number> {
-    const { site } = this;
+    const { backupContext } = this;
     if (keep === undefined) return 0;
     // The states of a promoted directory are the operator's.
-    const mirror = await site.mirrors.at(stored(path));
+    const mirror = await backupContext.mirrors.at(stored(path));
     if (mirror?.holds === undefined) return 0;
-    const states = await site.states(path);
+    const states = await backupContext.states(path);
     const received = states.filter(({ isReceived }) => isReceived);
     let count = 0;
     const old = expiredPoints(keep, received, (kept) => kept.snapshot.created.seconds);
@@ -360,7 +371,7 @@ export class ServedSession {
     // The newest complete state may hold the only copy of a file that the source has lost.
     let complete: KeptState | undefined;
     for (const kept of received.toReversed()) {
-      const missing = await site.mirrors.knownMissing(stored(path), kept.snapshot);
+      const missing = await backupContext.mirrors.knownMissing(stored(path), kept.snapshot);
       if (missing.count === 0) {
         complete = kept;
         break;
@@ -370,7 +381,7 @@ export class ServedSession {
     const last = await this.#lastCopies(path, received);
     for (const kept of old) {
       if (kept === complete || last.includes(kept.snapshot.name)) continue;
-      const isDropped = await site.dropSnapshot(kept.snapshot);
+      const isDropped = await backupContext.dropSnapshot(kept.snapshot);
       if (isDropped) count++;
     }
     this.#result.expired_points += count;
@@ -381,7 +392,7 @@ export class ServedSession {
   async #lastCopies(path: readonly string[], received: readonly KeptState[]): Promise<string[]> {
     const points: Holding[] = [];
     for (const { snapshot } of received) {
-      const carried = parseDefinitions(await keptDefinitions(this.site, snapshot, path, false));
+      const carried = parseDefinitions(await keptDefinitions(this.backupContext, snapshot, path, false));
       if (carried === undefined) continue;
       points.push({
         point: snapshot.name,
@@ -395,7 +406,7 @@ export class ServedSession {
   }
 
   async #state(path: readonly string[], id: Uuid): Promise<KeptState> {
-    const states = await this.site.states(path);
+    const states = await this.backupContext.states(path);
     return states.findLast(({ state }) => state.id === id) ?? refuse('ENOENT', 'the point has just expired');
   }
 
@@ -406,19 +417,19 @@ export class ServedSession {
     path: readonly string[],
     request: RequestOf<'open'>,
   ): Promise<Omit<protocol.SshOpened, 'transfer'>> {
-    const { site, options } = this;
+    const { backupContext, options } = this;
     const { snapshot, isReceived } = await this.#state(path, request.state);
     let definitions: string | undefined;
     if (isReceived || options.confinedTo === undefined) {
       const read = isReceived ? keptDefinitions : exportDefinitions;
-      definitions = await read(site, snapshot, path, request.accounts).catch(ignoreOptionalStep);
+      definitions = await read(backupContext, snapshot, path, request.accounts).catch(ignoreOptionalStep);
     }
-    const barriers = await barriersAbove(
-      openSavedState(site, snapshot),
+    const barriers = await listPrivateAncestors(
+      openSavedState(backupContext, snapshot),
       stored([...path, ...request.path]),
       path.length,
     );
-    const top = await findPathRow(openSavedState(site, snapshot), stored(path));
+    const top = await findPathRow(openSavedState(backupContext, snapshot), stored(path));
     return { definitions, barriers, isLimited: request.included !== undefined, isEmpty: top?.size === 0 };
   }
 
@@ -428,11 +439,11 @@ export class ServedSession {
     within: PathChoice,
     base?: protocol.CheckedState,
   ): Promise<PoolOutgoing> {
-    const { site } = this;
+    const { backupContext } = this;
     const { snapshot } = await this.#state(path, id);
     const since = base && (await this.#state(path, base.state)).snapshot;
-    return site.mirrors.outgoing({
-      pool: site.id,
+    return backupContext.mirrors.outgoing({
+      pool: backupContext.id,
       snapshot,
       path: stored([...path, ...within.path]),
       included: within.included?.map(stored),

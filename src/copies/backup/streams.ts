@@ -20,7 +20,7 @@ import { readChanges } from './transfer/pump.js';
 import { StreamReader, StreamWriter } from './stream/stream-format.js';
 import { describeIncomplete, type ReceiveResult, type SendResult } from './common/results.js';
 import { recordSent } from './common/sent-bases.js';
-import { shown, type BackupContext, stored, type BackupWork } from './common/site.js';
+import { shown, type BackupContext, stored, type BackupWork } from './common/backup-context.js';
 import { ignoreAsUnknown, ignoreInCleanup, ignoreOptionalStep } from '../../base/expected-errors.js';
 
 interface Streamed {
@@ -87,8 +87,8 @@ function encodeToken({ path, target, base }: TreeTransfer, { count, offset, hash
 }
 
 /** Returns what lets the sender continue the interrupted transfer of a directory, or undefined if it has none. */
-export async function resumeToken(site: BackupContext, into: readonly string[]): Promise<string | undefined> {
-  const receipt = (await site.mirrors.at(stored(into)))?.receipt;
+export async function resumeToken(backupContext: BackupContext, into: readonly string[]): Promise<string | undefined> {
+  const receipt = (await backupContext.mirrors.at(stored(into)))?.receipt;
   return receipt?.phase === 'staging' ? encodeToken(receipt.transfer, receipt.position) : undefined;
 }
 
@@ -102,7 +102,7 @@ interface Sending {
 }
 
 /** @throws OperatingError EINVAL, ENOENT */
-export async function resumed(site: BackupContext, token: string): Promise<Sending> {
+export async function resumed(backupContext: BackupContext, token: string): Promise<Sending> {
   const parsed = v.safeParse(tokenSchema, Buffer.from(token.trim(), 'base64url').toString());
   if (!parsed.success) {
     refuse('EINVAL', 'the token is not valid', '"ostraka receive POOL --into DIR --token" prints it again.');
@@ -110,12 +110,12 @@ export async function resumed(site: BackupContext, token: string): Promise<Sendi
 
   const [place, target, base, count, offset, hash] = parsed.output;
   const path = place.split('/').filter((name) => name !== '');
-  const states = await site.states(path);
+  const states = await backupContext.states(path);
   // A single file has no states.
   const find = ([id, name]: readonly [string, string]): Snapshot =>
     states.find(({ state }) => state.id === id)?.snapshot ??
-    site.pool.namespace.snapshots.get(name) ??
-    (name === PRESENT_FILES ? presentFiles(site.clock.now()) : lacksSnapshot(name));
+    backupContext.pool.namespace.snapshots.get(name) ??
+    (name === PRESENT_FILES ? presentFiles(backupContext.clock.now()) : lacksSnapshot(name));
   return {
     snapshot: find(target),
     since: base === null ? undefined : find(base),
@@ -146,18 +146,23 @@ function lacksSnapshot(name: string): never {
 }
 
 export async function sendStream(
-  site: BackupContext,
+  backupContext: BackupContext,
   sending: Sending & { readonly accounts: boolean; readonly plain?: boolean },
   output: BytePipe,
   work: BackupWork,
 ): Promise<SendResult> {
   const { snapshot, since, path, from = START, state } = sending;
-  const outgoing = await site.mirrors.outgoing({ pool: site.id, snapshot, since, path: stored(path) });
+  const outgoing = await backupContext.mirrors.outgoing({
+    pool: backupContext.id,
+    snapshot,
+    since,
+    path: stored(path),
+  });
   if (state !== undefined && state !== outgoing.transfer.target.id) lacksSnapshot(snapshot.name);
   // A pool that has become read-only must still let its files out.
   if (!isPresentState(snapshot)) {
     const tree = checksum(Buffer.from(shown(path))).toString('hex');
-    await recordSent(site.pool.index, tree, [since, snapshot]).catch(ignoreOptionalStep);
+    await recordSent(backupContext.pool.index, tree, [since, snapshot]).catch(ignoreOptionalStep);
   }
 
   let sentBytes = 0;
@@ -166,9 +171,9 @@ export async function sendStream(
     return output.write(pieces);
   };
   const takesShares = sending.plain !== true && (await outgoing.sharesData?.(work.signal));
-  const accounts = sending.accounts ? await site.exportAccounts() : undefined;
+  const accounts = sending.accounts ? await backupContext.exportAccounts() : undefined;
   await writeStream({ outgoing, from, takesShares, accounts }, write, work);
-  const lacking = await site.pool.namespace.snapshots.exclusions.of(snapshot);
+  const lacking = await backupContext.pool.namespace.snapshots.exclusions.of(snapshot);
   const excluded = lacking.filter((each) => hasPathPrefix(each, stored(path))).map(pathText);
   return {
     snapshot: snapshot.name,
@@ -176,7 +181,7 @@ export async function sendStream(
     path: shown(path),
     sent_bytes: sentBytes,
     ...(excluded.length > 0 && { excluded }),
-    purged: site.purgedPaths(snapshot, path),
+    purged: backupContext.purgedPaths(snapshot, path),
     ...describeIncomplete(path, [outgoing.missing]),
   };
 }
@@ -190,7 +195,7 @@ export interface Receiving {
 }
 
 export async function receive(
-  site: BackupContext,
+  backupContext: BackupContext,
   { into, force, accounts, bytes }: Receiving,
   input: BytePipe,
   work: BackupWork,
@@ -206,8 +211,8 @@ export async function receive(
     },
   });
   const { transfer, from } = await reader.header();
-  const incoming = await site.mirrors.incoming({
-    pool: site.id,
+  const incoming = await backupContext.mirrors.incoming({
+    pool: backupContext.id,
     path: stored(into),
     transfer,
     from,
@@ -219,9 +224,9 @@ export async function receive(
       const { code, message, hint } = asOperatingError(thrown);
       // Nothing of an altered stream is kept, unless it continues a transfer whose earlier part was sound.
       if (code === 'EBADMSG' && isSamePosition(from, START)) {
-        await site.mirrors.abort(stored(into)).catch(ignoreInCleanup);
+        await backupContext.mirrors.abort(stored(into)).catch(ignoreInCleanup);
       }
-      const token = await resumeToken(site, into).catch(ignoreAsUnknown);
+      const token = await resumeToken(backupContext, into).catch(ignoreAsUnknown);
       if (token === undefined) throw thrown;
       const ways =
         'What has arrived is kept out of sight. Discard it with --abort, send the whole stream again, ' +
@@ -229,8 +234,8 @@ export async function receive(
       throw new OperatingError(code, message, { hint: hint === undefined ? ways : `${hint} ${ways}` });
     },
   );
-  const accountNotes = await site.importAccounts(transfer.source, reader.accounts, accounts);
-  const lacks = describeIncomplete(into, [await site.mirrors.knownMissing(stored(into), snapshot)]);
+  const accountNotes = await backupContext.importAccounts(transfer.source, reader.accounts, accounts);
+  const lacks = describeIncomplete(into, [await backupContext.mirrors.knownMissing(stored(into), snapshot)]);
   return {
     into: shown(into),
     snapshot: snapshot.name,

@@ -35,7 +35,7 @@ import type { MigrationTally } from './tally.js';
 import { verifyCurrent } from './verification.js';
 import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
-export interface RunRequest {
+export interface BucketRunRequest {
   readonly bucket: string;
   readonly dryRun: boolean;
   readonly deletes: boolean;
@@ -48,7 +48,7 @@ export interface RunRequest {
   readonly blocksPublic: boolean;
 }
 
-export interface RunDependencies {
+export interface BucketRunDependencies {
   readonly store: ObjectStore;
   readonly imports: ImportedVersions;
   readonly origins: Origins;
@@ -67,8 +67,8 @@ export class BucketRun {
   #hasNarrowed = false;
 
   constructor(
-    private readonly request: RunRequest,
-    private readonly dependencies: RunDependencies,
+    private readonly request: BucketRunRequest,
+    private readonly dependencies: BucketRunDependencies,
   ) {
     this.#seen = { ...readMigrationRecord(this.#bucket).seen };
   }

@@ -11,7 +11,7 @@ import type { TaskStatus } from '../../base/tasks/task.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import type { Pool } from '../../pool/pool.js';
 import type { SourceAccess } from './access.js';
-import type { BucketRun, RunRequest } from './bucket-run.js';
+import type { BucketRun, BucketRunRequest } from './bucket-run.js';
 import {
   BUCKETS_AT_A_TIME,
   FIRST_RETRY_PAUSES_MS,
@@ -35,7 +35,7 @@ export interface MigrationOptions {
 
 interface Run {
   readonly tally: MigrationTally;
-  readonly request: RunRequest;
+  readonly request: BucketRunRequest;
   readonly abort: AbortController;
   /** Resolves when the run has ended. It never rejects. */
   ended: Promise<unknown>;
@@ -132,7 +132,7 @@ export class MigrationService {
   }
 
   /** Creates the bucket and queues its run. If the same run is in progress, it returns that one. */
-  async begin(access: SourceAccess, request: RunRequest): Promise<Migration> {
+  async begin(access: SourceAccess, request: BucketRunRequest): Promise<Migration> {
     const { pool, clock, random } = this.#options;
     const { bucket, dryRun } = request;
     if (this.#isStopped) refuse('EBUSY', 'the daemon is stopping or restarting', 'Try again in a moment.');
@@ -195,7 +195,7 @@ export class MigrationService {
     return { ...tally.report };
   }
 
-  async #prepare(access: SourceAccess, request: RunRequest, { tally, abort }: Run): Promise<BucketRun> {
+  async #prepare(access: SourceAccess, request: BucketRunRequest, { tally, abort }: Run): Promise<BucketRun> {
     const { pool, clock } = this.#options;
     const { objects: store, activity } = pool.namespace;
     const [{ MigrationSource }, { BucketRun }, { ImportedVersions }, { Origins }] = await Promise.all([

@@ -51,7 +51,7 @@ const absentCodes: ReadonlySet<ErrnoName> = new Set(['ENOENT', 'ENOTDIR', 'ESTAL
 export const shortageCodes: ReadonlySet<ErrnoName> = new Set(['EAGAIN', 'ENOMEM', 'EMFILE', 'ENFILE', 'EINTR']);
 
 /** The parts of the disk set that a watch uses. */
-export interface WatchHost extends Pick<DiskSet, 'reportFailure'> {
+export interface DiskWatchOwner extends Pick<DiskSet, 'reportFailure'> {
   readonly clock: Clock;
   /** Whether the pool needs its read-only disks now. */
   readonly wantsReadOnly: boolean;
@@ -101,11 +101,11 @@ export class WatchedDisk implements SetMember {
   #suspectUntilMs = -Infinity;
   #failures = 0;
   #returned: boolean;
-  readonly #host: WatchHost;
+  readonly #owner: DiskWatchOwner;
 
   /** @param returned the member joins a set that is already in use */
-  constructor(host: WatchHost, member: PoolMember, directory: string, returned = false) {
-    this.#host = host;
+  constructor(owner: DiskWatchOwner, member: PoolMember, directory: string, returned = false) {
+    this.#owner = owner;
     this.#returned = returned;
     this.member = member;
     this.directory = directory;
@@ -125,7 +125,7 @@ export class WatchedDisk implements SetMember {
 
   /** Runs the regular checks. A local disk that has long been unused gets them less often. */
   tick(): void {
-    const nowMs = this.#host.clock.monotonicMs();
+    const nowMs = this.#owner.clock.monotonicMs();
     const traffic = this.#disk?.remote || this.#readOnly ? undefined : this.#disk?.traffic?.();
     const operations = traffic && traffic.read.operations + traffic.write.operations;
     if (operations === undefined || operations !== this.#used.operations) this.#used = { operations, atMs: nowMs };
@@ -145,7 +145,7 @@ export class WatchedDisk implements SetMember {
 
   get state(): DiskState {
     if (!this.#disk) return 'offline';
-    const nowMs = this.#host.clock.monotonicMs();
+    const nowMs = this.#owner.clock.monotonicMs();
     const late = this.#probingSinceMs !== undefined && nowMs - this.#probingSinceMs > DISK_SUSPECT_MS;
     return this.slow || (late && this.#disk.isAlive?.() !== true) || nowMs < this.#suspectUntilMs
       ? 'suspect'
@@ -193,8 +193,8 @@ export class WatchedDisk implements SetMember {
       return this.#checkingAgain;
     }
     if (this.#disk) this.#noteFailures(this.#disk);
-    if (!this.#disk && !now && this.#host.clock.monotonicMs() < this.#retryAtMs) return Promise.resolve();
-    if (this.#disk?.remote && !now && this.#host.clock.monotonicMs() - this.#probedMs < STORE_PROBE_INTERVAL_MS) {
+    if (!this.#disk && !now && this.#owner.clock.monotonicMs() < this.#retryAtMs) return Promise.resolve();
+    if (this.#disk?.remote && !now && this.#owner.clock.monotonicMs() - this.#probedMs < STORE_PROBE_INTERVAL_MS) {
       return Promise.resolve();
     }
     this.#checking ??= (this.#disk ? this.#probe(this.#disk) : this.#bringOnline()).finally(() => {
@@ -208,7 +208,7 @@ export class WatchedDisk implements SetMember {
     const disk = this.#disk;
     if (!disk) return;
     this.#readOnly = false;
-    const nowMs = this.#host.clock.monotonicMs();
+    const nowMs = this.#owner.clock.monotonicMs();
     const steadyMs = error.code === 'ETIMEDOUT' ? LATE_STEADY_MS : DISK_STEADY_MS;
     if (nowMs - this.#onlineSinceMs >= steadyMs) this.#failuresInRow = 0;
     this.#earlierErrors = this.errors;
@@ -218,7 +218,7 @@ export class WatchedDisk implements SetMember {
     this.slow = false;
     this.#noteFailure(error);
     this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreInCleanup);
-    this.#host.changed(this);
+    this.#owner.changed(this);
   }
 
   /** Makes the disk a read-only member. Listeners see it go offline and return, but reads are not interrupted. */
@@ -229,13 +229,13 @@ export class WatchedDisk implements SetMember {
     this.#reserve = undefined;
     this.#disk = undefined;
     this.#reason = error;
-    this.#host.changed(this);
+    this.#owner.changed(this);
     this.#disk = disk;
     this.#reason = undefined;
     this.#readOnly = true;
     this.#hasReadMedia = false;
     this.#returned = true;
-    this.#host.changed(this);
+    this.#owner.changed(this);
   }
 
   /** Counts an error that the disk's own calls do not see. */
@@ -267,12 +267,12 @@ export class WatchedDisk implements SetMember {
   }
 
   #suspect(): void {
-    this.#suspectUntilMs = this.#host.clock.monotonicMs() + DISK_SUSPICION_MS;
+    this.#suspectUntilMs = this.#owner.clock.monotonicMs() + DISK_SUSPICION_MS;
   }
 
   #noteFailure(error: OperatingError, opening = false): void {
     this.#reason = error;
-    const nowMs = this.#host.clock.monotonicMs();
+    const nowMs = this.#owner.clock.monotonicMs();
     if (absentCodes.has(error.code)) {
       this.#retryAtMs = nowMs;
     } else if (opening && isStoreAddress(this.directory)) {
@@ -290,7 +290,7 @@ export class WatchedDisk implements SetMember {
     let readOnly = false;
     const failedBy = this.#reason?.code;
     try {
-      disk = await this.#host.open(this.member, this.directory, failedBy === 'EROFS' && this.#host.wantsReadOnly);
+      disk = await this.#owner.open(this.member, this.directory, failedBy === 'EROFS' && this.#owner.wantsReadOnly);
       if (failedBy === 'ETIMEDOUT' || failedBy === 'EROFS') readOnly = !(await this.#try(disk, failedBy));
     } catch (thrown) {
       this.#noteFailure(asOperatingError(thrown, { disk: this.directory }), true);
@@ -309,15 +309,15 @@ export class WatchedDisk implements SetMember {
     this.#hasReadMedia = false;
     if (!readOnly) this.#keepReserve(disk);
     this.#reason = undefined;
-    this.#onlineSinceMs = this.#host.clock.monotonicMs();
-    this.#host.changed(this);
+    this.#onlineSinceMs = this.#owner.clock.monotonicMs();
+    this.#owner.changed(this);
   }
 
   #keepReserve(disk: Disk): void {
     // Witnesses lie on disks that are not ours to fill. A store has no log that would need the room.
     if (this.member.role !== 'data' || disk.remote) return;
     this.#reserve = new ReserveFile(disk, (held) => {
-      this.#host.reserved(this, held);
+      this.#owner.reserved(this, held);
     });
   }
 
@@ -335,14 +335,14 @@ export class WatchedDisk implements SetMember {
       );
       return true;
     } catch (error) {
-      if (asOperatingError(error).code === 'EROFS' && this.#host.wantsReadOnly) return false;
+      if (asOperatingError(error).code === 'EROFS' && this.#owner.wantsReadOnly) return false;
       this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreInCleanup);
       throw error;
     }
   }
 
   async #probe(disk: Disk): Promise<void> {
-    this.#probedMs = this.#host.clock.monotonicMs();
+    this.#probedMs = this.#owner.clock.monotonicMs();
     this.#probingSinceMs = this.#probedMs;
     try {
       await this.#limitLocal(disk, disk.probe(), 'a probe');
@@ -351,7 +351,7 @@ export class WatchedDisk implements SetMember {
         await this.#tryAgain(disk);
       } else if (disk.writeRefusal) {
         const refusal = await disk.writeRefusal();
-        if (refusal && this.#disk === disk) this.#host.reportFailure(this.member.number, refusal);
+        if (refusal && this.#disk === disk) this.#owner.reportFailure(this.member.number, refusal);
       }
     } catch (thrown) {
       const error = asOperatingError(thrown, { disk: this.directory });
@@ -376,7 +376,7 @@ export class WatchedDisk implements SetMember {
   async #tryAgain(disk: Disk): Promise<void> {
     try {
       await this.#limit(tryWriting(disk), 'a trial write');
-      await this.#host.update(disk);
+      await this.#owner.update(disk);
     } catch (thrown) {
       if (asOperatingError(thrown).code === 'EROFS') return;
       throw thrown;
@@ -384,7 +384,7 @@ export class WatchedDisk implements SetMember {
     if (this.#disk !== disk) return;
     this.#readOnly = false;
     this.#keepReserve(disk);
-    this.#host.changed(this);
+    this.#owner.changed(this);
   }
 
   #limitLocal(disk: Disk, work: Promise<void>, what: string, limitMs?: number): Promise<void> {
@@ -394,7 +394,7 @@ export class WatchedDisk implements SetMember {
   /** Gives up waiting after `limitMs`. */
   #limit(work: Promise<void>, what: string, limitMs = PROBE_LIMIT_MS): Promise<void> {
     return new Promise((resolve, reject) => {
-      const cancel = limitWait(this.#host.clock, limitMs, () => {
+      const cancel = limitWait(this.#owner.clock, limitMs, () => {
         const fault = `stalled: ${what} has not finished after ${limitMs / 1000} s`;
         reject(diskError('ETIMEDOUT', this.directory, fault));
       });

@@ -17,7 +17,7 @@ import type { Disk } from './device/disk.js';
 import type { DiskGate } from './identity/disk-gate.js';
 import { forEachBounded, withDirectory, type DiskOpener, type OpenDirectory } from './identity/disk-opener.js';
 import { takesWrites, type DiskChange, type DiskSet, type DiskState, type SetMember } from './disk-set.js';
-import { WatchedDisk, shortageCodes, type WatchHost } from './disk-watch.js';
+import { WatchedDisk, shortageCodes, type DiskWatchOwner } from './disk-watch.js';
 import { makeDisk } from './identity/initialise-disks.js';
 import { isNewer, type PoolMember, type Membership } from './identity/membership.js';
 import { MembershipWriter, type Fence } from './identity/membership-writer.js';
@@ -41,7 +41,7 @@ export interface WatchedDiskSetOptions {
 /** The errors that are not the disk's fault: it is full, a record is bad, or the daemon caused them. */
 const harmlessCodes: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EDQUOT', 'EBADMSG', 'ENODATA', 'EEXIST', 'EBADF']);
 
-export class WatchedDiskSet implements DiskSet, WatchHost {
+export class WatchedDiskSet implements DiskSet, DiskWatchOwner {
   readonly clock: Clock;
   readonly #writer: MembershipWriter;
   readonly #options: WatchedDiskSetOptions;
@@ -265,7 +265,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     }
   }
 
-  // WatchHost
+  // DiskWatchOwner
 
   get wantsReadOnly(): boolean {
     return this.#tooFewWithout(undefined);

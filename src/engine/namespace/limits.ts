@@ -11,10 +11,10 @@ export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
 /** Large writes wait while this much is being stored, however large the budget is. A `close` queues behind it. */
 export const BUDGET_LEAVING_BYTES_MAX = 96 * MiB;
 /**
- * While several files are written, each is stored in runs of this many windows. One commit interval seldom collects
- * more.
+ * While several files are written, each is stored in sequences of this many windows. One commit interval seldom
+ * collects more.
  */
-export const WRITE_RUN_WINDOWS = 6;
+export const WRITE_SEQUENCE_WINDOWS = 6;
 /**
  * A single writer's data past this offset bypasses the disks' page cache. The writer then waits for the disks, also at
  * close, so with smaller files the disks would be idle between one file and the next.
@@ -77,11 +77,11 @@ export const READ_AHEAD_GROWTH = 3;
  */
 export const READ_AHEAD_IN_FLIGHT_MAX = 6;
 /**
- * The most extents that are read ahead in one run. A rotating disk then spends a tenth of its time on the seek before
- * the run.
+ * The most extents that are read ahead in one sequence. A rotating disk then spends a tenth of its time on the seek
+ * before it.
  */
 export const READ_RUN_EXTENTS_MAX = 8;
-/** A run takes at most this share of the cache's remaining room, so that runs get shorter as readers are added. */
+/** A sequence takes at most this share of the cache's remaining room, so each further reader gets a shorter one. */
 export const READ_AHEAD_ROOM_SHARE = 1 / 8;
 /**
  * The units that stay cached after their readers have finished them. The kernel may ask for a skipped page megabytes

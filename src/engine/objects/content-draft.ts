@@ -289,17 +289,17 @@ export class ContentDraft implements OwnDraft {
     while (at < end) {
       const from = at;
       const { value: reached } = await metadataStore.change(async (change) => {
-        const run = await extentsToCopy(change, await source(change), from, end);
-        const extents = run.extents.map((extent) => {
+        const sequence = await extentsToCopy(change, await source(change), from, end);
+        const extents = sequence.extents.map((extent) => {
           const part = sliceExtent(
             extent,
             Math.max(extent.offset, from),
-            Math.min(extent.offset + extent.bytes, run.end),
+            Math.min(extent.offset + extent.bytes, sequence.end),
           );
           return { ...part, offset: part.offset + shift };
         });
-        this.#append(change, await this.#inode(change), extents, run.end + shift);
-        return run.end;
+        this.#append(change, await this.#inode(change), extents, sequence.end + shift);
+        return sequence.end;
       });
       at = reached;
       await clock.yield();

@@ -2,14 +2,14 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
-import type { SiteRequest } from '../s3/api/site.js';
+import type { ApplicationRequest } from '../s3/api/application.js';
 
 /**
  * No request nests as deeply. JSON.parse with a reviver would overflow the stack, which counts as a programmer error.
  */
 const DEPTH_MAX = 16;
 
-export async function* streamRequestBody(request: SiteRequest): AsyncGenerator<Uint8Array, void, undefined> {
+export async function* streamRequestBody(request: ApplicationRequest): AsyncGenerator<Uint8Array, void, undefined> {
   for (let piece = await request.next(); piece !== undefined; piece = await request.next()) yield piece;
 }
 
@@ -22,7 +22,7 @@ function isPlain(value: unknown, depth = 0): boolean {
 
 /** @throws OperatingError EINVAL, E2BIG */
 export async function readJsonBody<Schema extends v.GenericSchema>(
-  request: SiteRequest,
+  request: ApplicationRequest,
   schema: Schema,
   bytesMax: number,
 ): Promise<v.InferOutput<Schema>> {

@@ -1,6 +1,6 @@
 /** Decides from a request's headers whether another site may have caused it. */
 import { isIP } from 'node:net';
-import type { ScreenedRequest } from '../s3/api/site.js';
+import type { ScreenedRequest } from '../s3/api/application.js';
 
 /** Splits the Host header. Both parts are empty if it is malformed. */
 export function splitHostHeader({ headers }: ScreenedRequest): { name: string; port: string } {

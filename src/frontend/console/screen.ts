@@ -3,7 +3,7 @@
  * it.
  */
 import type { S3Response } from '../s3/api/exchange.js';
-import type { ScreenedRequest } from '../s3/api/site.js';
+import type { ScreenedRequest } from '../s3/api/application.js';
 import { API_PATH } from './api/messages.js';
 import { digestSecret } from './api/secrets.js';
 import type { ConsoleBackend } from './api/server.js';

@@ -11,7 +11,7 @@ import { ControlConnections } from './control-connections.js';
 import { FileRoutes } from './files/routes.js';
 import { ownRoutes } from './own-routes.js';
 import { Sessions } from './sessions.js';
-import { ConsoleSite } from './site.js';
+import { ConsoleApplication } from './application.js';
 
 /** @throws OperatingError if the certificate, the address or the bundled application cannot be used */
 export async function startConsole(options: ConsoleOptions): Promise<ConsoleServer> {
@@ -21,9 +21,9 @@ export async function startConsole(options: ConsoleOptions): Promise<ConsoleServ
   const connections = new ControlConnections(clock);
   const files = new FileRoutes(options);
   const routes = [...ownRoutes(backend, connections), ...files.routes];
-  const site = new ConsoleSite(options, sessions, await Assets.load(), routes);
+  const application = new ConsoleApplication(options, sessions, await Assets.load(), routes);
   const hasher = new Hasher(clock);
-  const fixed = { ...options, store, site, signatureV2: false, limits: HTTP_LIMITS };
+  const fixed = { ...options, store, application, signatureV2: false, limits: HTTP_LIMITS };
   let settings = backend.s3Settings();
   let handler = s3Handler({ ...fixed, ...settings }, hasher);
   const runS3: S3Handler = (request) => {

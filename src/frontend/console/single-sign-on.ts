@@ -5,7 +5,7 @@ import { refuse } from '../../base/errors.js';
 import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
 import type { ProviderClaims } from '../s3/api/caller.js';
 import type { S3Response } from '../s3/api/exchange.js';
-import type { SiteRequest } from '../s3/api/site.js';
+import type { ApplicationRequest } from '../s3/api/application.js';
 import { SIGN_IN_BYTES_MAX } from './api/limits.js';
 import { SSO_CALLBACK_PATH, type ProviderChoice, type SsoReturn } from './api/messages.js';
 import { readJsonBody } from './bodies.js';
@@ -17,7 +17,7 @@ const beginSchema = v.strictObject({ provider: v.string(), again: v.boolean() })
 /**
  * The site has checked that the origin is its own. Unlike the connection, it has the browser's scheme behind any proxy.
  */
-function redirectUriOf({ headers, client }: SiteRequest): string {
+function redirectUriOf({ headers, client }: ApplicationRequest): string {
   return (
     (headers.get('origin') ?? `${client.secure ? 'https' : 'http'}://${headers.get('host') ?? ''}`) + SSO_CALLBACK_PATH
   );
@@ -30,7 +30,7 @@ export class SingleSignOn {
   ) {}
 
   /** Lists the providers, or begins a sign-in. @throws OperatingError */
-  async answer(request: SiteRequest): Promise<S3Response> {
+  async answer(request: ApplicationRequest): Promise<S3Response> {
     const wanted = isRead(request) ? undefined : await readJsonBody(request, beginSchema, SIGN_IN_BYTES_MAX);
     await request.admit(undefined);
     if (wanted === undefined) return jsonResponse(this.#choices());
@@ -43,7 +43,7 @@ export class SingleSignOn {
 
   /** @throws OperatingError */
   async finish(
-    request: SiteRequest,
+    request: ApplicationRequest,
     { provider: name, flow, query }: SsoReturn,
   ): Promise<{ provider: Provider; claims: ProviderClaims }> {
     const provider = this.#provider(name);

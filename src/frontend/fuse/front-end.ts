@@ -41,7 +41,7 @@ import { negotiate, type Negotiated, type FlagOptions } from './wire/negotiate.j
 import { ReplyOutbox, type ReplyChannel } from './session/outbox.js';
 import { Priming } from './cache/priming.js';
 import { StaleFiles } from './cache/stale-files.js';
-import { WriteBackBarrier } from './cache/write-back-barrier.js';
+import { WriteBackWaiter } from './cache/write-back-waiter.js';
 import { NO_KERNEL_FEATURES, type KernelFeatures } from './wire/kernel-features.js';
 import { rangeOperations } from './operations/range-operations.js';
 import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './wire/protocol.js';
@@ -132,7 +132,7 @@ export class FuseFrontEnd {
   readonly #interrupted: Interrupts;
   readonly #retries: LookupRetries;
   readonly #priming: Priming;
-  readonly #barrier: WriteBackBarrier;
+  readonly #writeBackWaiter: WriteBackWaiter;
   readonly #state: MountState;
   readonly #resent: Map<number, FuseOperation>;
   #negotiated: Negotiated | undefined;
@@ -163,7 +163,7 @@ export class FuseFrontEnd {
     this.#retries = new LookupRetries(options.namespace, options.clock, options.log);
     this.#priming = new Priming(options.namespace, this.#outbox, this.#meters);
     const { notify = async () => ENOTCONN } = options;
-    this.#barrier = new WriteBackBarrier(notify, options.clock);
+    this.#writeBackWaiter = new WriteBackWaiter(notify, options.clock);
     this.staleFiles = new StaleFiles({
       namespace: options.namespace,
       clock: options.clock,
@@ -231,7 +231,7 @@ export class FuseFrontEnd {
 
   /** See `FuseContext.awaitWriteBack`. */
   async awaitWriteBack(ino: Ino): Promise<void> {
-    if (!this.kernel.awaitsWriteBack) await this.#barrier.wait(ino);
+    if (!this.kernel.awaitsWriteBack) await this.#writeBackWaiter.wait(ino);
   }
 
   /** Does the same for all files. The kernel has one queue for them, and releases none before its writes have ended. */
@@ -331,7 +331,7 @@ export class FuseFrontEnd {
         this.#outbox.done(request);
         break;
       case Opcode.NOTIFY_REPLY:
-        this.#barrier.markerReceived(request.number());
+        this.#writeBackWaiter.markerReceived(request.number());
         break;
       default:
         // The kernel then uses a fallback or returns the error, and usually does not ask again.
@@ -370,7 +370,7 @@ export class FuseFrontEnd {
   #serve(operation: FuseOperation, request: FuseRequest): void {
     const { clock } = this.#options;
     const startMs = clock.monotonicMs();
-    this.#barrier.requestReceived(request.opcode);
+    this.#writeBackWaiter.requestReceived(request.opcode);
     let failed = false;
     try {
       const serving = operation(request);
@@ -381,7 +381,7 @@ export class FuseFrontEnd {
     } catch (thrown) {
       failed = this.#fail(request, thrown);
     }
-    this.#barrier.requestAnswered(request.opcode);
+    this.#writeBackWaiter.requestAnswered(request.opcode);
     this.#meters.done(request.opcode, clock.monotonicMs() - startMs, failed);
   }
 
@@ -397,7 +397,7 @@ export class FuseFrontEnd {
     } catch (thrown) {
       failed = this.#fail(request, thrown);
     } finally {
-      this.#barrier.requestAnswered(request.opcode);
+      this.#writeBackWaiter.requestAnswered(request.opcode);
       this.#meters.done(request.opcode, this.#options.clock.monotonicMs() - startMs, failed);
       if (abandonable) {
         this.#waiting.delete(number);
@@ -485,7 +485,7 @@ export class FuseFrontEnd {
    */
   async drain(): Promise<void> {
     this.#ready.reject(new Error('the connection to the kernel ended'));
-    this.#barrier.end();
+    this.#writeBackWaiter.end();
     await this.#idle();
     const { namespace, log } = this.#options;
     const release = async (action: () => Awaitable<void>): Promise<void> => {

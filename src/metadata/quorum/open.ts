@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../data/disk/device/disk.js';
-import { originPoint } from './api/point.js';
+import { originLogPoint } from './api/log-point.js';
 import type { OpenQuorumLog } from './api/quorum-log.js';
 import { recoverLog } from './recovery.js';
 import type { ReplicaStore } from './api/state-machine.js';
@@ -54,7 +54,7 @@ export async function initialiseVoters({ poolId, voters, replicas, epoch = 0 }: 
       const replica = await replicas.open(disk, REPLICA_DIRECTORY);
       await replica.close();
       await createSynced(disk, promiseName(epoch), encodePromise(identity, epoch));
-      const mark = { id, version: 1, first: { epoch: 0, sequence: 0 }, point: originPoint };
+      const mark = { id, version: 1, first: { epoch: 0, sequence: 0 }, point: originLogPoint };
       const slot = encodeMark(identity, mark);
       await createSynced(disk, markName(id), Buffer.concat([Buffer.alloc(slot.length), slot]));
       await disk.syncDirectory(QUORUM_DIRECTORY);

@@ -8,7 +8,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { majorityCount } from '../../data/disk/identity/voters.js';
 import { runVerification, type AuditedPart, type AuditOptions } from './api/audit.js';
-import { originPoint } from './api/point.js';
+import { originLogPoint } from './api/log-point.js';
 import type { QuorumLog, QuorumOptions, VoterStatus } from './api/quorum-log.js';
 import { acceptsWrites } from './files/write-trial.js';
 import type { LogPoint } from './api/state-machine.js';
@@ -54,7 +54,7 @@ export class ReadOnlyLog implements QuorumLog {
     this.#openedMs = clock.monotonicMs();
     this.readOnlyReason = state.reason;
     this.epoch = state.epoch;
-    this.head = state.head ?? originPoint;
+    this.head = state.head ?? originLogPoint;
     this.durablePosition = state.durablePosition;
     this.#voters = [...state.voters];
   }

@@ -19,7 +19,7 @@ import { majorityCount } from '../../data/disk/identity/voters.js';
 import { runVerification } from './api/audit.js';
 import { LogHistory } from './history/history.js';
 import { LeadingLog } from './leader/leading-log.js';
-import { compareAdvance, originPoint } from './api/point.js';
+import { compareAdvance, originLogPoint } from './api/log-point.js';
 import type { OpenedLog, QuorumOptions, VoterState, VoterStatus } from './api/quorum-log.js';
 import { ReadOnlyLog } from './read-only-log.js';
 import { recoverHistory, type ReadVoter } from './history/recovered-history.js';
@@ -212,7 +212,7 @@ class Attempt {
       await dropDamaged(holders);
       const points = pointsOf(holders);
       const furthest = [...holders.values()].sort((a, b) =>
-        compareAdvance(b.point ?? originPoint, a.point ?? originPoint),
+        compareAdvance(b.point ?? originLogPoint, a.point ?? originLogPoint),
       )[0];
       if (read.length === 0) {
         throw new OperatingError('EIO', 'no voter of the pool can be read', { hint: this.reason([]) });

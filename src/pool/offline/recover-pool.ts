@@ -38,7 +38,7 @@ import {
   backupCopies,
   isLater,
   type BackupCopy,
-  type IndexPoint,
+  type IndexPosition,
 } from '../../engine/durability/recover/index-backup-order.js';
 import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../engine/durability/recover/index-backups.js';
 import { ExportReader, exportRows } from '../../metadata/index/export.js';
@@ -104,7 +104,7 @@ export interface RecoveryPlan {
 interface Examined
   extends Pick<RecoveryPlan, 'voters' | 'newVoters'>, Partial<Pick<RecoveryPlan, 'from' | 'givenUp' | 'givenUpPaths'>> {
   /** How far the index of the remaining voters is, unless it is partly restored. */
-  readonly survivor?: IndexPoint | undefined;
+  readonly survivor?: IndexPosition | undefined;
 }
 
 export interface RecoveryReport extends RelocateReport {
@@ -325,7 +325,7 @@ export class PoolRecovery {
    * Returns the description of the index backup that is the source, if one is. A remaining voter may be older than a
    * backup.
    */
-  async #chooseBackup(survivor: IndexPoint | undefined, warnings: string[]): Promise<string | undefined> {
+  async #chooseBackup(survivor: IndexPosition | undefined, warnings: string[]): Promise<string | undefined> {
     const { kind } = this.#options.source;
     if (kind === 'survivor' && survivor !== undefined) {
       return this.#withBackups((copies) =>
@@ -346,7 +346,7 @@ export class PoolRecovery {
   }
 
   /** Names the states of the index that are newer than the source that the operator chose. */
-  async #newerStates(about: ExportAbout, survivor: IndexPoint | undefined): Promise<string[]> {
+  async #newerStates(about: ExportAbout, survivor: IndexPosition | undefined): Promise<string[]> {
     const { kind } = this.#options.source;
     if (kind !== 'latest' && kind !== 'file') return [];
     const found: string[] = [];

@@ -9,7 +9,7 @@ import type {
   BackupCheckResult,
   IncompleteReport,
   ReceiveResult,
-  RunResult,
+  BackupRunResult,
 } from '../../copies/backup/common/results.js';
 import { type Control, withTaskConnection } from '../api/client.js';
 import { inAllPartitions } from '../api/partitions.js';
@@ -51,7 +51,7 @@ function missing({ count, paths }: IncompleteReport): string[] {
   return count > paths.length ? [...paths, `and ${count - paths.length} more`] : [...paths];
 }
 
-function runResult({ at, sent_bytes: sent, incomplete, notes }: RunResult): TransferResult {
+function runResult({ at, sent_bytes: sent, incomplete, notes }: BackupRunResult): TransferResult {
   if (incomplete === undefined) {
     return {
       tone: notes.length > 0 ? 'warning' : 'good',

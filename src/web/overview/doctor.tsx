@@ -79,11 +79,11 @@ function Item({ point, reload }: { readonly point: DoctorCheck; readonly reload:
 }
 
 function Points({ report, reload }: { readonly report: DoctorReport; readonly reload: () => void }) {
-  const having = (state: DoctorCheck['state']) => report.points.filter((point) => point.state === state);
+  const having = (state: DoctorCheck['state']) => report.points.filter((check) => check.state === state);
   const list = (state: DoctorCheck['state']) => (
     <ul class="points" aria-label={`The ${state} points`}>
-      {having(state).map((point) => (
-        <Item key={`${point.partition} ${point.id}`} point={point} reload={reload} />
+      {having(state).map((check) => (
+        <Item key={`${check.partition} ${check.id}`} point={check} reload={reload} />
       ))}
     </ul>
   );

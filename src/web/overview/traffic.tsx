@@ -1,6 +1,6 @@
 /** The charts of throughput and latency, for the mount and S3 together. */
 import { useMemo, useRef } from 'preact/hooks';
-import type { TrafficHistory, TrafficPoint } from '../../admin/monitoring/api/traffic-report.js';
+import type { TrafficHistory, TrafficRates } from '../../admin/monitoring/api/traffic-report.js';
 import { control } from '../api/client.js';
 import { formatBytes } from '../ui/format.js';
 import { useLoad } from '../ui/load.js';
@@ -17,7 +17,7 @@ const BYTE_STEPS = Array.from({ length: 40 }, (_, power) => 2 ** power);
 
 function seriesOf(
   samples: Samples,
-  combine: (points: TrafficPoint[], direction: 'read' | 'write') => number | null,
+  combine: (points: TrafficRates[], direction: 'read' | 'write') => number | null,
 ): ChartData {
   const points = samples.map(({ mount, s3 }) => [mount, s3].filter((point) => point !== null));
   return [

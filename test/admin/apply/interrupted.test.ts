@@ -1,6 +1,6 @@
 /** Tests that a daemon completes the record of an interrupted change before it answers any request. */
 import t from 'tap';
-import type { OperationContext } from '../../../src/admin/api/host.js';
+import type { OperationContext } from '../../../src/admin/api/operation-context.js';
 import { OperationTable } from '../../../src/admin/api/table.js';
 import { operations } from '../../../src/admin/operations.js';
 import { must } from '../../../src/base/assert.js';

@@ -1,6 +1,6 @@
 /** A simulated pool with the operations that a file is applied through. It can be killed, restarted and restored. */
 import { parse } from 'valibot';
-import type { OperationContext } from '../../../src/admin/api/host.js';
+import type { OperationContext } from '../../../src/admin/api/operation-context.js';
 import type { ApplyMode, FileContents, ApplyFinding } from '../../../src/admin/apply/entries.js';
 import { settleInterruptedApply } from '../../../src/admin/apply/interrupted.js';
 import { applyFile } from '../../../src/admin/apply/run.js';
@@ -119,9 +119,9 @@ export class SimulatedServer {
 
   /** Gives this pool the accounts of another, as a restore or a mirror does. */
   async importAccounts(from: SimulatedServer, isRestore: boolean): Promise<void> {
-    const accounts = await from.within(from.host.backups.site.exportAccounts());
+    const accounts = await from.within(from.host.backups.backupContext.exportAccounts());
     const source = parse(uuid, '1'.repeat(32));
-    const notes = await this.within(this.host.backups.site.importAccounts(source, accounts, true, isRestore));
+    const notes = await this.within(this.host.backups.backupContext.importAccounts(source, accounts, true, isRestore));
     if (notes.some((note) => note.includes('were not imported'))) throw new Error(notes.join(' '));
   }
 

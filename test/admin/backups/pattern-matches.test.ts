@@ -25,13 +25,16 @@ t.test('each pattern is shown with what it matches', async (t) => {
     '*.TMP': [],
   };
   const settings = { ...(await nas.definitions.get('b')), exclude: Object.keys(expected) };
-  const found = await patternMatches(nas.site, settings);
+  const found = await patternMatches(nas.backupContext, settings);
   t.same(Object.fromEntries(found.map(({ pattern, examples }) => [pattern, examples])), expected);
   t.same(patternWarnings(settings, found, ['*.tmp', '*.TMP']), ['"*.TMP" matches nothing now.']);
 
-  const inBen = await patternMatches(nas.site, { path: ['ben'], exclude: ['*.tmp', '/anna/videos', '/ben/videos'] });
+  const inBen = await patternMatches(nas.backupContext, {
+    path: ['ben'],
+    exclude: ['*.tmp', '/anna/videos', '/ben/videos'],
+  });
   t.match(inBen, [{ count: 1 }, { count: 0, is_complete: true }, { count: 1 }], 'only copied files count');
-  const cut = await patternMatches(nas.site, { path: [], exclude: ['*.tmp', '/anna/videos'] }, 5);
+  const cut = await patternMatches(nas.backupContext, { path: [], exclude: ['*.tmp', '/anna/videos'] }, 5);
   t.match(cut, [
     { count: 0, is_complete: false },
     { count: 1, is_complete: true },

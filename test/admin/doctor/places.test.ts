@@ -52,7 +52,7 @@ t.test('what no backup covers', async (t) => {
   const home = await namespace.mkdir(ROOT, 'home', 0o755, root);
   for (const name of ['ann', 'bob']) await namespace.mkdir(home.ino, name, 0o755, root);
   const ofAnn = { path: ['home', 'ann'] };
-  t.same(await uncoveredPaths(nas.site, [ofAnn]), ['/first', '/home/bob']);
-  t.same(await uncoveredPaths(nas.site, [ofAnn, { path: ['home'] }]), ['/first']);
-  t.same(await uncoveredPaths(nas.site, [ofAnn, { path: [] }]), []);
+  t.same(await uncoveredPaths(nas.backupContext, [ofAnn]), ['/first', '/home/bob']);
+  t.same(await uncoveredPaths(nas.backupContext, [ofAnn, { path: ['home'] }]), ['/first']);
+  t.same(await uncoveredPaths(nas.backupContext, [ofAnn, { path: [] }]), []);
 });

@@ -7,19 +7,19 @@ import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { listRuns, readCheckpointManifest, runName } from '../../../src/cluster/log/checkpoint-objects.js';
+import { listCheckpointRuns, readCheckpointManifest, runName } from '../../../src/cluster/log/checkpoint-objects.js';
 import { isCheckpointComplete, withRun } from '../../../src/cluster/log/checkpoint-record.js';
-import { writeRun } from '../../../src/cluster/log/checkpoint-writer.js';
+import { writeCheckpointRun } from '../../../src/cluster/log/checkpoint-writer.js';
 import {
   logPoint,
   type PartitionLogState,
   type CheckpointRun,
-  type StoredPoint,
+  type StoredLogPoint,
 } from '../../../src/cluster/log/layout.js';
 import { continuesReplica, restoreReplica } from '../../../src/cluster/log/restore.js';
 import { findRunChains, dueMerges } from '../../../src/cluster/log/run-chains.js';
-import { mergedContent, type RunContent } from '../../../src/cluster/log/run-rows.js';
-import { RunStores, type RunStoresOptions } from '../../../src/cluster/log/run-stores.js';
+import { mergedContent, type CheckpointRunContent } from '../../../src/cluster/log/run-rows.js';
+import { CheckpointStores, type CheckpointStoresOptions } from '../../../src/cluster/log/checkpoint-stores.js';
 import { MemoryStores } from '../../data/disk/object/memory-store.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
 
@@ -31,12 +31,12 @@ const stores = new MemoryStores();
 const store = stores.at('s3://1');
 const access = { poolId, connect: stores.connect, ciphers: { log: undefined, export: undefined }, clock: systemClock };
 const membership = { epoch: 0, version: 1, poolId, poolName: 'p', k: 2, m: 1, lastNumber: 0, members: [] };
-const at = (position: number, epoch = 1): StoredPoint => ({
+const at = (position: number, epoch = 1): StoredLogPoint => ({
   position,
   epoch,
   chain: `${epoch}${position}`.padStart(32, 'a'),
 });
-const span = (from: number | undefined, to: number): Omit<RunContent, 'pages'> => ({
+const span = (from: number | undefined, to: number): Omit<CheckpointRunContent, 'pages'> => ({
   from: from === undefined ? undefined : at(from),
   point: at(to),
   level: 0,
@@ -50,8 +50,8 @@ function nextRunName(): string {
   return runName(1, serial);
 }
 
-const stored = (content: RunContent): Promise<CheckpointRun> =>
-  writeRun({
+const stored = (content: CheckpointRunContent): Promise<CheckpointRun> =>
+  writeCheckpointRun({
     ...access,
     membership,
     content,
@@ -219,7 +219,9 @@ t.test('the runs in the golden file are read', async (t) => {
   >;
   for (const [key, content] of Object.entries(objects)) golden.objects.set(key, Buffer.from(content, 'base64'));
   const client = golden.connect();
-  const manifests = await Promise.all((await listRuns(client)).map((name) => readCheckpointManifest(client, name)));
+  const manifests = await Promise.all(
+    (await listCheckpointRuns(client)).map((name) => readCheckpointManifest(client, name)),
+  );
   const [chain] = findRunChains(
     manifests.map((manifest) => ({ ...manifest, stores: [golden.address], logBytes: 0, durationMs: 0 })),
   );
@@ -229,7 +231,7 @@ t.test('the runs in the golden file are read', async (t) => {
 t.test('only an increment that has passed through a replica continues it', async (t) => {
   const plain = described(10, 20);
   const spanning = described(20, 40, { point: at(40, 2) });
-  const fitting = (point: StoredPoint, forked = false): number[] =>
+  const fitting = (point: StoredLogPoint, forked = false): number[] =>
     [plain, spanning].flatMap((run, index) => (continuesReplica(run, logPoint(point), forked) ? [index] : []));
   t.same(
     [at(9), at(10), at(15), at(20), at(30), at(30, 2), at(40, 2)].map((point) => fitting(point)),
@@ -240,10 +242,13 @@ t.test('only an increment that has passed through a replica continues it', async
 
 t.test('a store that returns keeps its old runs until the new one has all its copies', async (t) => {
   const members = [{ number: 1, role: 'data', directory: store.address }];
-  const disks = { membership: { ...membership, members }, disk: () => ({}) } as unknown as RunStoresOptions['disks'];
+  const disks = {
+    membership: { ...membership, members },
+    disk: () => ({}),
+  } as unknown as CheckpointStoresOptions['disks'];
   const keeps = async (holders: string[], incomplete?: OperatingError): Promise<boolean> => {
     const { name } = await write(undefined, 1, {});
-    const runStores = new RunStores({ ...access, disks, log: () => undefined }, { epoch: 2, missingStores: [] });
+    const runStores = new CheckpointStores({ ...access, disks, log: () => undefined }, { epoch: 2, missingStores: [] });
     runStores.incomplete = incomplete;
     runStores.recorded([described(undefined, 2, { stores: holders })], 0);
     await runStores.close();
@@ -257,11 +262,14 @@ t.test('a store that returns keeps its old runs until the new one has all its co
 t.test('runs share the client of a store until it fails or the leader stops', async (t) => {
   const own = stores.at('s3://shared');
   const members = [{ number: 1, role: 'data', state: 'active', directory: own.address }];
-  const disks = { membership: { ...membership, members }, disk: () => ({}) } as unknown as RunStoresOptions['disks'];
+  const disks = {
+    membership: { ...membership, members },
+    disk: () => ({}),
+  } as unknown as CheckpointStoresOptions['disks'];
   const stopping = new AbortController();
   const connect = t.captureFn(stores.connect);
   const options = { ...access, disks, connect, signal: stopping.signal, log: () => undefined };
-  const runStores = new RunStores(options, { epoch: 2, missingStores: [] });
+  const runStores = new CheckpointStores(options, { epoch: 2, missingStores: [] });
   const add = (): Promise<CheckpointRun> =>
     runStores.write({ ...span(1, 2), pages: () => [] }, () => Promise.resolve());
   await add();

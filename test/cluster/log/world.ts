@@ -13,14 +13,18 @@ import { textPrefixEnd, type RevisionCondition, type WatchedChange } from '../..
 import { leaderKey, ROLLBACK_KEY } from '../../../src/cluster/api/keys.js';
 import type { PartitionLeadership } from '../../../src/cluster/api/leadership.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
-import { isCheckpointComplete, keptRuns, readCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
+import {
+  isCheckpointComplete,
+  keptCheckpointRuns,
+  readCheckpoint,
+} from '../../../src/cluster/log/checkpoint-record.js';
 import { openEtcdLog } from '../../../src/cluster/log/etcd-log.js';
 import { Follower } from '../../../src/cluster/log/follower.js';
 import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
 import { HighWaterMarks } from '../../../src/cluster/log/high-water-marks.js';
 import { batchPrefix, compareStored, decodeBatch, headKey, storedPoint } from '../../../src/cluster/log/layout.js';
-import type { StoredPoint } from '../../../src/cluster/log/layout.js';
-import type { SeenPoint } from '../../../src/cluster/log/rollback-check.js';
+import type { StoredLogPoint } from '../../../src/cluster/log/layout.js';
+import type { SeenLogPoint } from '../../../src/cluster/log/rollback-check.js';
 import type { Ciphers } from '../../../src/cluster/log/run-rows.js';
 import { encodeRegistryRecord } from '../../../src/cluster/registry/records.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
@@ -28,10 +32,10 @@ import type { PoolMember, Membership } from '../../../src/data/disk/identity/mem
 import { decodeWrites } from '../../../src/metadata/index/kv/entry.js';
 import { WriteSet } from '../../../src/metadata/index/kv/write-set.js';
 import type { ObjectClient } from '../../../src/data/disk/object/object-client.js';
-import { compareAdvance, originPoint, samePoint } from '../../../src/metadata/quorum/api/point.js';
+import { compareAdvance, originLogPoint, isSameLogPoint } from '../../../src/metadata/quorum/api/log-point.js';
 import type { QuorumLog } from '../../../src/metadata/quorum/api/quorum-log.js';
 import type { LogPoint } from '../../../src/metadata/quorum/api/state-machine.js';
-import { followsPoint, type LogRecord } from '../../../src/metadata/quorum/format/record.js';
+import { followsLogPoint, type LogRecord } from '../../../src/metadata/quorum/format/record.js';
 import { MemoryStores } from '../../data/disk/object/memory-store.js';
 import { ProcessClock, VirtualTime } from '../../simulation/world/virtual-time.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
@@ -43,10 +47,10 @@ const LOG_BYTES_MAX = 60_000;
 const KEYS = 400;
 const quiet = (): void => undefined;
 
-class Seen implements SeenPoint {
-  constructor(public point: StoredPoint | undefined = undefined) {}
+class Seen implements SeenLogPoint {
+  constructor(public point: StoredLogPoint | undefined = undefined) {}
 
-  raise(point: StoredPoint): void {
+  raise(point: StoredLogPoint): void {
     if (this.point === undefined || compareStored(point, this.point) > 0) this.point = point;
   }
 
@@ -124,7 +128,7 @@ export class World {
       lastNumber: 4,
       members,
     };
-    const head = { poolId: this.#membership.poolId, point: storedPoint(originPoint), epoch: 0, logBytes: 0 };
+    const head = { poolId: this.#membership.poolId, point: storedPoint(originLogPoint), epoch: 0, logBytes: 0 };
     this.#etcd.transact([], [{ put: headKey(0), value: encodeRegistryRecord(head) }]);
     this.#etcd.ignores = ignores;
     this.#etcd.changed = (change) => this.#observe(change);
@@ -257,7 +261,7 @@ export class World {
     });
     this.#require(isCheckpointComplete(checkpoint), 'the runs of the checkpoint have a gap');
     this.#require(this.#time.nowMs >= this.#upgradeMs || !checkpoint.incremental, 'an increment precedes the upgrade');
-    for (const { name, stores, level } of keptRuns(checkpoint)) {
+    for (const { name, stores, level } of keptCheckpointRuns(checkpoint)) {
       this.counts.mergeLevels = Math.max(this.counts.mergeLevels, level);
       for (const address of stores) {
         this.#require(
@@ -312,7 +316,7 @@ export class World {
     this.#require(this.#restored?.mayLead !== false, 'a leader continued the older log');
     for (const record of decodeBatch(change, this.#ciphers().log)) {
       this.#require(
-        followsPoint(record, this.accepted.at(-1)?.point ?? originPoint),
+        followsLogPoint(record, this.accepted.at(-1)?.point ?? originLogPoint),
         'etcd accepted an entry that does not continue the log',
       );
       const synced = record.kind === 'lead' || record.position <= (this.#synced.get(record.epoch) ?? 0);
@@ -322,7 +326,7 @@ export class World {
   }
 
   #isAccepted(point: LogPoint): boolean {
-    return samePoint(this.accepted[point.position - 1]?.point ?? originPoint, point);
+    return isSameLogPoint(this.accepted[point.position - 1]?.point ?? originLogPoint, point);
   }
 
   #checkRows({ replica }: Node): void {
@@ -408,7 +412,7 @@ export class World {
     const disk = {} as Disk;
     const opened: { log?: QuorumLog } = {};
     const syncData = async (): Promise<boolean> => {
-      const { position, epoch } = opened.log?.head ?? originPoint;
+      const { position, epoch } = opened.log?.head ?? originLogPoint;
       await clock.sleep(this.#random.below(20));
       this.#synced.set(epoch, position);
       return true;
@@ -482,7 +486,7 @@ export class World {
     if (random.below(5) === 0) {
       // A read is answered once the leadership is confirmed. It must then have seen everything that was durable when it
       // began.
-      const durable = this.accepted.at(-1)?.point ?? originPoint;
+      const durable = this.accepted.at(-1)?.point ?? originLogPoint;
       const seen = log.head;
       void leadership.confirm().then(() => {
         this.counts.reads++;

@@ -140,10 +140,10 @@ t.test('a node is replaced once it has been away for long, without a break', asy
     }
     return { succeeded: true, revision: 2, values: [] };
   };
-  const placers = ['b', 'd'].map((name) => new ReplicaPlacer({ transact }, { monotonicMs: () => nowMs }, name));
+  const placers = ['a', 'd'].map((name) => new ReplicaPlacer({ transact }, { monotonicMs: () => nowMs }, name));
   const later = async (away: string | undefined): Promise<void> => {
     nowMs += NODE_GONE_MS / 2;
-    const registry = away === undefined ? undefined : registryOf({ nodes: 'abcd', holders: ['abc'], older: 'a', away });
+    const registry = away === undefined ? undefined : registryOf({ nodes: 'abcd', holders: ['abc'], away });
     for (const placer of placers) await placer.update(registry);
   };
   for (const away of ['c', 'c', '', 'c', 'c', undefined, 'c', 'c']) await later(away);

@@ -123,7 +123,7 @@ t.test('the snapshot schedule deletes neither the base of a backup nor that of a
       path: [],
       accounts: false,
     };
-    return nas.perform(undefined, (work) => sendStream(nas.site, sending, new BytePipe(), work));
+    return nas.perform(undefined, (work) => sendStream(nas.backupContext, sending, new BytePipe(), work));
   };
   const passHours = async (): Promise<void> => {
     for (let hour = 0; hour < 3; hour++) {
@@ -210,7 +210,7 @@ t.test("a run overwrites neither a promoted copy nor another pool's, unless it i
   const other = await world.start('other');
   await other.define();
   await t.rejects(other.copy(), { code: 'EXDEV', hint: /run the backup with --force/ });
-  await vault.site.mirrors.promote(['copy']);
+  await vault.backupContext.mirrors.promote(['copy']);
   await vault.write('own', 10, await inoAt(vault.pool.namespace, ['copy']));
   const promoted = await vault.tree('copy');
   for (let run = 0; run < 3; run++) await t.rejects(nas.copy(), { code: 'ENOTEMPTY', hint: /promoted/ });

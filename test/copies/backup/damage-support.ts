@@ -65,7 +65,7 @@ export async function restored(
   const { incomplete } = await machine.perform(undefined, (work) =>
     machine.readFrom({ address }, undefined, work, (target) =>
       restoreBackup(
-        machine.site,
+        machine.backupContext,
         target,
         { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...options },
         work,

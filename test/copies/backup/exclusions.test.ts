@@ -36,7 +36,7 @@ t.test('excluded files may all vanish, and a mirror without them does not replac
   await nas.copy();
   t.equal((await nas.report()).mass_change, undefined);
 
-  await vault.site.mirrors.promote(['copy']);
+  await vault.backupContext.mirrors.promote(['copy']);
   await vault.define({ path: ['copy'] }, 'ssh://nas/tank');
   await t.rejects(vault.copy({ force: true }), /excludes some files/);
 });

@@ -14,7 +14,7 @@ t.test('a full disk has room to free space', { skip: process.getuid?.() !== 0 &&
   await run('mount', ['-t', 'tmpfs', '-o', 'size=48M', 'none', usb]);
   t.teardown(() => run('umount', ['-l', usb]));
   const nas = await new World(t).start('nas');
-  const { header, key } = await newRepositoryKey(nas.site, 'unencrypted');
+  const { header, key } = await newRepositoryKey(nas.backupContext, 'unencrypted');
   const target = { address: join(usb, 'nas'), key };
   const settings = { name: 'b', target, path: [], accounts: false, expiresOthers: false, keep: parseKeep('last=1') };
   await nas.perform(undefined, (work) => nas.add(settings, header, false, work));

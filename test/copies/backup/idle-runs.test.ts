@@ -39,8 +39,8 @@ async function idlePool(t: Test, settings: Partial<BackupSettings> = HOURLY, buc
 }
 
 /** Returns the report of a new daemon, which has not looked at its schedule yet. */
-async function reportAfterRestart({ site }: Machine) {
-  const { backups } = await new BackupService(site).reports();
+async function reportAfterRestart({ backupContext }: Machine) {
+  const { backups } = await new BackupService(backupContext).reports();
   return must(backups[0], 'a backup');
 }
 
@@ -163,7 +163,7 @@ t.test('the search for a disk that is away writes nothing, and its return starts
   await mkdir(usb);
   const world = new World(t);
   const nas = await world.start('nas');
-  const { header, key } = await newRepositoryKey(nas.site, 'unencrypted');
+  const { header, key } = await newRepositoryKey(nas.backupContext, 'unencrypted');
   const target = { address: join(usb, 'nas'), key };
   const settings = { name: 'b', target, path: [], accounts: false, expiresOthers: false, ...HOURLY };
   await nas.perform(undefined, (work) => nas.add({ ...settings, awaySeconds: DAY_SECONDS }, header, false, work));

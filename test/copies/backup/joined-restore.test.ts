@@ -72,7 +72,7 @@ class Cluster {
         mapRevision: async () => 0,
         ask: (other: number) => must(cluster.machines[other], 'it exists').reports(),
       };
-      Object.assign(machine.site, { cluster: view });
+      Object.assign(machine.backupContext, { cluster: view });
       const { objects } = machine.pool.namespace;
       const bucket = await objects.buckets.create({
         name: 'box',
@@ -130,9 +130,9 @@ class Cluster {
       const open = async (partition: number) =>
         new SshDestination(parseSshAddress(partAddress(ADDRESS, partition)), this.vault.connect(), {
           ...work,
-          random: machine.site.random,
+          random: machine.backupContext.random,
         });
-      return restoreCluster(machine.site, open, 0, options, work);
+      return restoreCluster(machine.backupContext, open, 0, options, work);
     });
   }
 }
@@ -250,8 +250,8 @@ void t.test("a restore leaves out the points of another cluster, and charges a b
   await ownerQuotas.set('user:ann', { bytesMax: 1e6 });
   await cluster.copy(layoutOf(['k', 2]), [2]);
   const other = { id: async () => 'second', partitions: () => 2 };
-  for (const { site } of cluster.machines) {
-    if (site !== last.site) Object.assign(site.cluster as object, other);
+  for (const { backupContext } of cluster.machines) {
+    if (backupContext !== last.backupContext) Object.assign(backupContext.cluster as object, other);
   }
   await cluster.copy(layoutOf(['k', 1]), [0, 1]);
   await cluster.copy(layoutOf(['k', 2]), [2]);

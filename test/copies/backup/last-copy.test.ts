@@ -48,7 +48,7 @@ t.test('a replacement machine forgets the only copy only with the option for tha
   await t.rejects(forget(next, 'damaged'), { code: 'EBUSY', hint: /--last-copy/ });
   await next.copy();
   await t.rejects(forget(next, 'damaged'), { code: 'EBUSY' }, 'the copy of an empty pool replaces nothing');
-  const { digest } = await restored(world, { source: nas.site.id });
+  const { digest } = await restored(world, { source: nas.backupContext.id });
   t.equal(await digest('/deed'), deed);
 
   t.has(await forget(next, 'damaged', true), { expired: 2 });

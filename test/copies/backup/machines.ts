@@ -9,7 +9,7 @@ import type { BackupReport } from '../../../src/copies/backup/common/backup-repo
 import { BackupService, type BackupSettings } from '../../../src/copies/backup/backup-service.js';
 import type { DestinationAccess } from '../../../src/copies/backup/common/definitions.js';
 import type { Definer } from '../../../src/copies/backup/restore/restored-definitions.js';
-import type { RunResult } from '../../../src/copies/backup/common/results.js';
+import type { BackupRunResult } from '../../../src/copies/backup/common/results.js';
 import { ServedSession, type ServeOptions } from '../../../src/copies/backup/serve.js';
 import { SshDestination } from '../../../src/copies/backup/destinations/ssh-destination.js';
 import {
@@ -116,13 +116,13 @@ export class Machine extends BackupService {
   ) {
     if (access.address.startsWith('/')) return super.withDestination(access, limit, work, use);
     if (access.address === STORE) {
-      const options = { ...work, random: this.site.random, limit };
+      const options = { ...work, random: this.backupContext.random, limit };
       const store = await must(this.world.store, 'a store').open(repositoryOptions(access, options));
       return use(new RepositoryDestination(store, options)).finally(() => store.close());
     }
     const address = parseSshAddress(access.address);
     const connection = must(this.world.machines.get(address.host), address.host).connect();
-    const target = new SshDestination(address, connection, { ...work, random: this.site.random, limit });
+    const target = new SshDestination(address, connection, { ...work, random: this.backupContext.random, limit });
     return use(target).finally(() => target.close());
   }
 
@@ -155,7 +155,7 @@ export class Machine extends BackupService {
       cut,
     );
     const options = { pool: 'tank', accounts: false, ...this.serves };
-    const served = this.perform(undefined, (work) => new ServedSession(this.site, options, far, work).run())
+    const served = this.perform(undefined, (work) => new ServedSession(this.backupContext, options, far, work).run())
       .catch(ignoreFailure)
       .then(() => far.output.end());
     const close = (): Promise<void> => {
@@ -173,7 +173,7 @@ export class Machine extends BackupService {
   }
 
   /** Runs the backup "b" a second later. */
-  async copy({ force = false } = {}): Promise<RunResult> {
+  async copy({ force = false } = {}): Promise<BackupRunResult> {
     await this.world.clock.jump(1000);
     return this.perform(undefined, (work) => this.run('b', force, work));
   }
@@ -234,12 +234,12 @@ export async function pair(
   return { world, nas, vault };
 }
 
-export function definerOf({ site, pool }: Machine): Definer {
+export function definerOf({ backupContext, pool }: Machine): Definer {
   const targets = new TargetService({
-    pool: site.pool,
-    clock: site.clock,
-    random: site.random,
-    log: site.log,
+    pool: backupContext.pool,
+    clock: backupContext.clock,
+    random: backupContext.random,
+    log: backupContext.log,
     region: () => '',
   });
   return {

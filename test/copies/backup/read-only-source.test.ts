@@ -51,7 +51,8 @@ t.test('a copy of the present files expires nothing, and the next does not retur
 
 t.test('a change of the present files ends their transfer', async (t) => {
   const { world, nas } = await pair(t);
-  const open = () => nas.site.mirrors.outgoing({ pool: SOURCE, snapshot: presentFiles(world.clock.now()), path: [] });
+  const open = () =>
+    nas.backupContext.mirrors.outgoing({ pool: SOURCE, snapshot: presentFiles(world.clock.now()), path: [] });
   const sender = await open();
   await nas.write('meanwhile');
   await t.rejects(changesOf(sender), { code: 'EAGAIN' });

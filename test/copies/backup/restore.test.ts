@@ -11,7 +11,7 @@ import { ACCESS_ACL, encodePosixAcl } from '../../../src/engine/namespace/api/ac
 import { isLifecycleHeld } from '../../../src/engine/namespace/api/lifecycle.js';
 import type { Bucket } from '../../../src/engine/namespace/api/object-store.js';
 import { readOutboxRules } from '../../../src/engine/namespace/api/outbox.js';
-import { barriersAbove } from '../../../src/engine/history/mirrors/tree-settings.js';
+import { listPrivateAncestors } from '../../../src/engine/history/mirrors/tree-settings.js';
 import { collectDefinitions, openSavedState } from '../../../src/copies/backup/common/carried-definitions.js';
 import { restoreBackup, type BackupRestoreOptions } from '../../../src/copies/backup/restore/restore.js';
 import type { ReceiveResult } from '../../../src/copies/backup/common/results.js';
@@ -44,7 +44,7 @@ function restoreTo(machine: Machine, into: string, more: Partial<BackupRestoreOp
   };
   return machine.perform(undefined, (work) =>
     machine.withDestination({ address: 'ssh://vault/tank/copy' }, undefined, work, (target) =>
-      restoreBackup(machine.site, target, options, work),
+      restoreBackup(machine.backupContext, target, options, work),
     ),
   );
 }
@@ -98,14 +98,14 @@ t.test('a copy is no more open than its original was or is', async (t) => {
   const other = await world.start('other');
   const store = await (await TestBackup.create()).open();
   const snapshot = await namespace.snapshots.create('s');
-  const point = await pump(store, await namespace.mirrors.outgoing({ pool: nas.site.id, snapshot, path: [] }));
+  const point = await pump(store, await namespace.mirrors.outgoing({ pool: nas.backupContext.id, snapshot, path: [] }));
   for (const [name, mode] of Object.entries({ closed: 0o700, listed: 0o700, open: 0o755 })) {
     const path = [name, 'docs', 'pay'];
     await restoreTo(other, name, { path });
     t.equal(await modeAt(other, name), mode, name);
     t.strictSame(
-      await store.barriers(point, path),
-      await barriersAbove(openSavedState(nas.site), path),
+      await store.privateAncestors(point, path),
+      await listPrivateAncestors(openSavedState(nas.backupContext), path),
       'a store finds the same directories',
     );
   }
@@ -180,7 +180,7 @@ t.test("a full restore keeps the server's block of public access, and the names 
   const { world, nas } = await furnished(t);
   const smith = { name: 'smith', ...owner, policies: [], groups: [], disabled: false };
   await nas.pool.namespace.objects.accounts.edit((edit) => edit.deleteUser(edit.putUser(smith).name));
-  Object.assign(nas.site, { blocksPublicAccess: () => true });
+  Object.assign(nas.backupContext, { blocksPublicAccess: () => true });
   await nas.copy();
   const fresh = await world.start('fresh');
   await restoreTo(fresh, '');
@@ -283,16 +283,16 @@ t.test('names of users, classes and secrets that do not fit are reported', async
   }
   const backup = { ...(await nas.definitions.get('b')), accounts: false };
   const sent = String(
-    await collectDefinitions(nas.site, backup, await nas.pool.namespace.snapshots.create('s'), new Set()),
+    await collectDefinitions(nas.backupContext, backup, await nas.pool.namespace.snapshots.create('s'), new Set()),
   );
   t.same([sent.includes('hook'), sent.includes('hush')], [true, false], 'no secret travels unasked');
 });
 
 t.test('lifecycle rules that come back wait for the operator', async (t) => {
   const { nas, vault } = await furnished(t);
-  t.same(await vault.site.mirrors.promote(['copy']), ['docs']);
+  t.same(await vault.backupContext.mirrors.promote(['copy']), ['docs']);
   await vault.write('plain', 10, docsOf(vault).directory);
-  const { clock, log } = vault.site;
+  const { clock, log } = vault.backupContext;
   const service = new LifecycleService({
     store: vault.pool.namespace.objects,
     namespace: vault.pool.namespace,

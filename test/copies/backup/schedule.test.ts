@@ -44,7 +44,7 @@ t.test('two disks take turns at one address', async (t) => {
   const nas = await world.start('nas');
   for (const name of ['a', 'b']) {
     await mkdir(usb);
-    const { header, key } = await newRepositoryKey(nas.site, 'unencrypted');
+    const { header, key } = await newRepositoryKey(nas.backupContext, 'unencrypted');
     const target = { address: join(usb, 'nas'), key };
     const settings = { name, target, path: [], accounts: false, expiresOthers: false, everySeconds: DAY_SECONDS };
     const add = (awaySeconds?: number) =>

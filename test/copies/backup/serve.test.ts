@@ -28,7 +28,7 @@ async function inSession<T>(
   const session = new SshSession(
     { user: undefined, host: 'vault', port: undefined, pool, path },
     vault.connect(),
-    vault.site,
+    vault.backupContext,
   );
   return session
     .hello()
@@ -46,15 +46,15 @@ async function forge(
   const { snapshots, mirrors } = nas.pool.namespace;
   const since = snapshots.all().at(-1);
   const outgoing = await mirrors.outgoing({
-    pool: nas.site.id,
+    pool: nas.backupContext.id,
     snapshot: await snapshots.create(`s${nas.snapshots.length}`),
     since,
     path: [],
   });
   const transfer = { ...outgoing.transfer, target: { ...outgoing.transfer.target, ...state } };
   const watch = {
-    clock: nas.site.clock,
-    gauge: new TransferMeter(nas.site.clock),
+    clock: nas.backupContext.clock,
+    gauge: new TransferMeter(nas.backupContext.clock),
     signal: new AbortController().signal,
   };
   return inSession(vault, ['copy'], async (session) =>
@@ -80,7 +80,7 @@ t.test('it cannot leave its directory', async (t) => {
   for (const name of ['..', '../secret', '.', '']) {
     await t.rejects(inSession(vault, ['copy', name], nothing), { code: 'EPROTO' });
   }
-  const { id } = must((await vault.site.states(['copy'])).at(-1), 'a state').state;
+  const { id } = must((await vault.backupContext.states(['copy'])).at(-1), 'a state').state;
   const open = (...path: string[]): Promise<unknown> =>
     inSession(vault, ['copy'], (session) => session.outgoing(id, path, false));
   await t.resolves(open('first'));
@@ -93,16 +93,16 @@ t.test('it cannot delete, promote or force, nor take back a promoted directory',
   const before = vault.snapshots;
   for (const kind of ['delete', 'promote', 'expire']) {
     const connection = vault.connect();
-    const channel = new SshChannel(connection.input, connection.output, replySchema, vault.site.clock);
+    const channel = new SshChannel(connection.input, connection.output, replySchema, vault.backupContext.clock);
     await channel.send({ kind, path: ['copy'] });
     t.match(await channel.read(), { kind: 'error', code: 'EPROTO' }, kind);
     await connection.close();
   }
   await t.rejects(nas.copy({ force: true }), { code: 'EPERM' });
   await nas.copy();
-  await vault.site.mirrors.promote(['copy']);
+  await vault.backupContext.mirrors.promote(['copy']);
   await t.rejects(forge(nas, vault, {}, true), { code: 'ENOTEMPTY', hint: /no forced command/ });
-  t.same([await vault.site.mirrors.all(), vault.snapshots.slice(0, -1)], [[], before]);
+  t.same([await vault.backupContext.mirrors.all(), vault.snapshots.slice(0, -1)], [[], before]);
 });
 
 t.test('it brings accounts only if the receiver allows it, and never reads any', async (t) => {
@@ -116,7 +116,7 @@ t.test('it brings accounts only if the receiver allows it, and never reads any',
   vault.serves = { ...vault.serves, accounts: true };
   await nas.copy();
   t.same(users(), ['mallory']);
-  const { id } = must((await vault.site.states(['copy'])).at(-1), 'a state').state;
+  const { id } = must((await vault.backupContext.states(['copy'])).at(-1), 'a state').state;
   await t.rejects(
     inSession(vault, ['copy'], (session) => session.outgoing(id, [], true)),
     { code: 'EPERM' },
@@ -159,13 +159,13 @@ t.test('the mirror of several paths comes back one directory at a time', async (
   await nas.define({ included: [['photos'], ['taxes']] });
   await nas.copy();
   const films = await nas.tree('films');
-  await vault.site.mirrors.promote(['copy']);
+  await vault.backupContext.mirrors.promote(['copy']);
   await vault.define({ path: ['copy'] }, 'ssh://nas/tank');
   await t.rejects(vault.copy({ force: true }), /would remove the rest/);
 
   await vault.define({ path: ['copy', 'taxes'] }, 'ssh://nas/tank/taxes');
   await vault.copy({ force: true });
-  await nas.site.mirrors.promote(['taxes']);
+  await nas.backupContext.mirrors.promote(['taxes']);
   await nas.copy({ force: true });
   t.same(await nas.tree('films'), films);
   t.same(await vault.tree('copy', 'taxes'), await nas.tree('taxes'));

@@ -253,16 +253,19 @@ t.test("a restore takes neither another pool's point nor an older one unasked", 
   const digest = await writeNoise(nas, 'thesis', KiB);
   await nas.copy();
   const other = await world.start('other');
-  await t.rejects(restored(world, { source: other.site.id }), { message: /only points of other pools/ });
+  await t.rejects(restored(world, { source: other.backupContext.id }), { message: /only points of other pools/ });
   await other.define({}, STORE).then(() => other.copy());
   await t.rejects(restored(world), {
     message: /several pools/,
     hint: /--source \w{8} \(2 files.* or --source \w{8} \(empty/,
   });
-  t.equal(await (await restored(world, { source: nas.site.id })).digest('/thesis'), digest);
+  t.equal(await (await restored(world, { source: nas.backupContext.id })).digest('/thesis'), digest);
   await nas.copy();
   for (const key of bucket.keys('log/').slice(-2)) bucket.rot(key);
-  await t.rejects(restored(world, { source: nas.site.id }), { message: /has lost a point/, hint: /--point 2/ });
+  await t.rejects(restored(world, { source: nas.backupContext.id }), {
+    message: /has lost a point/,
+    hint: /--point 2/,
+  });
 });
 
 t.test('files whose names are lost come back in a directory that only root can enter', async (t) => {

@@ -7,7 +7,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import type { RunResult } from '../../../src/copies/backup/common/results.js';
+import type { BackupRunResult } from '../../../src/copies/backup/common/results.js';
 import { sleep, until, mainProgram, TestPool } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
 import { describeTree, randomFile } from '../../support/tree.js';
@@ -94,7 +94,7 @@ async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>,
   await isIdle(pair);
   if (!outlasts) await pair.hasCopy(t, old);
   await pair.define();
-  const { resumed, sent_bytes: sent } = outlasts ? (JSON.parse(stdout) as RunResult) : await pair.run();
+  const { resumed, sent_bytes: sent } = outlasts ? (JSON.parse(stdout) as BackupRunResult) : await pair.run();
   t.ok(resumed && sent < FILE_BYTES - 4 * MiB, `the next run sends only ${sent} bytes`);
   await pair.hasCopy(t);
 }

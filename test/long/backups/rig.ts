@@ -9,7 +9,7 @@ import { must } from '../../../src/base/assert.js';
 import { inParallel } from '../../../src/base/async/in-parallel.js';
 import { MiB } from '../../../src/base/limits.js';
 import type { CopiesReport } from '../../../src/copies/backup/common/backup-report.js';
-import type { RunResult as Ran } from '../../../src/copies/backup/common/results.js';
+import type { BackupRunResult as Ran } from '../../../src/copies/backup/common/results.js';
 import { TestStore, type StoreOptions } from '../../data/disk/s3/test-store.js';
 import { lacksSshd, TestSshd, type SshdOptions } from '../../copies/backup/ssh/sshd.js';
 import { pidsOf } from '../../support/janitor.js';

@@ -10,7 +10,7 @@ import { checkAccessibility, needsChromium, openBrowser, screenshots, signedIn, 
 import { bytesOf } from '../../frontend/s3/operations/fixture.js';
 import { until } from '../../support/pool.js';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
-import type { LoginReport } from '../../../src/admin/api/host.js';
+import type { LoginReport } from '../../../src/admin/api/operation-context.js';
 
 t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);

@@ -9,7 +9,7 @@ import { decodeWrites } from '../../../src/metadata/index/kv/entry.js';
 import type { IndexStore } from '../../../src/metadata/index/api/index-store.js';
 import { INDEX_KEY_BYTES_MAX } from '../../../src/metadata/index/limits.js';
 import { createIndexStore } from '../../../src/metadata/index/log-index.js';
-import { emptyPoint } from '../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../src/metadata/index/kv/log-point.js';
 import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
 import { engines } from './engines.js';
 import { FakeLog, nextEntry } from './fake-log.js';
@@ -64,7 +64,7 @@ async function randomTransaction(t: Test, store: IndexStore, model: Model, rando
 /** Entries of random writes, from the start of a history. */
 function randomEntries(random: Random, count: number): LogEntry[] {
   const entries: LogEntry[] = [];
-  let point = emptyPoint;
+  let point = emptyLogPoint;
   for (let i = 0; i < count; i++) {
     const writes = new Map<string, Write>();
     for (let j = random.below(8); j >= 0; j--) {
@@ -88,7 +88,7 @@ for (const { name, make } of engines) {
     let working = await engine.working();
     t.equal(working.point, undefined, 'nothing there after a boot');
     await working.rebuildFrom(undefined);
-    t.same(working.point, emptyPoint);
+    t.same(working.point, emptyLogPoint);
     let log = new FakeLog(working);
     let store = createIndexStore(log, working);
     const model = new Model();
@@ -151,7 +151,7 @@ for (const { name, make } of engines) {
     const first = engine.disk();
     const second = engine.disk();
     let replica = await engine.replicas.open(first, 'voter');
-    t.same(replica.point, emptyPoint, 'a new one is empty');
+    t.same(replica.point, emptyLogPoint, 'a new one is empty');
     const model = new Model();
     for (let at = 0; at < entries.length;) {
       const batch = entries.slice(at, at + 1 + random.below(40));
@@ -186,7 +186,7 @@ for (const { name, make } of engines) {
     model.apply(next);
     t.same(shown(working.scan(everything)), shown(model.scan(everything)), 'and follows');
     await copy.reset();
-    t.same(copy.point, emptyPoint);
+    t.same(copy.point, emptyLogPoint);
     await working.rebuildFrom(copy);
     t.same(working.scan(everything), []);
     await working.close();

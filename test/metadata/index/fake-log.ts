@@ -7,7 +7,7 @@ import { OperatingError } from '../../../src/base/errors.js';
 import type { IndexStore } from '../../../src/metadata/index/api/index-store.js';
 import { createIndexStore } from '../../../src/metadata/index/log-index.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
-import { emptyPoint } from '../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../src/metadata/index/kv/log-point.js';
 import type { QuorumLog, VoterStatus } from '../../../src/metadata/quorum/api/quorum-log.js';
 import { encodeLogRecord } from '../../../src/metadata/quorum/format/record.js';
 import type { EntryKind, LogEntry, LogPoint, WorkingReplica } from '../../../src/metadata/quorum/api/state-machine.js';
@@ -110,7 +110,7 @@ export class FakeLog implements QuorumLog {
 /** A whole index in memory, empty. */
 export function createFakeIndex(): { store: IndexStore; log: FakeLog; working: MemoryWorkingReplica } {
   const working = new MemoryWorkingReplica(true);
-  assert(working.point === emptyPoint, 'a new replica is empty');
+  assert(working.point === emptyLogPoint, 'a new replica is empty');
   const log = new FakeLog(working);
   return { store: createIndexStore(log, working), log, working };
 }

@@ -4,9 +4,14 @@ import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import type { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
-import { emptyPoint } from '../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../src/metadata/index/kv/log-point.js';
 import { encodeLogRecord } from '../../../src/metadata/quorum/format/record.js';
-import type { DurableReplica, LogEntry, LogPoint, LogRun } from '../../../src/metadata/quorum/api/state-machine.js';
+import type {
+  DurableReplica,
+  LogEntry,
+  LogPoint,
+  LogSequence,
+} from '../../../src/metadata/quorum/api/state-machine.js';
 import { BLOCK_BYTES } from '../../../src/metadata/quorum/format/voter-format.js';
 
 let files = 0;
@@ -15,7 +20,12 @@ let files = 0;
 const WRITES = [1, 3, 40, 7];
 
 /** The entries behind `from` in a new file, which begins with something else. */
-export function writtenRun(disk: Disk, from: LogPoint, entries: readonly LogEntry[], cipher?: MessageCipher): LogRun {
+export function writtenRun(
+  disk: Disk,
+  from: LogPoint,
+  entries: readonly LogEntry[],
+  cipher?: MessageCipher,
+): LogSequence {
   files++;
   const path = `entries-${files}`;
   const parts: Buffer[] = [Buffer.alloc(BLOCK_BYTES, 0xee)];
@@ -44,7 +54,7 @@ export function writtenRun(disk: Disk, from: LogPoint, entries: readonly LogEntr
 /** Gives a replica these entries, from a log on `disk`. */
 export async function applyFrom(disk: Disk, replica: DurableReplica, entries: readonly LogEntry[]): Promise<void> {
   const first = must(entries[0], 'some entries').point.position;
-  const from = replica.point?.position === first - 1 ? replica.point : { ...emptyPoint, position: first - 1 };
+  const from = replica.point?.position === first - 1 ? replica.point : { ...emptyLogPoint, position: first - 1 };
   const run = writtenRun(disk, from, entries);
   await replica.apply(run);
   // Where it failed it may yet be read, by a thread that hangs.

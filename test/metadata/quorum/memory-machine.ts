@@ -5,19 +5,19 @@
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
-import { readLogRun } from '../../../src/metadata/quorum/files/log-run.js';
+import { readLogSequence } from '../../../src/metadata/quorum/files/log-sequence.js';
 import type {
   DurableReplica,
   LogEntry,
   LogPoint,
-  LogRun,
+  LogSequence,
   PreparedCopy,
   ReplicaSource,
   ReplicaStore,
   WorkingCopy,
   WorkingReplica,
 } from '../../../src/metadata/quorum/api/state-machine.js';
-import { originPoint } from '../../../src/metadata/quorum/api/point.js';
+import { originLogPoint } from '../../../src/metadata/quorum/api/log-point.js';
 
 /** What a replica holds: the payloads of all data entries so far, as text, and where it stands. */
 export interface MemoryState {
@@ -25,7 +25,7 @@ export interface MemoryState {
   data: readonly string[];
 }
 
-export const emptyState = (): MemoryState => ({ point: originPoint, data: [] });
+export const emptyState = (): MemoryState => ({ point: originLogPoint, data: [] });
 
 export function applyEntry(state: MemoryState, entry: LogEntry): void {
   const before = must(state.point, 'a replica without a point takes no entries');
@@ -94,9 +94,9 @@ export class MemoryDurable implements DurableReplica {
     return this.state.point;
   }
 
-  async apply(run: LogRun): Promise<void> {
+  async apply(run: LogSequence): Promise<void> {
     assert(!this.closed, 'closed');
-    const entries = await readLogRun(run);
+    const entries = await readLogSequence(run);
     await this.store.held;
     if (entries.length > this.store.batchEntriesMax) {
       throw new OperatingError('ENOSPC', 'injected: no room for the journal');
@@ -137,7 +137,7 @@ export class MemoryDurable implements DurableReplica {
   async reset(): Promise<void> {
     assert(!this.closed, 'closed');
     await Promise.resolve();
-    this.state.point = originPoint;
+    this.state.point = originLogPoint;
     this.state.data = [];
   }
 

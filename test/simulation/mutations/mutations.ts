@@ -7,7 +7,7 @@ import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES } from '../../../src/base/limits.js';
 import type { DiskOpener } from '../../../src/data/disk/identity/disk-opener.js';
-import { StoreHost } from '../../../src/frontend/s3/remote/store-host.js';
+import { StoreServer } from '../../../src/frontend/s3/remote/store-server.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
 import type { StripeIo } from '../../../src/data/disk/device/stripe.js';
 import type { IndexStore, Transaction } from '../../../src/metadata/index/api/index-store.js';
@@ -285,7 +285,7 @@ export const mutations = {
   'free nothing until a recovery is accepted': {
     copyIndex: (index) => over(index, { get: (key) => (restoredKey().equals(key) ? undefined : index.get(key)) }),
   },
-  'release what a dead worker held': replacing(StoreHost.prototype, 'close', () => async () => undefined),
+  'release what a dead worker held': replacing(StoreServer.prototype, 'close', () => async () => undefined),
   ...snapshotMutations,
   ...versionMutations,
   ...dedupMutations,

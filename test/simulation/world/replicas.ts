@@ -9,15 +9,15 @@ import type { SimulatedDisk } from '../../support/simulated/disk.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
 import { visitWrites } from '../../../src/metadata/index/kv/entry.js';
 import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
-import { emptyPoint, follows } from '../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint, follows } from '../../../src/metadata/index/kv/log-point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from '../../../src/metadata/index/kv/readable-replica.js';
 import { SortedRows } from '../../../src/metadata/index/kv/sorted-rows.js';
-import { readLogRun } from '../../../src/metadata/quorum/files/log-run.js';
+import { readLogSequence } from '../../../src/metadata/quorum/files/log-sequence.js';
 import type {
   DurableReplica,
   LogEntry,
   LogPoint,
-  LogRun,
+  LogSequence,
   VerificationPause,
   PreparedCopy,
   ReplicaSource,
@@ -50,7 +50,7 @@ export function has(rows: Rows, table: string): boolean {
   return false;
 }
 
-const nothing: ReplicaState = { point: emptyPoint, rows: new Map() };
+const nothing: ReplicaState = { point: emptyLogPoint, rows: new Map() };
 
 /** `rows` after an entry. */
 export function applyTo(rows: Map<string, Buffer>, entry: LogEntry): void {
@@ -176,8 +176,8 @@ class SimulatedReplica implements DurableReplica {
     }
   }
 
-  async apply(run: LogRun): Promise<void> {
-    const entries = await readLogRun(run);
+  async apply(run: LogSequence): Promise<void> {
+    const entries = await readLogSequence(run);
     await this.#change(() => {
       let { point } = this.state;
       const rows = new Map(this.state.rows);

@@ -10,12 +10,12 @@ import { CALLS_PER_TICK, SLAB_BYTES } from '../../../src/frontend/s3/remote/limi
 import type { StoreCalls, StoreNotices } from '../../../src/frontend/s3/remote/protocol.js';
 import { RemoteStore } from '../../../src/frontend/s3/remote/remote-store.js';
 import type { Slabs } from '../../../src/frontend/s3/remote/shared-memory.js';
-import { StoreHost } from '../../../src/frontend/s3/remote/store-host.js';
+import { StoreServer } from '../../../src/frontend/s3/remote/store-server.js';
 import type { ObjectStore } from '../../../src/engine/namespace/api/object-store.js';
 
 export class LinkedStore {
   readonly remote: RemoteStore;
-  readonly host: StoreHost;
+  readonly host: StoreServer;
   readonly counts = {
     uploadBytes: new OwnCounts(),
     uploads: new OwnCounts(),
@@ -64,7 +64,7 @@ export class LinkedStore {
       generation,
       commits: others === undefined ? () => commits : undefined,
     });
-    this.host = new StoreHost({ store, others, channel: owner, slabs, generation });
+    this.host = new StoreServer({ store, others, channel: owner, slabs, generation });
     this.#watches = [
       store.watch('commits', () => commits++),
       store.watch('settings', () => {

@@ -8,12 +8,12 @@ import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Disk } from '../../../src/data/disk/device/disk.js';
-import { readLogRun } from '../../../src/metadata/quorum/files/log-run.js';
+import { readLogSequence } from '../../../src/metadata/quorum/files/log-sequence.js';
 import type {
   DurableReplica,
   LogEntry,
   LogPoint,
-  LogRun,
+  LogSequence,
   PreparedCopy,
   ReplicaSource,
   ReplicaStore,
@@ -21,14 +21,14 @@ import type {
 } from '../../../src/metadata/quorum/api/state-machine.js';
 import { visitWrites } from '../../../src/metadata/index/kv/entry.js';
 import type { IndexRange, Row } from '../../../src/metadata/index/api/index-store.js';
-import { emptyPoint, follows } from '../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint, follows } from '../../../src/metadata/index/kv/log-point.js';
 import type { ReadableReplica, ReplicaView } from '../../../src/metadata/index/kv/readable-replica.js';
 import { checkRange } from '../../../src/metadata/index/kv/readable-replica.js';
 import { SortedRows } from '../../../src/metadata/index/kv/sorted-rows.js';
 
 /** Rows and the point at which they stand. */
 class MemoryRows {
-  point: LogPoint | undefined = emptyPoint;
+  point: LogPoint | undefined = emptyLogPoint;
   readonly rows = new SortedRows<Buffer>();
 
   apply(entry: LogEntry): void {
@@ -47,7 +47,7 @@ class MemoryRows {
   become(source: MemoryRows | undefined): void {
     this.rows.clear();
     for (const [key, value] of source?.rows.entries() ?? []) this.rows.set(key, value);
-    this.point = source === undefined ? emptyPoint : source.point;
+    this.point = source === undefined ? emptyLogPoint : source.point;
   }
 }
 
@@ -181,9 +181,9 @@ class MemoryDurableReplica implements DurableReplica {
     return { point: copy.point, install: () => this.rebuildFrom(copy) };
   }
 
-  async apply(run: LogRun): Promise<void> {
+  async apply(run: LogSequence): Promise<void> {
     assert(!this.#closed, 'replica is closed');
-    const entries = await readLogRun(run);
+    const entries = await readLogSequence(run);
     for (const entry of entries) this.state.apply(entry);
   }
 

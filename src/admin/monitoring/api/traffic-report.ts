@@ -86,22 +86,22 @@ export function trafficReport(pool: string, now: TrafficSample, previous: Traffi
 }
 
 /** The load on one front end between two samples. */
-export const trafficPointSchema = v.object({
+export const trafficRatesSchema = v.object({
   read_bytes_per_second: decimal,
   write_bytes_per_second: decimal,
   operations_per_second: about('Requests of every kind.', decimal),
   read_latency_ms: about('The mean, or null if there was no such request.', v.nullable(decimal)),
   write_latency_ms: v.nullable(decimal),
 });
-export type TrafficPoint = Infer<typeof trafficPointSchema>;
+export type TrafficRates = Infer<typeof trafficRatesSchema>;
 
 /** The answer to the `traffic-history` request: the last ten minutes in steps of two seconds, oldest first. */
 export const trafficHistorySchema = v.object({
   samples: v.array(
     v.object({
       time: about('Seconds since 1970.', decimal),
-      mount: about('Null while that front end is not running.', v.nullable(trafficPointSchema)),
-      s3: v.nullable(trafficPointSchema),
+      mount: about('Null while that front end is not running.', v.nullable(trafficRatesSchema)),
+      s3: v.nullable(trafficRatesSchema),
     }),
   ),
 });

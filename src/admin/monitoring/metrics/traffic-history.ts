@@ -3,7 +3,7 @@ import type { Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import type { TrafficCounters } from '../../../base/data/traffic.js';
 import type { OperationStats } from '../../../frontend/api/mount.js';
-import type { TrafficHistory, TrafficPoint } from '../api/traffic-report.js';
+import type { TrafficHistory, TrafficRates } from '../api/traffic-report.js';
 import { SAMPLE_INTERVAL_MS, SAMPLES_KEPT } from './limits.js';
 import type { FrontEndSources } from './sources.js';
 
@@ -50,7 +50,7 @@ function meanMs(now: TrafficCounters, before: TrafficCounters): number | null {
   return operations > 0 ? Number(((now.ms - before.ms) / operations).toFixed(3)) : null;
 }
 
-function pointOf(now: Totals | undefined, before: Totals | undefined, seconds: number): TrafficPoint | null {
+function pointOf(now: Totals | undefined, before: Totals | undefined, seconds: number): TrafficRates | null {
   if (now === undefined || before === undefined) return null;
   return {
     read_bytes_per_second: Math.round((now.read.bytes - before.read.bytes) / seconds),

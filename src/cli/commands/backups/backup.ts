@@ -4,7 +4,7 @@ import type { DaemonClient, ControlRequest } from '../../../admin/operations.js'
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import type { RunResult } from '../../../copies/backup/common/results.js';
+import type { BackupRunResult } from '../../../copies/backup/common/results.js';
 import { heldText } from '../../../engine/namespace/api/lifecycle.js';
 import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
@@ -26,7 +26,7 @@ import { incompleteLines, awaitTransferOutcome, progressBar, reportIncomplete } 
 
 const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
 
-function reportGaps(output: Output, pool: string, { incomplete, absent_paths: absent = [] }: RunResult): void {
+function reportGaps(output: Output, pool: string, { incomplete, absent_paths: absent = [] }: BackupRunResult): void {
   if (absent.length > 0) {
     output.warning(
       `the pool has no directory ${absent.join(', ')} any more. The others are copied. No point expires until you ` +

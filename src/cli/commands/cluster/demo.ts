@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import type { NewKeyReport, KeyReport } from '../../../admin/accounts/reports.js';
-import type { LoginReport } from '../../../admin/api/host.js';
+import type { LoginReport } from '../../../admin/api/operation-context.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, OperatingError, allSettled, refuse } from '../../../base/errors.js';
 import { ignoreAbsent, ignoreInCleanup, ignoreReportedElsewhere } from '../../../base/expected-errors.js';

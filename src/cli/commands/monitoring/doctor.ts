@@ -22,10 +22,10 @@ function printPoint(output: Output, { id, state, message, command, partition }: 
 
 export function printDoctor(output: Output, pool: string, { points, open }: DoctorReport, onlyOpen = false): void {
   for (const [threat, title] of Object.entries(THREATS)) {
-    const shown = points.filter((point) => point.threat === threat && (!onlyOpen || point.state === 'open'));
+    const shown = points.filter((check) => check.threat === threat && (!onlyOpen || check.state === 'open'));
     if (shown.length === 0) continue;
     output.line(output.colours.bold(title));
-    for (const point of shown) printPoint(output, point);
+    for (const check of shown) printPoint(output, check);
     output.line();
   }
   const dismissed = points.filter(({ state }) => state === 'dismissed').length;
@@ -65,10 +65,10 @@ option has changed one.`,
 
       // A cluster answers for all partitions. NAME.N selects the points of one, if the answer has such a partition.
       const named = partitionSuffix(pool) ?? (partitions === 'one' ? 0 : undefined);
-      const partition = answer.points.find((point) => point.partition === named)?.partition;
+      const partition = answer.points.find((check) => check.partition === named)?.partition;
       const own = (): DoctorCheck[] =>
-        answer.points.filter((point) => partition === undefined || point.partition === partition);
-      const unknown = changes.find(({ id }) => !own().some((point) => point.id === id && point.state !== 'covered'));
+        answer.points.filter((check) => partition === undefined || check.partition === partition);
+      const unknown = changes.find(({ id }) => !own().some((check) => check.id === id && check.state !== 'covered'));
       if (unknown !== undefined) {
         refuse('ENOENT', `the point "${unknown.id}" is not open`, `"ostraka doctor ${pool}" lists the points.`);
       }

@@ -1,5 +1,5 @@
 /** `ostraka unmount` and `restart`: end the daemon of a pool, or replace it with the installed version. */
-import type { StopProgress } from '../../../admin/api/host.js';
+import type { StopProgress } from '../../../admin/api/operation-context.js';
 import { reachNodeMount } from '../../../admin/client/node-mount-client.js';
 import {
   runs,

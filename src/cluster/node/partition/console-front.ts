@@ -9,7 +9,7 @@ import type { Peers } from '../../peers/peers.js';
 import type { ConnectionPool } from '../../routing/connection-pool.js';
 import { Forwarding, type ForwardedBody } from '../../routing/forwarding.js';
 import type { S3Response } from '../../../frontend/s3/api/exchange.js';
-import type { SiteRequest } from '../../../frontend/s3/api/site.js';
+import type { ApplicationRequest } from '../../../frontend/s3/api/application.js';
 import type { RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
 
 /**
@@ -20,18 +20,18 @@ const NOT_FORWARDED =
   /^(cookie|x-console-.*|authorization|connection|expect|transfer-encoding|content-length|x-amz-(date|content-sha256))$/;
 
 export interface UserRequest {
-  readonly request: SiteRequest;
+  readonly request: ApplicationRequest;
   readonly target: RequestUri;
   readonly signing: Omit<Signing, 'startSeconds'>;
 }
 
-type Sent = Pick<SiteRequest, 'url' | 'headers'>;
+type Sent = Pick<ApplicationRequest, 'url' | 'headers'>;
 
 function forwardingOf(
   peers: Peers,
   pool: ConnectionPool,
   partition: number,
-  request: SiteRequest,
+  request: ApplicationRequest,
   { url, headers }: Sent,
 ): Forwarding {
   const { method, client, bodyBytes } = request;
@@ -61,7 +61,7 @@ export async function forwardForOperator(
   peers: Peers,
   pool: ConnectionPool,
   partition: number,
-  request: SiteRequest,
+  request: ApplicationRequest,
   headers: Sent['headers'],
 ): Promise<S3Response> {
   const forwarding = forwardingOf(peers, pool, partition, request, {

@@ -29,7 +29,7 @@ import { CATALOG_PREFIX } from '../../../data/disk/object/catalog-format.js';
 import { objectOpener, openObjectDirectory } from '../../../data/disk/object/object-opener.js';
 import { subAddress } from '../../../data/disk/s3/address.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
-import { originPoint } from '../../../metadata/quorum/api/point.js';
+import { originLogPoint } from '../../../metadata/quorum/api/log-point.js';
 import { checkCodeFitsDisks } from '../../../pool/config/code.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { partitionKeys, partitionSecret } from './partition-keys.js';
@@ -204,7 +204,7 @@ export async function writePartition(
     created: new Date(systemClock.now().seconds * 1000).toISOString(),
     keySlots: await formKeySlots(options, poolId),
   });
-  const head: Head = { poolId, point: storedPoint(originPoint), epoch: 0, logBytes: 0 };
+  const head: Head = { poolId, point: storedPoint(originLogPoint), epoch: 0, logBytes: 0 };
   await write([{ put: headKey(partition), value: encodeRegistryRecord(head) }]);
 }
 

@@ -18,7 +18,7 @@ import { KeptReplica } from '../../../metadata/index/sqlite/kept-replica.js';
 import { currentBootId, removeWorkingFiles, workingFiles } from '../../../metadata/index/sqlite/working-files.js';
 import { ensureFolder, poolPaths, type Folders } from '../../../pool/config/folders.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
-import { compareAdvance } from '../../../metadata/quorum/api/point.js';
+import { compareAdvance } from '../../../metadata/quorum/api/log-point.js';
 import { SeenFile } from './seen-file.js';
 
 export interface PartitionOnNode extends Pick<NodeDependencies, 'folders' | 'definition' | 'kv' | 'log'> {

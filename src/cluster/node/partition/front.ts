@@ -5,7 +5,7 @@
  */
 import { completeAnswers, fanOut, meaningFailure } from '../../../admin/api/fan-out.js';
 import type { NodeDependencies } from './node-dependencies.js';
-import type { RestOfCluster } from '../../../admin/api/host.js';
+import type { RestOfCluster } from '../../../admin/api/operation-context.js';
 import { type AnyRequest, type ParsedRequest, isChange } from '../../../admin/api/operation.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { ControlRelay } from '../../../admin/socket/control-relay.js';
@@ -38,7 +38,7 @@ import {
   type PartitionServing,
 } from '../../../frontend/s3/api/partition.js';
 import type { S3Server, S3ServerOptions } from '../../../frontend/s3/api/server.js';
-import type { SiteRequest } from '../../../frontend/s3/api/site.js';
+import type { ApplicationRequest } from '../../../frontend/s3/api/application.js';
 import { S3Error } from '../../../frontend/s3/protocol/errors.js';
 import { createsBucket, type RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
 import type { Bucket, ObjectStore } from '../../../engine/namespace/api/object-store.js';
@@ -52,7 +52,7 @@ import { serveLoans, type LoanServiceOptions } from '../../loans/loan-service.js
 import type { BucketRanges } from '../../ranges/bucket-ranges.js';
 import { RangeService, type RangeServiceOptions } from '../../ranges/range-service.js';
 import { backupScopes } from '../../../copies/backup/common/definitions.js';
-import type { SiteCluster } from '../../../copies/backup/common/site.js';
+import type { BackupCluster } from '../../../copies/backup/common/backup-context.js';
 import { readPartition } from './read-partition.js';
 import { LenderStores } from './lender-stores.js';
 import { OPERATOR_SERVICE } from '../../../admin/servers/console-runner.js';
@@ -109,7 +109,7 @@ export async function routeToPartition(
   return bucket === undefined ? undefined : map.lookUp(bucket);
 }
 
-export class PartitionFront implements RestOfCluster, SiteCluster {
+export class PartitionFront implements RestOfCluster, BackupCluster {
   readonly partition: number;
   /**
    * The relay to the node. It carries the requests of the console's operator and of the HTTP API, which go to the node
@@ -248,7 +248,11 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   /** Asks another partition to run a request for the operator's files. @throws OperatingError */
-  async delegate(partition: number, request: SiteRequest, headers: SiteRequest['headers']): Promise<S3Response> {
+  async delegate(
+    partition: number,
+    request: ApplicationRequest,
+    headers: ApplicationRequest['headers'],
+  ): Promise<S3Response> {
     await this.#caller.call(this.existing(partition), 'openConsole', undefined);
     return forwardForOperator(this.#options.peers, this.#operatorConnections, partition, request, headers);
   }
@@ -264,7 +268,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
    * @throws S3Error
    */
   async forward(
-    request: SiteRequest,
+    request: ApplicationRequest,
     { keyId, web }: SigningChoice,
     target: RequestUri,
     region: string,

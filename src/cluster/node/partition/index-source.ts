@@ -6,12 +6,12 @@ import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { catchUp } from '../../log/catch-up.js';
 import type { ConnectStore } from '../../log/checkpoint-objects.js';
-import { compareStored, logPoint, type CheckpointRun, type StoredPoint } from '../../log/layout.js';
+import { compareStored, logPoint, type CheckpointRun, type StoredLogPoint } from '../../log/layout.js';
 import { applyIncrements, continuesReplica, type RestorableReplica } from '../../log/restore.js';
-import type { SeenPoint } from '../../log/rollback-check.js';
+import type { SeenLogPoint } from '../../log/rollback-check.js';
 import { findRunChains, type Chain } from '../../log/run-chains.js';
-import { verifyRun, type RunAccess } from '../../log/run-rows.js';
-import { compareAdvance, originPoint } from '../../../metadata/quorum/api/point.js';
+import { verifyCheckpointRun, type CheckpointRunAccess } from '../../log/run-rows.js';
+import { compareAdvance, originLogPoint } from '../../../metadata/quorum/api/log-point.js';
 import type { LogPoint } from '../../../metadata/quorum/api/state-machine.js';
 import type { RecoveryOptions } from '../../../pool/offline/recover-pool.js';
 import { EPOCHS_AWAY } from '../../../pool/offline/recovery-disks.js';
@@ -78,14 +78,14 @@ function outlivedRecovery(runs: readonly CheckpointRun[]): LogPoint | undefined 
 }
 
 /** The recovery has dealt with what this node has seen. */
-const NOTHING_SEEN: SeenPoint = { point: undefined, raise: () => undefined, saved: () => Promise.resolve() };
+const NOTHING_SEEN: SeenLogPoint = { point: undefined, raise: () => undefined, saved: () => Promise.resolve() };
 
 /** Returns the latest point that the stores or this machine know to have been durable. */
 export async function reachedPoint({
   found,
   folders,
   log,
-}: Pick<PartitionRecovery, 'found' | 'folders' | 'log'>): Promise<StoredPoint | undefined> {
+}: Pick<PartitionRecovery, 'found' | 'folders' | 'log'>): Promise<StoredLogPoint | undefined> {
   const seen = await openSeenPoint({ folders, log, definition: found.definition });
   const points = [found.reached, seen.point].filter((point) => point !== undefined);
   return points.sort(compareStored).at(-1);
@@ -115,7 +115,7 @@ export async function chooseSource(
   };
 }
 
-function accessOf({ found, keys, connect }: PartitionRecovery): RunAccess {
+function accessOf({ found, keys, connect }: PartitionRecovery): CheckpointRunAccess {
   return { poolId: found.definition.poolId, connect, ciphers: createPartitionCiphers(keys), clock: systemClock };
 }
 
@@ -140,7 +140,7 @@ async function bestIntactChain(
     }
 
     try {
-      await verifyRun(accessOf(options), run);
+      await verifyCheckpointRun(accessOf(options), run);
       verified.add(run);
     } catch (thrown) {
       damaged.push(asOperatingError(thrown).message);
@@ -157,7 +157,7 @@ async function newestSource(
   checkKeys(found.definition, found.superblocks, keys);
   const damaged: string[] = [];
   const checkpoint = await bestIntactChain(options, rankingFor(log), damaged);
-  const point = checkpoint === undefined ? originPoint : logPoint(checkpoint.point);
+  const point = checkpoint === undefined ? originLogPoint : logPoint(checkpoint.point);
   const newer = await newerReplica(options, point, log, damaged);
   if (newer !== undefined) return { ...newer, checkpoint, damaged };
   if (checkpoint !== undefined) return { kind: 'checkpoint', point, checkpoint, damaged };
@@ -187,7 +187,7 @@ async function newerReplica(
     const replica = await openPartitionReplica({ ...options, definition }, () => undefined);
     try {
       await advanceReplica(options, replica, baseline, log);
-      const rivals = [baseline, replica.point ?? originPoint];
+      const rivals = [baseline, replica.point ?? originLogPoint];
       const isLogAhead = log !== undefined && rivals.every((other) => rank(log.head, other) > 0);
       const hasAppliedLog = isLogAhead && (await applyLog(options, replica, damaged));
       const kind = hasAppliedLog ? 'etcd' : 'replica';

@@ -13,7 +13,7 @@ import { BUCKETS_PREFIX, CONFIG_KEY, newPartitionKey, ROLLBACK_KEY } from '../..
 import { partitionName, siblingAddress } from '../../../pool/config/partition-name.js';
 import type { ConnectStore } from '../../log/checkpoint-objects.js';
 import { findHead, forkedKey, logPoint, readLog } from '../../log/layout.js';
-import { hasForked, lacksPoint } from '../../log/rollback-check.js';
+import { hasForked, lacksLogPoint } from '../../log/rollback-check.js';
 import { BucketMap } from '../../partitions/bucket-map.js';
 import { rebuiltMap } from '../../partitions/rebuilt-map.js';
 import { createConfig } from '../../registry/changes.js';
@@ -170,7 +170,7 @@ async function examineLog(
   });
   if (state === undefined) return undefined;
 
-  const lacks = reached !== undefined && lacksPoint(state, reached);
+  const lacks = reached !== undefined && lacksLogPoint(state, reached);
   const { succeeded: hasNoForkMark } = await kv.transact([{ key: forkedKey(partition), createRevision: 0 }], []);
   const forked = !hasNoForkMark || (lacks && hasForked(state, reached));
   return { head: logPoint(state.head.point), lacks, forked };

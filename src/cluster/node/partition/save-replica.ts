@@ -7,13 +7,13 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { runName } from '../../log/checkpoint-objects.js';
-import { acrossZones, storesNeeded, writeRun } from '../../log/checkpoint-writer.js';
+import { acrossZones, storesNeeded, writeCheckpointRun } from '../../log/checkpoint-writer.js';
 import { readLog } from '../../log/layout.js';
 import { findRunChains } from '../../log/run-chains.js';
 import { fullContent } from '../../log/run-rows.js';
 import { dataPlaces } from '../../../pool/config/pool-definition.js';
 import { connectS3 } from '../../../data/disk/s3/connect.js';
-import { formatLogPoint } from '../../../metadata/quorum/api/point.js';
+import { formatLogPoint } from '../../../metadata/quorum/api/log-point.js';
 import { createPartitionCiphers, openPartitionReplica, type PartitionOnNode } from './follow.js';
 import { surveyPartition } from './survey-stores.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
@@ -66,7 +66,7 @@ export async function saveReplica(
 
     let failure = new OperatingError('ENXIO', 'the partition has no store');
     const view = replica.view();
-    const written = await writeRun({
+    const written = await writeCheckpointRun({
       membership,
       connect,
       signal,

@@ -9,23 +9,23 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
-import { compareStored, pointSchema, type StoredPoint } from '../../log/layout.js';
-import type { SeenPoint } from '../../log/rollback-check.js';
+import { compareStored, pointSchema, type StoredLogPoint } from '../../log/layout.js';
+import type { SeenLogPoint } from '../../log/rollback-check.js';
 import { decodeRegistryRecord } from '../../registry/records.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Every content has this size and lies within one sector, so a write replaces it entirely. */
 const FILE_BYTES = 128;
 
-export class SeenFile implements SeenPoint {
-  #point: StoredPoint | undefined;
-  #written: StoredPoint | undefined;
+export class SeenFile implements SeenLogPoint {
+  #point: StoredLogPoint | undefined;
+  #written: StoredLogPoint | undefined;
   #writing: Promise<void> | undefined;
   #failed = false;
 
   private constructor(
     private readonly path: string,
-    point: StoredPoint | undefined,
+    point: StoredLogPoint | undefined,
     private readonly log: Log,
   ) {
     this.#point = point;
@@ -40,11 +40,11 @@ export class SeenFile implements SeenPoint {
     return new SeenFile(path, point, log);
   }
 
-  get point(): StoredPoint | undefined {
+  get point(): StoredLogPoint | undefined {
     return this.#point;
   }
 
-  raise(point: StoredPoint): void {
+  raise(point: StoredLogPoint): void {
     if (this.#point === undefined || compareStored(point, this.#point) > 0) this.#point = point;
     if (this.#point !== this.#written) this.#writing ??= this.#write().finally(() => (this.#writing = undefined));
   }

@@ -2,8 +2,13 @@
 import { segmentEpoch } from '../../../base/data/ids.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
-import { listRuns, readCheckpointManifest, withStore, type ConnectStore } from '../../log/checkpoint-objects.js';
-import { compareStored, type CheckpointManifest, type CheckpointRun, type StoredPoint } from '../../log/layout.js';
+import {
+  listCheckpointRuns,
+  readCheckpointManifest,
+  withStore,
+  type ConnectStore,
+} from '../../log/checkpoint-objects.js';
+import { compareStored, type CheckpointManifest, type CheckpointRun, type StoredLogPoint } from '../../log/layout.js';
 import { readMarks } from '../../log/mark-objects.js';
 import { dataPlaces } from '../../../pool/config/pool-definition.js';
 import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
@@ -19,7 +24,7 @@ interface SurveyedStore {
   readonly address: string;
   readonly superblock: Superblock;
   readonly manifests: readonly CheckpointManifest[];
-  readonly mark: StoredPoint | undefined;
+  readonly mark: StoredLogPoint | undefined;
   /** The highest epoch of which the store has a trace. */
   readonly epoch: number;
 }
@@ -30,7 +35,7 @@ export interface SurveyedPartition extends StoredPartition {
   /** The complete runs of all checkpoints. */
   readonly runs: readonly CheckpointRun[];
   /** The latest point that the log is known to have reached. */
-  readonly reached: StoredPoint | undefined;
+  readonly reached: StoredLogPoint | undefined;
   readonly epoch: number;
   /** Describes each store that could not be read. */
   readonly missing: readonly string[];
@@ -51,7 +56,7 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
 
   const manifests: CheckpointManifest[] = [];
   const { point: mark } = await withStore(connect, address, async (client) => {
-    for (const name of await listRuns(client)) {
+    for (const name of await listCheckpointRuns(client)) {
       epochs.push(Number.parseInt(name));
       const manifest = await readCheckpointManifest(client, name).catch(ignoreCodes('ENOENT', 'EBADMSG'));
       if (manifest?.poolId === superblock.membership.poolId) manifests.push(manifest);

@@ -3,7 +3,7 @@
  * (I8).
  */
 import type { Socket } from 'node:net';
-import type { WholeCluster } from '../../../admin/api/host.js';
+import type { WholeCluster } from '../../../admin/api/operation-context.js';
 import type { OperationCall } from '../../../admin/api/operation.js';
 import { PartitionTasks } from '../../../admin/api/partition-tasks.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';

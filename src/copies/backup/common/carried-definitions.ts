@@ -10,7 +10,7 @@ import { BLOB_SHARDS_MAX, CHANGE_STEP_BYTES, MiB } from '../../../base/limits.js
 import { COMPRESSION_LEVEL_MAX } from '../../../base/values/compression.js';
 import { decodeReceived, encodeReceived, receivedKey } from '../../../metadata/index/schema/mirror-rows.js';
 import {
-  barriersSchema,
+  privateAncestorsSchema,
   inodeIdentity,
   quotasSchema,
   treeSettingsSchema,
@@ -18,12 +18,12 @@ import {
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { ACCOUNT_LIMITS, CLASSES_MAX } from '../../../engine/namespace/limits.js';
 import { TARGETS_MAX } from '../../../engine/objects/outbox/limits.js';
-import { barriersAbove, readSettings } from '../../../engine/history/mirrors/tree-settings.js';
+import { listPrivateAncestors, readSettings } from '../../../engine/history/mirrors/tree-settings.js';
 import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import { PRESENT, SavedState } from '../../../engine/history/snapshots/saved-state.js';
 import { INCLUDED_PATHS_MAX, isIncluded } from '../../../engine/namespace/api/included-paths.js';
 import type { Backup } from './definitions.js';
-import { type BackupContext, stored } from './site.js';
+import { type BackupContext, stored } from './backup-context.js';
 import { type OwnedRanges, buildPartRecord, partRecordSchema, watchOwnership } from './part-record.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
@@ -60,7 +60,8 @@ const carriedSchema = v.object({
   files: v.optional(integer(0)),
   /** The identity of the tree's directory, which a full restore keeps. */
   identity: text,
-  barriers: barriersSchema,
+  /** The private directories above the tree. */
+  barriers: privateAncestorsSchema,
   /**
    * Whether the server blocks public access. This field and the next keep the grants of restored buckets from reaching
    * new users.
@@ -111,7 +112,7 @@ function bounded(json: string, bytesMax: number): string {
  * @param owned what a partition owned when it took the snapshot; the default is what it owns now
  */
 export async function exportDefinitions(
-  site: BackupContext,
+  backupContext: BackupContext,
   snapshot: Snapshot,
   path: readonly string[],
   withSecrets: boolean,
@@ -123,9 +124,9 @@ export async function exportDefinitions(
     exclusionsId,
   }: Pick<Backup, 'included' | 'massChange' | 'guard'> & Pick<Carried, 'exclusionsId'> = {},
 ): Promise<string> {
-  const { metadataStore, objects, outbox } = site.pool.namespace;
-  const state = openSavedState(site, snapshot);
-  const all = await readSettings(state, stored(path), metadataStore.classes, site.clock);
+  const { metadataStore, objects, outbox } = backupContext.pool.namespace;
+  const state = openSavedState(backupContext, snapshot);
+  const all = await readSettings(state, stored(path), metadataStore.classes, backupContext.clock);
   const names = included?.map(stored);
   const isCopied = (text: string): boolean => isIncluded(names, text.split('/').slice(1));
   const settings = {
@@ -137,16 +138,16 @@ export async function exportDefinitions(
   const named = new Set(settings.rules.flatMap(({ notification }) => notification.map(({ target }) => target)));
   const carried: Carried = {
     version: 1,
-    pool: site.id,
+    pool: backupContext.id,
     path: [...path],
     included,
     exclusionsId,
     files: guard?.last.files,
     unconfirmedSince: massChange?.report.since,
     identity: inodeIdentity((await findPathRow(state, stored(path))) ?? { btime: undefined }),
-    blocksPublicAccess: site.blocksPublicAccess?.() === true,
+    blocksPublicAccess: backupContext.blocksPublicAccess?.() === true,
     deletedUsers: objects.accounts.deletedUsers().map(({ name }) => name),
-    barriers: await barriersAbove(state, stored(path)),
+    barriers: await listPrivateAncestors(state, stored(path)),
     settings,
     ownerQuotas: [...metadataStore.ownerQuotas.rows].map(([owner, { bytesMax = null, inodesMax = null }]) => [
       owner,
@@ -161,9 +162,11 @@ export async function exportDefinitions(
       .targets()
       .filter(({ name, kind }) => kind !== 's3' && (isWholePool || named.has(name)))
       .map(({ name, address, buckets, backlogMax, access }) => ({ name, address, buckets, backlogMax, access })),
-    cluster: site.cluster && (await buildPartRecord(site, site.cluster, state, owned ?? watchOwnership(site)())),
+    cluster:
+      backupContext.cluster &&
+      (await buildPartRecord(backupContext, backupContext.cluster, state, owned ?? watchOwnership(backupContext)())),
   };
-  return bounded(await encode(site, carried, 'open', withSecrets), DEFINITIONS_BYTES_MAX);
+  return bounded(await encode(backupContext, carried, 'open', withSecrets), DEFINITIONS_BYTES_MAX);
 }
 
 /**
@@ -171,7 +174,7 @@ export async function exportDefinitions(
  * a note.
  */
 export async function collectDefinitions(
-  site: BackupContext,
+  backupContext: BackupContext,
   {
     path,
     included,
@@ -188,7 +191,7 @@ export async function collectDefinitions(
   try {
     const withSecrets = accounts || target.key?.master !== undefined;
     const owned = snapshots.find(({ id }) => id === snapshot.id)?.owned;
-    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned, {
+    const json = await exportDefinitions(backupContext, snapshot, path, withSecrets, owned, {
       included,
       massChange,
       guard,
@@ -204,14 +207,14 @@ export async function collectDefinitions(
 const leftOut = (thrown: unknown): string =>
   `The quotas, storage classes and notification rules were left out, because ${asOperatingError(thrown).message}.`;
 
-async function keyOfState(site: BackupContext, snapshot: Snapshot, path: readonly string[]): Promise<Buffer> {
-  const directory = await findPathRow(openSavedState(site, snapshot), stored(path));
+async function keyOfState(backupContext: BackupContext, snapshot: Snapshot, path: readonly string[]): Promise<Buffer> {
+  const directory = await findPathRow(openSavedState(backupContext, snapshot), stored(path));
   return receivedKey(directory?.ino ?? 0, snapshot.id);
 }
 
 /** Adds a sender's definitions to the row of a received state, which ends with its snapshot. Returns notes. */
 export async function keepDefinitions(
-  site: BackupContext,
+  backupContext: BackupContext,
   snapshot: Snapshot,
   path: readonly string[],
   json: string,
@@ -219,13 +222,13 @@ export async function keepDefinitions(
 ): Promise<string[]> {
   try {
     const carried = parseDefinitions(json) ?? refuse('EBADMSG', 'the receiver cannot read them');
-    const definitions = bounded(await encode(site, carried, 'seal', withSecrets), CHANGE_STEP_BYTES);
-    const key = await keyOfState(site, snapshot, path);
-    await site.pool.namespace.metadataStore.change(async (change) => {
+    const definitions = bounded(await encode(backupContext, carried, 'seal', withSecrets), CHANGE_STEP_BYTES);
+    const key = await keyOfState(backupContext, snapshot, path);
+    await backupContext.pool.namespace.metadataStore.change(async (change) => {
       const value = await change.get(key);
       if (value !== undefined) change.put(key, encodeReceived({ ...decodeReceived({ key, value }), definitions }));
     });
-    await site.pool.index.durable();
+    await backupContext.pool.index.durable();
     return [];
   } catch (thrown) {
     return [leftOut(thrown)];
@@ -233,14 +236,14 @@ export async function keepDefinitions(
 }
 
 export async function keptDefinitions(
-  site: BackupContext,
+  backupContext: BackupContext,
   snapshot: Snapshot,
   path: readonly string[],
   withSecrets: boolean,
 ): Promise<string | undefined> {
-  const key = await keyOfState(site, snapshot, path);
-  const value = await site.pool.index.get(key);
+  const key = await keyOfState(backupContext, snapshot, path);
+  const value = await backupContext.pool.index.get(key);
   if (value === undefined) return undefined;
   const carried = parseDefinitions(decodeReceived({ key, value }).definitions);
-  return carried === undefined ? undefined : encode(site, carried, 'open', withSecrets);
+  return carried === undefined ? undefined : encode(backupContext, carried, 'open', withSecrets);
 }

@@ -3,7 +3,7 @@
  * alone, so the answer is the same on a machine that has written none of them.
  */
 import type { PointReport } from './results.js';
-import { isAmong } from './site.js';
+import { isAmong } from './backup-context.js';
 
 export type Holding = Pick<PointReport, 'point' | 'pool' | 'paths' | 'exclusions_id' | 'unconfirmed_since'>;
 

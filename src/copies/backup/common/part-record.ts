@@ -16,7 +16,7 @@ import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { SavedState } from '../../../engine/history/snapshots/saved-state.js';
 import { StatePaths } from '../../../engine/history/snapshots/state-paths.js';
 import { toText } from '../../../engine/objects/keys.js';
-import type { BackupContext, SiteCluster } from './site.js';
+import type { BackupContext, BackupCluster } from './backup-context.js';
 
 const spansSchema = v.array(v.object({ start: text, end: text }));
 
@@ -73,14 +73,14 @@ export function watchOwnership({ pool }: BackupContext): () => OwnedRanges {
 }
 
 export async function buildPartRecord(
-  site: BackupContext,
-  cluster: SiteCluster,
+  backupContext: BackupContext,
+  cluster: BackupCluster,
   state: SavedState,
   owned: OwnedRanges,
 ): Promise<PartRecord> {
-  const paths = new StatePaths(state, site.clock);
+  const paths = new StatePaths(state, backupContext.clock);
   const buckets = new Array<PartRecord['buckets'][number]>();
-  for await (const { name, directory } of tableRows(state, 'bucket', site.clock)) {
+  for await (const { name, directory } of tableRows(state, 'bucket', backupContext.clock)) {
     const entry = directory === ROOT_INO ? undefined : await paths.directory(directory);
     const path = directory === ROOT_INO ? [] : entry && (await paths.pathOf(entry));
     if (path !== undefined) {

@@ -94,7 +94,7 @@ export const runResultSchema = v.object({
   absent_paths: about("The backup's directories that the pool lacks. `incomplete` has them too.", v.optional(texts)),
   notes,
 });
-export type RunResult = Infer<typeof runResultSchema>;
+export type BackupRunResult = Infer<typeof runResultSchema>;
 
 export const checkResultSchema = v.object({
   points: about('The number of points that were checked.', count),

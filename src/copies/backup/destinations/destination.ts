@@ -10,13 +10,13 @@ import type {
   OutgoingTransfer,
   FileRangeReader,
 } from '../../../engine/namespace/api/mirrors.js';
-import type { Barriers } from '../../../engine/namespace/api/restore-plan.js';
+import type { PrivateAncestors } from '../../../engine/namespace/api/restore-plan.js';
 import type { Checked, RepositoryCheckOptions, PackEvidence, RepositoryFindings } from '../repository/api.js';
 import type { BackupReport } from '../common/backup-report.js';
 import type { Backup } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
 import type { Keep } from '../common/retention.js';
-import type { BackupWork } from '../common/site.js';
+import type { BackupWork } from '../common/backup-context.js';
 
 export interface DestinationOptions extends BackupWork {
   readonly random: Random;
@@ -93,8 +93,8 @@ export interface PointDownload {
   readonly definitions?: Buffer | undefined;
   /** Names the accounts or the definitions if the point has them, but they cannot be read. */
   readonly damaged?: readonly string[];
-  /** The barriers from the top of the point down to the path, unless they are not known. */
-  readonly barriers?: Barriers | undefined;
+  /** The private directories from the top of the point down to the path, unless they are not known. */
+  readonly privateAncestors?: PrivateAncestors | undefined;
   /** A mirror does not know the size of a point, but tells whether it has no file. */
   readonly isEmpty?: boolean | undefined;
 }

@@ -7,7 +7,7 @@ import { HeldDirectory } from '../../../data/disk/device/held-directory.js';
 import { isInsideDirectory } from '../../../data/disk/object/directory-address.js';
 import { findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import type { Backup } from '../common/definitions.js';
-import type { BackupWork } from '../common/site.js';
+import type { BackupWork } from '../common/backup-context.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 const ABSENT = '';

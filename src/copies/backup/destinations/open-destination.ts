@@ -7,7 +7,7 @@ import { normaliseStoreAddress, storesOverlap } from '../../../data/disk/s3/addr
 import { RetrySeries } from '../transfer/retries.js';
 import { formatSshAddress, isSshAddress, parseSshAddress } from '../ssh/address.js';
 import type { DestinationAccess } from '../common/definitions.js';
-import type { BackupWork } from '../common/site.js';
+import type { BackupWork } from '../common/backup-context.js';
 import type { BackupDestination, DestinationOptions } from './destination.js';
 
 /** The other machine answers ECANCELED while its daemon restarts. */

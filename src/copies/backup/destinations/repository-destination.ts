@@ -13,7 +13,7 @@ import { ignoreDamage } from '../repository/packs/pack-reader.js';
 import type { Backup, DestinationAccess } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
 import { expiredPoints } from '../common/retention.js';
-import { stored } from '../common/site.js';
+import { stored } from '../common/backup-context.js';
 import type {
   CheckRequest,
   Delivered,
@@ -180,13 +180,13 @@ export class RepositoryDestination implements BackupDestination {
       };
     const accounts = withAccounts ? await this.repository.accounts(found).catch(leaveOut('(the accounts)')) : undefined;
     const definitions = await this.repository.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
-    const barriers = await this.repository.barriers(found, stored(path));
+    const privateAncestors = await this.repository.privateAncestors(found, stored(path));
     return {
       outgoing: await this.repository.outgoing(found, stored(path), included?.map(stored)),
       accounts: async () => accounts,
       definitions,
       damaged,
-      barriers,
+      privateAncestors,
     };
   }
 

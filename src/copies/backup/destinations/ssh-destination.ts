@@ -140,8 +140,8 @@ export class SshDestination implements BackupDestination {
     if (!isUuid(state)) refuse('EINVAL', 'no such point');
     const outgoing = await this.#session.outgoing(state, path, withAccounts, included);
     const definitions = outgoing.definitions === undefined ? undefined : Buffer.from(outgoing.definitions);
-    const { barriers, isEmpty } = outgoing;
-    return { outgoing, accounts: async () => outgoing.accounts, definitions, barriers, isEmpty };
+    const { barriers: privateAncestors, isEmpty } = outgoing;
+    return { outgoing, accounts: async () => outgoing.accounts, definitions, privateAncestors, isEmpty };
   }
 
   async readFile({ state }: PointReport, file: MissingFile): Promise<FileRange | undefined> {

@@ -18,7 +18,7 @@ import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import type { TreeTransfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../../engine/namespace/api/missing-files.js';
 import type { IncomingTransfer, OutgoingTransfer, FileRangeReader } from '../../../engine/namespace/api/mirrors.js';
-import type { Barriers } from '../../../engine/namespace/api/restore-plan.js';
+import type { PrivateAncestors } from '../../../engine/namespace/api/restore-plan.js';
 import type { ObjectOptions } from './packs/objects.js';
 
 /** The only object that is not sealed. It holds no secret. A repository without slots is not encrypted. */
@@ -217,7 +217,7 @@ export interface Repository {
   accounts(point: RestorePoint): Promise<Buffer | undefined>;
   definitions(point: RestorePoint): Promise<Buffer | undefined>;
   /** Returns those above a path in the point, or undefined if they cannot be read. */
-  barriers(point: RestorePoint, path: readonly string[]): Promise<Barriers | undefined>;
+  privateAncestors(point: RestorePoint, path: readonly string[]): Promise<PrivateAncestors | undefined>;
   /**
    * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every
    * transfer, also with no points. With `isThorough`, it frees whatever it can.

@@ -8,7 +8,7 @@ import { connectS3 } from '../../../data/disk/s3/connect.js';
 import type { Risk, VersionedClient } from '../../../data/disk/s3/versioned-client.js';
 import { partAddress } from '../transfer/part-address.js';
 import type { Repository, RestorePoint, RepositoryHeader, RepositoryKey, RepositoryOptions } from './api.js';
-import { readBarriers } from './barriers.js';
+import { readPrivateAncestors } from './private-ancestors.js';
 import { Check } from './check.js';
 import { Expiry } from './expiry.js';
 import { readFileRange } from './file-range.js';
@@ -200,7 +200,8 @@ function repositoryOf(
     },
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
-    barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreAsUnknown),
+    privateAncestors: async (point, path) =>
+      readPrivateAncestors(store, (await manifestOf(point)).tree, path).catch(ignoreAsUnknown),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
     async needsUpkeep() {
       const { head } = await log.load();

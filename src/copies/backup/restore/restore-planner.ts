@@ -10,21 +10,25 @@ import { PUBLIC_BLOCKS } from '../../../frontend/s3/access/bucket-rules.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import {
   inodeIdentity,
-  ownerOfBarrier,
+  ownerOfAncestor,
   type RestorePlan,
   type TreeSettings,
 } from '../../../engine/namespace/api/restore-plan.js';
-import { barriersAbove, listPathDirectories, settingsWithin } from '../../../engine/history/mirrors/tree-settings.js';
+import {
+  listPrivateAncestors,
+  listPathDirectories,
+  settingsWithin,
+} from '../../../engine/history/mirrors/tree-settings.js';
 import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import { accessFingerprint, admitsEveryone, admitsOnly } from '../../../engine/namespace/tree/private-paths.js';
 import { ownUsers } from '../transfer/accounts.js';
 import { type Carried, parseDefinitions, openSavedState } from '../common/carried-definitions.js';
 import { type Definer, RestoredDefinitions } from './restored-definitions.js';
-import { shown, type BackupContext, stored } from '../common/site.js';
+import { shown, type BackupContext, stored } from '../common/backup-context.js';
 import type { PointDownload } from '../destinations/destination.js';
 import { unconfirmedText } from '../common/damage-text.js';
-import { barriersInBackup, originalPath } from './points/point-paths.js';
+import { privateAncestorsInBackup, originalPath } from './points/point-paths.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A report has room for this many notes. */
@@ -52,7 +56,7 @@ export class RestorePlanner {
   readonly #isInPlace: boolean;
 
   private constructor(
-    private readonly site: BackupContext,
+    private readonly backupContext: BackupContext,
     private readonly download: PointDownload,
     private readonly options: PlanOptions,
   ) {
@@ -65,14 +69,18 @@ export class RestorePlanner {
   }
 
   /** A refusal does not wait for the data. */
-  static async open(site: BackupContext, download: PointDownload, options: PlanOptions): Promise<RestorePlanner> {
-    const planner = new RestorePlanner(site, download, options);
+  static async open(
+    backupContext: BackupContext,
+    download: PointDownload,
+    options: PlanOptions,
+  ): Promise<RestorePlanner> {
+    const planner = new RestorePlanner(backupContext, download, options);
     await planner.#destination();
     return planner;
   }
 
   get #isOwn(): boolean {
-    return (this.#carried?.pool ?? this.download.outgoing.transfer.source) === this.site.id;
+    return (this.#carried?.pool ?? this.download.outgoing.transfer.source) === this.backupContext.id;
   }
 
   /**
@@ -81,7 +89,7 @@ export class RestorePlanner {
    */
   async #destination(): Promise<InodeRow[]> {
     const { into, exact } = this.options;
-    const { metadataStore } = this.site.pool.namespace;
+    const { metadataStore } = this.backupContext.pool.namespace;
     const rows = await listPathDirectories(metadataStore, stored(into));
     const [bucket] = rows.map(({ ino }) => metadataStore.buckets.get(ino)).filter((each) => each !== undefined);
     // The buckets of a restore that the pool is completing are that restore's own.
@@ -107,11 +115,11 @@ export class RestorePlanner {
    * first, here.
    */
   async plan(): Promise<RestorePlan> {
-    const { site, download, options, isCopy } = this;
+    const { backupContext, download, options, isCopy } = this;
     const destination = await this.#destination();
     const accounts = await download.accounts();
     const { source } = download.outgoing.transfer;
-    this.notes.push(...(await site.importAccounts(source, accounts, options.accounts, true)));
+    this.notes.push(...(await backupContext.importAccounts(source, accounts, options.accounts, true)));
 
     const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
     const hasOriginals = await this.#hasOriginals();
@@ -119,8 +127,8 @@ export class RestorePlanner {
     const original = isBeside ? await this.#original() : 0;
     const since = this.#carried?.unconfirmedSince;
     if (since !== undefined) this.#note(unconfirmedText(since));
-    const blocks = this.#carried?.blocksPublicAccess === true && site.blocksPublicAccess?.() !== true;
-    if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
+    const blocks = this.#carried?.blocksPublicAccess === true && backupContext.blocksPublicAccess?.() !== true;
+    if (isCopy && backupContext.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
       this.#note("The copies count against their owners' quotas until you delete them.");
     }
 
@@ -141,7 +149,7 @@ export class RestorePlanner {
   /** Returns true in the pool that made the point, and in one that was restored from it. */
   async #hasOriginals(): Promise<boolean> {
     const { path = [], identity = '' } = this.#carried ?? {};
-    const rows = await listPathDirectories(openSavedState(this.site), stored(path));
+    const rows = await listPathDirectories(openSavedState(this.backupContext), stored(path));
     if (this.#isOwn) return true;
     // A point without an identity may be of this tree, unless the pool holds nothing but the restore.
     if (identity === '') return (rows[0]?.size ?? 0) > 1;
@@ -150,7 +158,7 @@ export class RestorePlanner {
 
   /** The top of a single file is its directory. */
   async #original(): Promise<number> {
-    const live = openSavedState(this.site);
+    const live = openSavedState(this.backupContext);
     const path = stored(this.#origin);
     const row = await findPathRow(live, path).catch(ignoreAsUnknown);
     if (row === undefined) return 0;
@@ -159,7 +167,7 @@ export class RestorePlanner {
   }
 
   #strangers(sent: Buffer | undefined): Promise<string[]> {
-    const { namespace, index, secrets } = this.site.pool;
+    const { namespace, index, secrets } = this.backupContext.pool;
     const { accounts } = namespace.objects;
     return ownUsers({ accounts, index, secrets }, this.download.outgoing.transfer.source, sent).catch(
       orElse(accounts.users().map(({ name }) => name)),
@@ -176,31 +184,31 @@ export class RestorePlanner {
     hasOriginals: boolean,
     isMoved: boolean,
   ): Promise<Pick<RestorePlan, 'isExposed' | 'keepers' | 'replaced'>> {
-    const { site, download, options } = this;
-    const live = openSavedState(site);
+    const { backupContext, download, options } = this;
+    const live = openSavedState(backupContext);
     const parents = destination.slice(0, -1);
     const top = must(destination.at(-1), 'the root');
     const operator = ownUid();
     if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
 
-    const isPrepared = site.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
+    const isPrepared = backupContext.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
     const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessFingerprint(live, top) : undefined;
-    const present = await barriersAbove(live, stored(options.into));
-    const inBackup = barriersInBackup(download, this.#carried, options.path);
-    const aboveOriginals = hasOriginals ? await barriersAbove(live, stored(this.#origin)) : [];
-    const barriers = [...inBackup, ...aboveOriginals].filter((barrier) => !present.includes(barrier));
-    if (barriers.includes('')) {
+    const present = await listPrivateAncestors(live, stored(options.into));
+    const inBackup = privateAncestorsInBackup(download, this.#carried, options.path);
+    const aboveOriginals = hasOriginals ? await listPrivateAncestors(live, stored(this.#origin)) : [];
+    const ancestors = [...inBackup, ...aboveOriginals].filter((ancestor) => !present.includes(ancestor));
+    if (ancestors.includes('')) {
       this.#note(
         'The backup does not say who could enter the directories above these files, so they count as private.',
       );
     }
 
     // The owner of the top may be one of those who are kept out, unless all those directories are that user's too.
-    const owners = new Set(barriers.map(ownerOfBarrier));
+    const owners = new Set(ancestors.map(ownerOfAncestor));
     if (replaced !== undefined) owners.add(top.uid);
     const soleOwner = owners.size === 1 ? [...owners].filter(Number.isInteger) : [];
     const keepers = [operator, ...soleOwner];
-    return { isExposed: isMoved || barriers.length > 0, keepers, replaced };
+    return { isExposed: isMoved || ancestors.length > 0, keepers, replaced };
   }
 
   async #define(strangers: readonly string[]): Promise<TreeSettings | undefined> {
@@ -213,7 +221,7 @@ export class RestorePlanner {
       return undefined;
     }
 
-    const definitions = new RestoredDefinitions(this.site, definer, carried, this.#note);
+    const definitions = new RestoredDefinitions(this.backupContext, definer, carried, this.#note);
     await definitions.classes();
     await definitions.deletedUsers();
     if (into.length === 0) {

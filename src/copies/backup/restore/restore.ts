@@ -12,7 +12,7 @@ import { choosePoint, type PointChoice } from './points/choose-point.js';
 import { unrestoredNotes } from './points/predecessor.js';
 import { RestorePlanner, type PlanOptions } from './restore-planner.js';
 import { describeIncomplete, type ReceiveResult } from '../common/results.js';
-import { shown, type BackupContext, stored, type BackupWork } from '../common/site.js';
+import { shown, type BackupContext, stored, type BackupWork } from '../common/backup-context.js';
 import type { BackupDestination, PointDownload } from '../destinations/destination.js';
 import { parseDefinitions, openSavedState } from '../common/carried-definitions.js';
 import { chooseParts, type OpenPart } from './partitions/choose-parts.js';
@@ -27,9 +27,9 @@ export type BackupRestoreOptions = PointChoice &
     readonly named?: readonly (readonly string[])[];
   };
 
-async function refuseMirror(site: BackupContext, into: readonly string[]): Promise<void> {
+async function refuseMirror(backupContext: BackupContext, into: readonly string[]): Promise<void> {
   // A mirror would take a later state of its source in place of its files.
-  const { holds, receipt } = (await site.mirrors.at(stored(into))) ?? {};
+  const { holds, receipt } = (await backupContext.mirrors.at(stored(into))) ?? {};
   if (holds !== undefined && receipt?.promotes !== true) {
     refuse('ENOTEMPTY', `${shown(into)} is a mirror`, 'Restore into a new directory.');
   }
@@ -45,24 +45,30 @@ async function respelled(
 }
 
 export async function restoreBackup(
-  site: BackupContext,
+  backupContext: BackupContext,
   destination: BackupDestination,
   typed: BackupRestoreOptions,
   work: BackupWork,
 ): Promise<ReceiveResult> {
-  await refuseMirror(site, typed.into);
+  await refuseMirror(backupContext, typed.into);
   const { point, notes } = await choosePoint(destination, typed);
   const options = await respelled(typed, (path) => destination.download(point, path, false));
   const download = await destination.download(point, options.path, options.accounts, options.included);
-  const separate = await separateDirectories(site, download, options);
+  const separate = await separateDirectories(backupContext, download, options);
   const result =
     separate === undefined
-      ? await receive(site, download, point.at, options, work)
-      : await receiveEach(site, (path) => destination.download(point, path, options.accounts), separate, options, work);
+      ? await receive(backupContext, download, point.at, options, work)
+      : await receiveEach(
+          backupContext,
+          (path) => destination.download(point, path, options.accounts),
+          separate,
+          options,
+          work,
+        );
   const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
   if (cluster !== undefined) notes.push(...partNotes(cluster, stored([...path, ...options.path])));
   const isOwnUnasked = typed.own?.pool === point.pool && typed.source === undefined && typed.point === undefined;
-  if (isOwnUnasked) notes.push(...(await unrestoredNotes(site, destination).catch(orElse([]))));
+  if (isOwnUnasked) notes.push(...(await unrestoredNotes(backupContext, destination).catch(orElse([]))));
   if (point.purged !== undefined) {
     notes.push(`The point lacks ${point.purged.join(', ')}, which the mirror's pool has purged from it.`);
   }
@@ -74,31 +80,31 @@ export async function restoreBackup(
  * @param own the partition to whose points the choice refers
  */
 export async function restoreCluster(
-  site: BackupContext,
+  backupContext: BackupContext,
   open: OpenPart,
   own: number,
   typed: BackupRestoreOptions,
   work: BackupWork,
 ): Promise<ReceiveResult> {
-  await refuseMirror(site, typed.into);
+  await refuseMirror(backupContext, typed.into);
   refuseSeveralPaths(typed.included);
   const parts = await chooseParts(open, own, typed);
   const options = await respelled(typed, (path) => joinedDownload(open, parts, stored(path), false, []));
   const notes = [...parts.notes];
   const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
   const oldestAt = Math.min(...parts.newest.map(({ point }) => point.at));
-  const result = await receive(site, download, oldestAt, options, work);
+  const result = await receive(backupContext, download, oldestAt, options, work);
   return { ...result, notes: [...result.notes, ...notes] };
 }
 
-export async function isOccupied(site: BackupContext, path: readonly string[]): Promise<boolean> {
-  const row = await findPathRow(openSavedState(site), stored(path));
+export async function isOccupied(backupContext: BackupContext, path: readonly string[]): Promise<boolean> {
+  const row = await findPathRow(openSavedState(backupContext), stored(path));
   return row !== undefined && (row.size > 0 || !isDirectory(row.mode));
 }
 
 /** Returns the directories of a point with several, if they return to a common directory that has other files. */
 async function separateDirectories(
-  site: BackupContext,
+  backupContext: BackupContext,
   download: PointDownload,
   options: BackupRestoreOptions,
 ): Promise<Included> {
@@ -106,8 +112,8 @@ async function separateDirectories(
   const { path = [], included } = parseDefinitions(download.definitions?.toString()) ?? {};
   const isWhole = options.path.length === 0 && options.included === undefined;
   if (included === undefined || !isWhole || shown(path) !== shown(into)) return undefined;
-  const isBegun = (await site.mirrors.at(stored(into))) !== undefined;
-  return !isBegun && (await isOccupied(site, into)) ? included : undefined;
+  const isBegun = (await backupContext.mirrors.at(stored(into))) !== undefined;
+  return !isBegun && (await isOccupied(backupContext, into)) ? included : undefined;
 }
 
 /**
@@ -115,7 +121,7 @@ async function separateDirectories(
  * that an earlier attempt has restored.
  */
 async function receiveEach(
-  site: BackupContext,
+  backupContext: BackupContext,
   open: (path: readonly string[]) => Promise<PointDownload>,
   directories: NonNullable<Included>,
   options: BackupRestoreOptions,
@@ -125,13 +131,13 @@ async function receiveEach(
   const pending: BackupRestoreOptions[] = [];
   for (const path of directories) {
     const into = [...options.into, ...path];
-    await refuseMirror(site, into);
-    if (!(await isOccupied(site, into))) {
+    await refuseMirror(backupContext, into);
+    if (!(await isOccupied(backupContext, into))) {
       pending.push({ ...options, into, path, isOneOfAll: true });
       continue;
     }
     const { outgoing } = await open(path);
-    const states = await site.states(into);
+    const states = await backupContext.states(into);
     const isDone = states.some(({ state, isReceived }) => isReceived && state.id === outgoing.transfer.target.id);
     if (!isDone) refuse('ENOTEMPTY', `${shown(into)} is not empty`, hint);
   }
@@ -139,7 +145,7 @@ async function receiveEach(
   const results: ReceiveResult[] = [];
   for (const part of pending) {
     const download = await open(part.path);
-    results.push(await receive(site, download, download.outgoing.transfer.target.createdSeconds, part, work));
+    results.push(await receive(backupContext, download, download.outgoing.transfer.target.createdSeconds, part, work));
   }
   const last = results.at(-1) ?? refuse('ENOTEMPTY', 'an earlier restore of this point is complete', hint);
   const gaps = results.flatMap(({ incomplete }) => incomplete ?? []);
@@ -153,7 +159,7 @@ async function receiveEach(
 }
 
 async function receive(
-  site: BackupContext,
+  backupContext: BackupContext,
   download: PointDownload,
   at: number,
   options: BackupRestoreOptions,
@@ -162,17 +168,17 @@ async function receive(
   const into = stored(options.into);
   const { transfer } = download.outgoing;
   if (transfer.base !== undefined) refuse('EPROTO', 'the destination offers only changes, and not the whole tree');
-  const planner = await RestorePlanner.open(site, download, options);
-  const incoming = await site.mirrors
-    .incoming({ pool: site.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })
-    .catch((thrown: unknown) => explainRefusal(site, options.into, transfer, thrown));
+  const planner = await RestorePlanner.open(backupContext, download, options);
+  const incoming = await backupContext.mirrors
+    .incoming({ pool: backupContext.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })
+    .catch((thrown: unknown) => explainRefusal(backupContext, options.into, transfer, thrown));
   const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
-    explainFailure(site, options.into, thrown),
+    explainFailure(backupContext, options.into, thrown),
   );
   return {
     ...describeIncomplete(
       options.into,
-      [download.outgoing.missing, await site.mirrors.knownMissing(into)],
+      [download.outgoing.missing, await backupContext.mirrors.knownMissing(into)],
       download.damaged,
     ),
     into: shown(options.into),
@@ -186,19 +192,19 @@ async function receive(
 const abortHint = (into: readonly string[]): string =>
   `To free what has arrived instead, run "ostraka receive POOL --into ${shown(into)} --abort".`;
 
-async function isInterrupted(site: BackupContext, into: readonly string[]): Promise<boolean> {
-  const mirror = await site.mirrors.at(stored(into)).catch(ignoreAsUnknown);
+async function isInterrupted(backupContext: BackupContext, into: readonly string[]): Promise<boolean> {
+  const mirror = await backupContext.mirrors.at(stored(into)).catch(ignoreAsUnknown);
   return mirror?.receipt?.phase === 'staging';
 }
 
 async function explainRefusal(
-  site: BackupContext,
+  backupContext: BackupContext,
   into: readonly string[],
   transfer: TreeTransfer,
   thrown: unknown,
 ): Promise<never> {
   if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
-  if (await isInterrupted(site, into)) {
+  if (await isInterrupted(backupContext, into)) {
     refuse(
       'ENOTEMPTY',
       `${shown(into)} has got other files since its restore was interrupted`,
@@ -207,7 +213,7 @@ async function explainRefusal(
     );
   }
 
-  const states = await site.states(into);
+  const states = await backupContext.states(into);
   const isDone = states.some(({ state }) => state.id === transfer.target.id);
   const why = isDone ? ', because an earlier restore of this point is complete' : '';
   const perhaps = isDone
@@ -220,9 +226,9 @@ async function explainRefusal(
   );
 }
 
-async function explainFailure(site: BackupContext, into: readonly string[], thrown: unknown): Promise<never> {
+async function explainFailure(backupContext: BackupContext, into: readonly string[], thrown: unknown): Promise<never> {
   const { code, message, hint = '', disk, path } = asOperatingError(thrown);
-  if (!(await isInterrupted(site, into))) throw thrown;
+  if (!(await isInterrupted(backupContext, into))) throw thrown;
   throw new OperatingError(code, message, {
     hint: `${hint} Repeat the command to continue. ${abortHint(into)}`.trim(),
     disk,

@@ -7,7 +7,7 @@ import { formatCode } from '../../../base/values/code.js';
 import { isOwnerId, type OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import type { TreeSettings } from '../../../engine/namespace/api/restore-plan.js';
 import type { Carried } from '../common/carried-definitions.js';
-import type { BackupContext } from '../common/site.js';
+import type { BackupContext } from '../common/backup-context.js';
 
 type CarriedTarget = Carried['targets'][number];
 
@@ -27,7 +27,7 @@ export interface Definer {
 
 export class RestoredDefinitions {
   constructor(
-    private readonly site: BackupContext,
+    private readonly backupContext: BackupContext,
     private readonly definer: Definer,
     private readonly carried: Carried,
     private readonly note: (text: string) => void,
@@ -38,7 +38,7 @@ export class RestoredDefinitions {
   }
 
   async classes(): Promise<void> {
-    const { classes } = this.site.pool.namespace.metadataStore;
+    const { classes } = this.backupContext.pool.namespace.metadataStore;
     for (const wanted of this.carried.classes) {
       const what = `The storage class ${wanted.name} (${formatCode(wanted)})`;
       const present = classes.all().find(({ name }) => name === wanted.name);
@@ -52,7 +52,7 @@ export class RestoredDefinitions {
 
   /** Reserves the names, to which restored ACLs and policies may still grant access. */
   async deletedUsers(): Promise<void> {
-    const { accounts } = this.site.pool.namespace.objects;
+    const { accounts } = this.backupContext.pool.namespace.objects;
     const taken = new Set([...accounts.users(), ...accounts.deletedUsers()].map(({ name }) => name));
     for (const name of this.carried.deletedUsers.filter((each) => !taken.has(each))) {
       await accounts
@@ -67,7 +67,7 @@ export class RestoredDefinitions {
   }
 
   async ownerQuotas(strangers: readonly string[]): Promise<void> {
-    const { metadataStore } = this.site.pool.namespace;
+    const { metadataStore } = this.backupContext.pool.namespace;
     const others = new Set(strangers.map((name) => `user:${name}`));
     for (const [owner, bytesMax, inodesMax] of this.carried.ownerQuotas) {
       if (others.has(owner)) {
@@ -83,9 +83,9 @@ export class RestoredDefinitions {
    * @param all also adds the targets that no rule names
    */
   async targets(settings: TreeSettings, all: boolean): Promise<TreeSettings> {
-    const { site, carried } = this;
+    const { backupContext, carried } = this;
     const named = new Set(settings.rules.flatMap(({ notification }) => notification.map(({ target }) => target)));
-    const present = new Map(site.pool.namespace.outbox.targets().map((target) => [target.name, target]));
+    const present = new Map(backupContext.pool.namespace.outbox.targets().map((target) => [target.name, target]));
     for (const target of carried.targets) {
       const { name, address } = target;
       const found = present.get(name);

@@ -6,18 +6,18 @@ import { chosenPaths } from '../../../engine/namespace/api/included-paths.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { openSavedState } from '../common/carried-definitions.js';
-import { shown, stored } from '../common/site.js';
+import { shown, stored } from '../common/backup-context.js';
 import type { BackupRun } from './run.js';
 
 /** The logs and alerts of an encrypted pool conceal what is in quotes. */
 export const quotedPaths = (paths: readonly string[]): string => paths.map((path) => `"${path}"`).join(', ');
 
 /** Without a snapshot, it looks at the present files. @throws OperatingError if all directories are gone */
-export async function findAbsentPaths({ site, backup }: BackupRun, snapshot?: Snapshot): Promise<string[]> {
+export async function findAbsentPaths({ backupContext, backup }: BackupRun, snapshot?: Snapshot): Promise<string[]> {
   const paths = chosenPaths(backup);
   const absent: string[] = [];
   for (const path of paths) {
-    const row = await findPathRow(openSavedState(site, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
+    const row = await findPathRow(openSavedState(backupContext, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
     if (row !== undefined && isDirectory(row.mode)) continue;
     absent.push(shown(path));
     if (absent.length < paths.length) continue;

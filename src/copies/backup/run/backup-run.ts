@@ -7,7 +7,7 @@ import { type MissingFiles, NO_FILES } from '../../../engine/namespace/api/missi
 import { isPresentState } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { Backup } from '../common/definitions.js';
-import type { RunResult } from '../common/results.js';
+import type { BackupRunResult } from '../common/results.js';
 import { compare } from './compare.js';
 import { expire } from './expire.js';
 import { open, type OpenedDestination, usableBase } from './open.js';
@@ -22,7 +22,7 @@ import { verify } from './verify.js';
 const POINTS_MAX = 3;
 
 /** @param all the backups of the pool */
-export async function runBackup(run: BackupRun, all: readonly Backup[]): Promise<RunResult> {
+export async function runBackup(run: BackupRun, all: readonly Backup[]): Promise<BackupRunResult> {
   const { reusesData } = run.destination;
   const opened = await open(run, all);
   const resumed = await resume(run, opened);

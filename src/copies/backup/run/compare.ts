@@ -25,13 +25,13 @@ export async function compare(
   base: Snapshot | undefined,
   isShared: boolean,
 ): Promise<Compared> {
-  const { site, record, destination, work } = run;
+  const { backupContext, record, destination, work } = run;
   const absentPaths = await findAbsentPaths(run, snapshot);
-  for (const warning of await spellingWarnings(site, run.backup)) run.notes.add(warning);
+  for (const warning of await spellingWarnings(backupContext, run.backup)) run.notes.add(warning);
   if (isPresentState(snapshot)) return { snapshot, absentPaths, keepsAll: true, guard: run.backup.guard };
 
-  const changeGuard = new ChangeGuard(site, record, destination, work.signal);
-  const haveKeysMoved = await recordDepartures(site, record, snapshot, base);
+  const changeGuard = new ChangeGuard(backupContext, record, destination, work.signal);
+  const haveKeysMoved = await recordDepartures(backupContext, record, snapshot, base);
   const guard = haveKeysMoved ? await changeGuard.restart(snapshot) : await changeGuard.compare(snapshot, base);
 
   const { massChange, keysLeftSeconds, keep, lastState, exclude } = run.backup;
@@ -40,5 +40,10 @@ export async function compare(
   }
   if (exclude !== undefined && guard?.last.files === 0) run.notes.add('The patterns leave no file to copy.');
   const mayLackFiles = massChange !== undefined || keysLeftSeconds !== undefined || absentPaths.length > 0;
-  return { snapshot, absentPaths, keepsAll: mayLackFiles || isShared || site.pool.namespace.gate.undecided, guard };
+  return {
+    snapshot,
+    absentPaths,
+    keepsAll: mayLackFiles || isShared || backupContext.pool.namespace.gate.undecided,
+    guard,
+  };
 }

@@ -9,11 +9,11 @@ import { copiesReportSchema } from '../common/backup-report.js';
 import { openSavedState } from '../common/carried-definitions.js';
 import type { BackupRecord } from '../common/definitions.js';
 import { commonSpans, type PartRecord, buildPartRecord } from '../common/part-record.js';
-import type { BackupContext, SiteCluster } from '../common/site.js';
+import type { BackupContext, BackupCluster } from '../common/backup-context.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Returns the time of the oldest good copy among the other partitions, or undefined if one does not answer. */
-async function othersCopiedAt(cluster: SiteCluster, whole: string): Promise<number | undefined> {
+async function othersCopiedAt(cluster: BackupCluster, whole: string): Promise<number | undefined> {
   let oldest = Infinity;
   for (let partition = 0; partition < cluster.partitions(); partition++) {
     if (partition === cluster.partition) continue;
@@ -39,17 +39,17 @@ function departure(before: PartRecord, after: PartRecord): 'certain' | 'possible
 
 /** Sets or clears the backup's `keysLeftSeconds`. Returns true if keys are known to have moved since the base. */
 export async function recordDepartures(
-  site: BackupContext,
+  backupContext: BackupContext,
   record: BackupRecord,
   snapshot: Snapshot,
   base: Snapshot | undefined,
 ): Promise<boolean> {
-  const { cluster } = site;
+  const { cluster } = backupContext;
   const { whole, snapshots, keysLeftSeconds } = record.backup;
   if (cluster === undefined || whole === undefined) return false;
   const recordOf = (each: Snapshot): Promise<PartRecord> => {
     const owned = snapshots.find(({ id }) => id === each.id)?.owned ?? [];
-    return buildPartRecord(site, cluster, openSavedState(site, each), owned);
+    return buildPartRecord(backupContext, cluster, openSavedState(backupContext, each), owned);
   };
   const found = base && departure(await recordOf(base), await recordOf(snapshot));
   if (found === 'none' && keysLeftSeconds === undefined) return false;

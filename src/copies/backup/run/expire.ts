@@ -6,19 +6,19 @@ import { KnownPoints } from './vanished-points.js';
 import { Verification } from './verification.js';
 
 export function expire(run: BackupRun, delivery: BackupDelivery): Promise<void> {
-  return new KnownPoints(run.site, run.record, run.destination).whileRemoving(() => removeOld(run, delivery));
+  return new KnownPoints(run.backupContext, run.record, run.destination).whileRemoving(() => removeOld(run, delivery));
 }
 
 async function removeOld(run: BackupRun, delivery: BackupDelivery): Promise<void> {
-  const { site, record, destination, work } = run;
-  if (site.pool.namespace.gate.undecided) {
+  const { backupContext, record, destination, work } = run;
+  if (backupContext.pool.namespace.gate.undecided) {
     run.notes.add('Nothing expires until the recovery of this pool is accepted.');
     return;
   }
   work.gauge.begin('expiring');
   try {
     run.count(await destination.expire(delivery, run.backup));
-    await new Verification(site, destination, record).afterExpiry();
+    await new Verification(backupContext, destination, record).afterExpiry();
   } catch (thrown) {
     const { code, message, hint } = asOperatingError(thrown);
     throw new OperatingError(code, `the copy has arrived, but older points could not expire: ${message}`, { hint });

@@ -1,7 +1,7 @@
 /** Removes points from a backup's repository at the operator's request. */
 import { refuse } from '../../../base/errors.js';
 import type { Backup, BackupRecord } from '../common/definitions.js';
-import type { BackupContext } from '../common/site.js';
+import type { BackupContext } from '../common/backup-context.js';
 import type { Delivered, BackupDestination } from '../destinations/destination.js';
 import { lastCopies, lastCopiesText } from '../common/last-copies.js';
 import type { PointReport } from '../common/results.js';
@@ -18,7 +18,7 @@ function guardedPoints(all: readonly PointReport[], damaged: readonly string[], 
 }
 
 export async function forgetPoints(
-  site: BackupContext,
+  backupContext: BackupContext,
   destination: BackupDestination,
   record: BackupRecord,
   named: readonly string[] | 'damaged',
@@ -28,7 +28,7 @@ export async function forgetPoints(
   if (forget === undefined) {
     refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
   }
-  const verification = new Verification(site, destination, record);
+  const verification = new Verification(backupContext, destination, record);
   // What was missing at the last check may be back.
   const verdict = await verification.onRequest({ latest: false, quick: true });
   if (named === 'damaged' && verdict.mayReturn === true) {
@@ -51,7 +51,9 @@ export async function forgetPoints(
 
   // The withdrawal comes first, so that no crash leaves the claim of a copy that is gone.
   await verification.withdraw(all.filter(({ point }) => going.includes(point)));
-  const { expired, notes } = await new KnownPoints(site, record, destination).whileRemoving(() => forget(going));
+  const { expired, notes } = await new KnownPoints(backupContext, record, destination).whileRemoving(() =>
+    forget(going),
+  );
   await verification.afterExpiry();
   if (staying.length === 0) return { expired, notes };
   return { expired, notes: [...notes, `Some damage stays, because ${lastCopiesText(staying)}. ${LAST_COPY_HINT}`] };

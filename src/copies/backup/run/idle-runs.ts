@@ -20,7 +20,7 @@ import { collectDefinitions } from '../common/carried-definitions.js';
 import { type Backup, type Definitions, digestExclusions, backupExclusions } from '../common/definitions.js';
 import type { BackupDelivery, BackupDestination } from '../destinations/destination.js';
 import { isBackupDue } from '../common/schedule.js';
-import type { BackupContext } from '../common/site.js';
+import type { BackupContext } from '../common/backup-context.js';
 import { countVanished } from './vanished-points.js';
 import { VERIFY_SECONDS } from './verification.js';
 import { ignoreAsUnknown, ignoreUntilRetry } from '../../../base/expected-errors.js';
@@ -103,13 +103,13 @@ export class IdleRuns {
   readonly #examinedSeconds = new Map<string, number>();
 
   constructor(
-    private readonly site: BackupContext,
+    private readonly backupContext: BackupContext,
     private readonly definitions: Pick<Definitions, 'remember' | 'hasUnsaved' | 'update'>,
   ) {}
 
   /** Returns true if the run that is due is not needed, and then counts it as done. The caller must own the backup. */
   async skip(backup: Backup, withDestination: WithDestination): Promise<boolean> {
-    const nowSeconds = this.site.clock.now().seconds;
+    const nowSeconds = this.backupContext.clock.now().seconds;
     // Whatever fails here fails again in the run, which reports it.
     const isNeedless = await this.#isNeedless(backup, nowSeconds, withDestination).catch(orElse(false));
     if (isNeedless) this.definitions.remember(backup.name, { lastRunSeconds: nowSeconds });
@@ -128,7 +128,7 @@ export class IdleRuns {
    * pool with the copy itself.
    */
   async withSkippedRuns(backup: Backup): Promise<Backup> {
-    const nowSeconds = this.site.clock.now().seconds;
+    const nowSeconds = this.backupContext.clock.now().seconds;
     if (!isBackupDue(backup, nowSeconds) || !isSound(backup)) return backup;
     const snapshot = await this.#unchangedSnapshot(backup);
     if (snapshot === undefined) return backup;
@@ -141,7 +141,7 @@ export class IdleRuns {
 
   async #isNeedless(backup: Backup, nowSeconds: number, withDestination: WithDestination): Promise<boolean> {
     const { name, lastPoint, snapshots } = backup;
-    const { pool } = this.site;
+    const { pool } = this.backupContext;
     if (lastPoint === undefined || !isSound(backup) || isVerificationDue(backup, nowSeconds)) return false;
     if (pool.readOnlyReason !== undefined || pool.namespace.gate.undecided) return false;
     // A later snapshot belongs to a run that was interrupted.
@@ -163,7 +163,7 @@ export class IdleRuns {
 
   /** Returns the snapshot of the last point if the pool still equals it. */
   async #unchangedSnapshot({ lastPoint }: Backup): Promise<Snapshot | undefined> {
-    const { pool, clock, cluster } = this.site;
+    const { pool, clock, cluster } = this.backupContext;
     // The restore of a cluster needs a point of the same time from every partition.
     if (cluster !== undefined) return undefined;
     const { snapshots } = pool.namespace;
@@ -177,8 +177,8 @@ export class IdleRuns {
 
   async #presentDigest(backup: Backup, snapshot: Snapshot): Promise<string> {
     const exclusionsId = digestExclusions(backupExclusions(backup));
-    const definitions = await collectDefinitions(this.site, { ...backup, exclusionsId }, snapshot, new Set());
-    const accounts = backup.accounts ? await this.site.exportAccounts() : undefined;
+    const definitions = await collectDefinitions(this.backupContext, { ...backup, exclusionsId }, snapshot, new Set());
+    const accounts = backup.accounts ? await this.backupContext.exportAccounts() : undefined;
     return digestOf({ definitions, accounts });
   }
 }

@@ -18,18 +18,19 @@ export interface OpenedDestination {
 
 /** @param all the backups of the pool */
 export async function open(run: BackupRun, all: readonly Backup[]): Promise<OpenedDestination> {
-  const { site, backup, destination, work } = run;
+  const { backupContext, backup, destination, work } = run;
   // A directory that is gone has no states, and would lose its base below.
   await findAbsentPaths(run);
-  await new KnownPoints(site, run.record, destination).compare();
+  await new KnownPoints(backupContext, run.record, destination).compare();
   const isShared = await hasRival(run, all);
-  const states = await site.statesOf(backup);
+  const states = await backupContext.statesOf(backup);
   const own = states.filter(({ snapshot }) => isOwnSnapshot(backup, snapshot));
   const { interrupted, ...standing } = await destination.standing(states, own, work.force);
   const base = await usableBase(run, standing.base);
 
   const canResume =
-    interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
+    interrupted?.source === backupContext.id &&
+    (interrupted.base === undefined || interrupted.base.id === base?.state.id);
   // The operator may have interrupted a run in order to exclude what it was sending.
   const current = own.filter(({ snapshot }) => isDeepStrictEqual(run.exclusionsAt(snapshot), backupExclusions(backup)));
   const target = canResume ? current.find(({ state }) => state.id === interrupted.target.id) : undefined;

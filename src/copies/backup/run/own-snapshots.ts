@@ -7,7 +7,7 @@ import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { timeName } from '../../../pool/jobs/snapshot-schedule.js';
 import { type Backup, backupExclusions, isHeldByGuard } from '../common/definitions.js';
 import { watchOwnership } from '../common/part-record.js';
-import type { BackupContext } from '../common/site.js';
+import type { BackupContext } from '../common/backup-context.js';
 import type { BackupRun } from './run.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
@@ -20,7 +20,7 @@ export function isOwnSnapshot({ snapshots }: Backup, snapshot: Snapshot): boolea
  * point (I14).
  */
 export async function snapshotOrPresent(run: BackupRun): Promise<Snapshot> {
-  const { pool, clock } = run.site;
+  const { pool, clock } = run.backupContext;
   try {
     if (pool.readOnlyReason !== undefined) refuse('EROFS', 'the pool is read-only');
     return await takeSnapshot(run);
@@ -34,17 +34,18 @@ export async function snapshotOrPresent(run: BackupRun): Promise<Snapshot> {
 }
 
 export async function takeSnapshot(run: BackupRun): Promise<Snapshot> {
-  const { site, record } = run;
-  const { snapshots } = site.pool.namespace;
-  const { cluster } = site;
+  const { backupContext, record } = run;
+  const { snapshots } = backupContext.pool.namespace;
+  const { cluster } = backupContext;
   const prefix = `backup-${run.backup.name}-`;
-  const name = prefix + timeName(site.clock.now().seconds, (each) => snapshots.get(prefix + each) !== undefined);
+  const name =
+    prefix + timeName(backupContext.clock.now().seconds, (each) => snapshots.get(prefix + each) !== undefined);
   const earlier = run.backup.snapshots;
   run.work.signal.throwIfAborted();
   await record.update({ snapshots: [...earlier, { name }] });
 
   const revision = await cluster?.mapRevision().catch(ignoreAsUnknown);
-  const ownership = watchOwnership(site);
+  const ownership = watchOwnership(backupContext);
   const snapshot = await snapshots
     .create(name, { needsRoom: 'index', needsFull: true })
     .catch(async (thrown: unknown) => {
@@ -68,26 +69,26 @@ export async function takeSnapshot(run: BackupRun): Promise<Snapshot> {
  * which the guard will compare.
  */
 export async function dropSnapshotsExcept(run: BackupRun, kept: readonly (Snapshot | undefined)[]): Promise<void> {
-  const { site, backup } = run;
-  if (site.pool.readOnlyReason !== undefined) return;
+  const { backupContext, backup } = run;
+  if (backupContext.pool.readOnlyReason !== undefined) return;
   const isGuarded = (each: Snapshot): boolean => each.id === backup.guard?.last.snapshot || isHeldByGuard(backup, each);
-  const guarded = site.pool.namespace.snapshots.all().filter(isGuarded);
-  const left = await dropOwnSnapshots(site, backup.snapshots, [...kept, ...guarded]);
+  const guarded = backupContext.pool.namespace.snapshots.all().filter(isGuarded);
+  const left = await dropOwnSnapshots(backupContext, backup.snapshots, [...kept, ...guarded]);
   if (left.length < backup.snapshots.length) await run.record.update({ snapshots: left });
 }
 
 /** Deletes a backup's snapshots, except the given ones, and returns those that are left. */
 export async function dropOwnSnapshots(
-  site: BackupContext,
+  backupContext: BackupContext,
   own: Backup['snapshots'],
   kept: readonly (Snapshot | undefined)[],
 ): Promise<Backup['snapshots']> {
   const left: Backup['snapshots'][number][] = [];
   for (const { name, id: recordedId, ...details } of own) {
-    const id = recordedId ?? site.pool.namespace.snapshots.get(name)?.id;
+    const id = recordedId ?? backupContext.pool.namespace.snapshots.get(name)?.id;
     if (id === undefined) continue;
     const isKept = kept.some((each) => each?.id === id);
-    const isDropped = !isKept && (await site.dropSnapshot({ name, id }));
+    const isDropped = !isKept && (await backupContext.dropSnapshot({ name, id }));
     if (!isDropped) left.push({ name, id, ...details });
   }
   return left;

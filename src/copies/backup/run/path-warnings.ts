@@ -3,7 +3,7 @@ import { NAME_BYTES_MAX } from '../../../base/limits.js';
 import { shellWordForMessage, storedName } from '../../../base/printable.js';
 import { listPathDirectories } from '../../../engine/history/mirrors/tree-settings.js';
 import { chosenPaths, type PathChoice } from '../../../engine/namespace/api/included-paths.js';
-import { shown, type BackupContext, stored } from '../common/site.js';
+import { shown, type BackupContext, stored } from '../common/backup-context.js';
 
 const withEscapes = (path: string): string =>
   storedName(path).replace(/[\x80-\xff]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16)}`);
@@ -26,9 +26,9 @@ export async function spellingWarnings({ pool }: BackupContext, choice: PathChoi
   return warnings;
 }
 
-export async function pathWarnings(site: BackupContext, choice: PathChoice): Promise<string[]> {
-  const { metadataStore } = site.pool.namespace;
-  const warnings = new Set(await spellingWarnings(site, choice));
+export async function pathWarnings(backupContext: BackupContext, choice: PathChoice): Promise<string[]> {
+  const { metadataStore } = backupContext.pool.namespace;
+  const warnings = new Set(await spellingWarnings(backupContext, choice));
   for (const path of chosenPaths(choice)) {
     const directories = await listPathDirectories(metadataStore, stored(path));
     const [bucket] = directories.slice(0, -1).flatMap(({ ino }) => metadataStore.buckets.get(ino) ?? []);

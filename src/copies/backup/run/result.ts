@@ -2,7 +2,7 @@
 import { refuse } from '../../../base/errors.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { damageRemedy, damageText, massChangeText, vanishedText } from '../common/damage-text.js';
-import { INCOMPLETE, describeIncomplete, type RunResult } from '../common/results.js';
+import { INCOMPLETE, describeIncomplete, type BackupRunResult } from '../common/results.js';
 import { quotedPaths } from './absent-paths.js';
 import { describePoint } from './idle-runs.js';
 import type { BackupRun } from './run.js';
@@ -16,8 +16,8 @@ export interface NewPoint {
   readonly previousSeconds: number | undefined;
 }
 
-export async function recordResult(run: BackupRun, point: NewPoint, resumed: boolean): Promise<RunResult> {
-  const { backup, site, destination } = run;
+export async function recordResult(run: BackupRun, point: NewPoint, resumed: boolean): Promise<BackupRunResult> {
+  const { backup, backupContext, destination } = run;
   const { snapshot, sent, previousSeconds } = point;
   const { damage, missing, absentPaths } = backup;
   if (damage?.newest === true && !missing?.count) {
@@ -28,7 +28,7 @@ export async function recordResult(run: BackupRun, point: NewPoint, resumed: boo
   const gaps: string[] = [];
   if (damage?.newest === true) gaps.push(damageText(damage));
   if (absentPaths !== undefined) gaps.push(`the pool has no directory ${quotedPaths(absentPaths)} any more`);
-  const at = site.clock.now().seconds;
+  const at = backupContext.clock.now().seconds;
   const lastFailure = gaps.length > 0 ? { at, code: INCOMPLETE, message: gaps.join(', and ') } : undefined;
   const lastPoint = describePoint(snapshot, sent.delivery, previousSeconds);
   await run.record.update({ lastFailure, checkFailed: undefined, lastPoint });
@@ -47,15 +47,15 @@ export async function recordResult(run: BackupRun, point: NewPoint, resumed: boo
   };
 }
 
-function warningsOf({ site, backup }: BackupRun): string[] {
+function warningsOf({ backupContext, backup }: BackupRun): string[] {
   const { name, damage, risks = [], massChange, vanishedPoints } = backup;
   const isOlderDamaged = damage?.newest === false;
   return [
     isOlderDamaged
-      ? `The backup is damaged: ${damageText(damage)}. ${damageRemedy({ name, damage }, site.name)}`
+      ? `The backup is damaged: ${damageText(damage)}. ${damageRemedy({ name, damage }, backupContext.name)}`
       : undefined,
     ...risks.map(({ message }) => message),
-    massChangeText({ name, mass_change: massChange?.report }, site.name),
-    vanishedText({ name, vanished_points: vanishedPoints }, site.name),
+    massChangeText({ name, mass_change: massChange?.report }, backupContext.name),
+    vanishedText({ name, vanished_points: vanishedPoints }, backupContext.name),
   ].filter((text) => text !== undefined);
 }

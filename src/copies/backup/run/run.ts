@@ -5,10 +5,10 @@ import { type MissingFiles, NO_FILES } from '../../../engine/namespace/api/missi
 import { isPresentState } from '../../../engine/namespace/api/present-files.js';
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import { type Backup, type BackupRecord, backupExclusions } from '../common/definitions.js';
-import type { BackupContext, BackupWork } from '../common/site.js';
+import type { BackupContext, BackupWork } from '../common/backup-context.js';
 import type { Delivered, BackupDestination } from '../destinations/destination.js';
 
-export interface RunWork extends BackupWork {
+export interface BackupRunWork extends BackupWork {
   readonly force: boolean;
   readonly isScheduled: boolean;
 }
@@ -21,10 +21,10 @@ export class BackupRun {
   bucketMap: string | undefined;
 
   constructor(
-    readonly site: BackupContext,
+    readonly backupContext: BackupContext,
     readonly record: BackupRecord,
     readonly destination: BackupDestination,
-    readonly work: RunWork,
+    readonly work: BackupRunWork,
   ) {}
 
   get backup(): Backup {

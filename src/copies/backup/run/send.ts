@@ -10,7 +10,7 @@ import type { BackupReport } from '../common/backup-report.js';
 import { collectDefinitions } from '../common/carried-definitions.js';
 import { massChangeText } from '../common/damage-text.js';
 import { digestExclusions } from '../common/definitions.js';
-import { shown, stored } from '../common/site.js';
+import { shown, stored } from '../common/backup-context.js';
 import type { BackupDelivery } from '../destinations/destination.js';
 import { pump } from '../transfer/pump.js';
 import type { Compared } from './compare.js';
@@ -39,9 +39,9 @@ export interface Sent {
 }
 
 export function createRunOutgoing(run: BackupRun, snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
-  const { site, backup } = run;
-  return site.mirrors.outgoing({
-    pool: site.id,
+  const { backupContext, backup } = run;
+  return backupContext.mirrors.outgoing({
+    pool: backupContext.id,
     snapshot,
     path: stored(backup.path),
     included: backup.included?.map(stored),
@@ -59,9 +59,9 @@ export async function sendPoint(
   first: KeptState | undefined,
   allowed: AllowedRetries,
 ): Promise<Sent> {
-  const { site, destination } = run;
+  const { backupContext, destination } = run;
   const { snapshot } = compared;
-  const states = await site.statesOf(run.backup);
+  const states = await backupContext.statesOf(run.backup);
   const kept = states.find((each) => each.snapshot.id === snapshot.id);
   let base = first;
   let retries = allowed;
@@ -78,7 +78,7 @@ export async function sendPoint(
       const missing = await deliver(run, outgoing, delivery);
       const report = {
         at: snapshot.created.seconds,
-        finished_at: site.clock.now().seconds,
+        finished_at: backupContext.clock.now().seconds,
         sent_bytes: destination.sentBytes - bytesBefore,
         is_full: increment === undefined,
       };
@@ -112,8 +112,8 @@ async function deliver(run: BackupRun, outgoing: PoolOutgoing, delivery: BackupD
 }
 
 /** The usual advice for a full destination would give up the points from before a mass change. */
-function refuseFull({ site, backup: { name, massChange } }: BackupRun, error: Error): never {
-  const hint = massChangeText({ name, mass_change: massChange?.report }, site.name);
+function refuseFull({ backupContext, backup: { name, massChange } }: BackupRun, error: Error): never {
+  const hint = massChangeText({ name, mass_change: massChange?.report }, backupContext.name);
   if (hint === undefined) throw error;
   refuse('ENOSPC', `${error.message}, after most files have changed`, hint);
 }
@@ -124,14 +124,14 @@ async function describeDelivery(
   { transfer }: PoolOutgoing,
   base: KeptState | undefined,
 ): Promise<BackupDelivery> {
-  const { site, backup, destination, work, notes } = run;
+  const { backupContext, backup, destination, work, notes } = run;
   if (keepsAll && (await destination.canKeepAll?.()) === false) {
     notes.add(
       'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
     );
   }
   // A mirror has no changes of its own to return, and must not make its source read-only.
-  const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
+  const isReturn = base?.isReceived === true && (await backupContext.mirrors.at(stored(backup.path))) === undefined;
   const included = backup.included?.filter((rest) => !absentPaths.includes(shown([...backup.path, ...rest])));
   const exclusionsId = digestExclusions(run.exclusionsAt(snapshot));
   return {
@@ -145,14 +145,14 @@ async function describeDelivery(
     keepsAll,
     expiresOthers: backup.expiresOthers,
     accounts: backup.accounts ? await exportAccounts(run) : undefined,
-    definitions: await collectDefinitions(site, { ...backup, included, guard, exclusionsId }, snapshot, notes),
+    definitions: await collectDefinitions(backupContext, { ...backup, included, guard, exclusionsId }, snapshot, notes),
     keep: keepsAll ? undefined : backup.keep,
   };
 }
 
 /** Lost secrets must not hold up the files. */
-function exportAccounts({ site, notes }: BackupRun): Promise<Buffer | undefined> {
-  return site.exportAccounts().catch((thrown: unknown) => {
+function exportAccounts({ backupContext, notes }: BackupRun): Promise<Buffer | undefined> {
+  return backupContext.exportAccounts().catch((thrown: unknown) => {
     notes.add(`The accounts were left out, because ${asOperatingError(thrown).message}.`);
     return undefined;
   });

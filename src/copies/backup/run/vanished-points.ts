@@ -4,7 +4,7 @@
  */
 import type { Backup, BackupRecord } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
-import type { BackupContext } from '../common/site.js';
+import type { BackupContext } from '../common/backup-context.js';
 import type { BackupDestination } from '../destinations/destination.js';
 import { KNOWN_POINTS_MAX } from '../limits.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
@@ -33,7 +33,7 @@ function timesOf(points: readonly PointReport[]): number[] {
 
 export class KnownPoints {
   constructor(
-    private readonly site: BackupContext,
+    private readonly backupContext: BackupContext,
     private readonly record: BackupRecord,
     private readonly destination: Pick<BackupDestination, 'points' | 'expiresOnArrival'>,
   ) {}
@@ -46,7 +46,7 @@ export class KnownPoints {
     if (vanished === 0) return;
     if (this.destination.expiresOnArrival && hasNewPoint(backup.knownPoints ?? [], points)) return;
     const count = (backup.vanishedPoints?.count ?? 0) + vanished;
-    const vanishedPoints = { at: this.site.clock.now().seconds, count };
+    const vanishedPoints = { at: this.backupContext.clock.now().seconds, count };
     await this.record.update({ knownPoints: timesOf(points), vanishedPoints });
   }
 

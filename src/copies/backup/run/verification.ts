@@ -5,7 +5,7 @@ import type { MissingFiles } from '../../../engine/namespace/api/missing-files.j
 import type { FileRangeReader } from '../../../engine/namespace/api/mirrors.js';
 import type { Backup, BackupChanges, BackupRecord } from '../common/definitions.js';
 import type { PointReport } from '../common/results.js';
-import { isAmong, shown, type BackupContext } from '../common/site.js';
+import { isAmong, shown, type BackupContext } from '../common/backup-context.js';
 import type {
   CheckRequest,
   DamagedPointReport,
@@ -48,7 +48,7 @@ export function collectPackEvidence({
 
 export class Verification {
   constructor(
-    private readonly site: BackupContext,
+    private readonly backupContext: BackupContext,
     private readonly destination: BackupDestination,
     private readonly record: BackupRecord,
   ) {}
@@ -60,7 +60,7 @@ export class Verification {
   /** Checks a new copy, and reads back the share of the backup that is due. Returns the number of repaired objects. */
   async afterRun(copy: NewCopy): Promise<number> {
     const { verifySeconds = VERIFY_SECONDS, everySeconds = 0, findings } = this.backup;
-    const now = this.site.clock.now().seconds;
+    const now = this.backupContext.clock.now().seconds;
     const since = Math.min(now, this.backup.verifying?.since ?? now);
     // The share is that of the next run's time, so the period is never exceeded.
     const due = verifySeconds === 0 ? 0 : Math.min(1, (now + everySeconds - since) / verifySeconds);
@@ -110,12 +110,12 @@ export class Verification {
     fields: BackupChanges,
     copy?: NewCopy,
   ): Promise<VerificationVerdict> {
-    const { site, destination, backup } = this;
+    const { backupContext, destination, backup } = this;
     const state = copy?.state ?? backup.lastState;
     const verdict = await destination.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
     const points = await destination.points();
     const findings = await destination.findings?.();
-    const at = site.clock.now().seconds;
+    const at = backupContext.clock.now().seconds;
     const newest = points.findLast((each) => each.state === state);
     const problems = [...verdict.problems];
     if (state !== undefined && newest === undefined) {
@@ -182,7 +182,7 @@ export class Verification {
    */
   #olderGood(points: readonly PointReport[], damaged: readonly string[], knowsAll: boolean): PointReport | undefined {
     const isKnown = ({ pool, state }: PointReport): boolean =>
-      knowsAll ? pool === this.site.id : state === this.backup.goodState && this.backup.lastGood !== undefined;
+      knowsAll ? pool === this.backupContext.id : state === this.backup.goodState && this.backup.lastGood !== undefined;
     const wanted = chosenPaths(this.backup).map(shown);
     const holdsAll = ({ paths = wanted }: PointReport): boolean => wanted.every((path) => isAmong(path, paths));
     return points.findLast((each) => isKnown(each) && holdsAll(each) && !damaged.includes(each.point));

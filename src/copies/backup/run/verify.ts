@@ -8,7 +8,7 @@ import { Verification } from './verification.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 export async function verify(run: BackupRun, { snapshot, absentPaths, guard }: Compared, sent: Sent): Promise<void> {
-  const { site, record, destination, work } = run;
+  const { backupContext, record, destination, work } = run;
   const { base, outgoing, missing, report } = sent;
   const older = base && (await createRunOutgoing(run, base.snapshot).catch(ignoreOptionalStep));
   const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
@@ -17,7 +17,7 @@ export async function verify(run: BackupRun, { snapshot, absentPaths, guard }: C
   if (missing.count > Math.max(outgoing.missing.count, run.missingOf(base).count)) {
     await record.update({ suspects: run.backup.suspects ?? [] });
   }
-  run.repairedObjects += await new Verification(site, destination, record).afterRun({
+  run.repairedObjects += await new Verification(backupContext, destination, record).afterRun({
     state: outgoing.transfer.target.id,
     report,
     missing,

@@ -4,7 +4,7 @@ import { decimal, flag, type Infer, integer, text, uuid } from '../../../base/da
 import { INCLUDED_PATHS_MAX } from '../../../engine/namespace/api/included-paths.js';
 import { positionSchema, transferSchema, treeStateSchema } from '../../../metadata/index/schema/mirror-rows.js';
 import { missingFileSchema, missingFilesSchema } from '../../../engine/namespace/api/missing-files.js';
-import { barriersSchema } from '../../../engine/namespace/api/restore-plan.js';
+import { privateAncestorsSchema } from '../../../engine/namespace/api/restore-plan.js';
 
 export const PROTOCOL_VERSION = 1;
 
@@ -86,7 +86,8 @@ export type Published = Infer<typeof publishedSchema>;
 export const openedSchema = v.object({
   transfer: transferSchema,
   definitions: v.optional(text),
-  barriers: v.optional(barriersSchema),
+  /** The private directories above the tree. */
+  barriers: v.optional(privateAncestorsSchema),
   /** An earlier release ignores `included`, and does not send this. */
   isLimited: v.optional(flag),
   /** The state has no file at all. An earlier release does not tell. */

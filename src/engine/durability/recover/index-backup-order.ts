@@ -11,7 +11,7 @@ import { listBackups, newestBackupFirst, readBackup, type BackupFile } from './i
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /** A position in the index's log, with its epoch. */
-export type IndexPoint = Pick<ExportAbout, 'epoch' | 'position'>;
+export type IndexPosition = Pick<ExportAbout, 'epoch' | 'position'>;
 
 export interface BackupCopy extends BackupFile {
   readonly disk: Disk;
@@ -20,9 +20,9 @@ export interface BackupCopy extends BackupFile {
 }
 
 /** Positions restart with new voters, but epochs do not. */
-const compare = (a: IndexPoint, b: IndexPoint): number => a.epoch - b.epoch || a.position - b.position;
+const compare = (a: IndexPosition, b: IndexPosition): number => a.epoch - b.epoch || a.position - b.position;
 
-export const isLater = (a: IndexPoint, b: IndexPoint): boolean => compare(a, b) > 0;
+export const isLater = (a: IndexPosition, b: IndexPosition): boolean => compare(a, b) > 0;
 
 /** Returns the header of a backup, or undefined if it cannot be read. */
 export async function aboutBackup(

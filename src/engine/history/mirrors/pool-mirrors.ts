@@ -86,7 +86,7 @@ export class PoolMirrors implements api.MirrorStore {
   async incoming(options: api.ReceiveOptions): Promise<api.IncomingTransfer<api.Received>> {
     const { metadataStore } = this.#dependencies;
     const user = this.#use((await findPathRow(metadataStore, options.path))?.ino ?? 0, options.path);
-    const host = {
+    const owner = {
       publish: (publication: MirrorPublication, begin: () => Promise<void>) => this.#publish(publication, begin),
       release: () => void this.#users.delete(user),
     };
@@ -96,12 +96,12 @@ export class PoolMirrors implements api.MirrorStore {
         this.#dependencies,
         options,
         await metadataStore.inode(user.directory),
-        host,
+        owner,
       );
       user.directory = receiver.directory;
       return receiver;
     } catch (error) {
-      host.release();
+      owner.release();
       throw error;
     }
   }

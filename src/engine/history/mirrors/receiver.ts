@@ -36,7 +36,7 @@ import { ignoreInCleanup, ignoreReportedElsewhere } from '../../../base/expected
 const ROW_BYTES_PER_RECORD_BYTE = 8;
 
 /** What a receiver needs from the service that has opened it. */
-export interface ReceiverHost {
+export interface ReceiverOwner {
   /** Runs `begin` once no other mirror changes, and then the publication. */
   publish(publication: MirrorPublication, begin: () => Promise<void>): Promise<void>;
   /** Is called when the receiver is closed. */
@@ -232,7 +232,7 @@ export class MirrorReceiver implements IncomingTransfer<Received> {
     private readonly dependencies: ReceiverDependencies,
     private readonly options: ReceiveOptions,
     readonly directory: Ino,
-    private readonly host: ReceiverHost,
+    private readonly owner: ReceiverOwner,
   ) {
     this.#spool = new SpoolWriter(dependencies, directory);
     this.position = this.#spool.position;
@@ -243,7 +243,7 @@ export class MirrorReceiver implements IncomingTransfer<Received> {
     dependencies: ReceiverDependencies,
     options: ReceiveOptions,
     found: InodeRow | undefined,
-    host: ReceiverHost,
+    owner: ReceiverOwner,
   ): Promise<MirrorReceiver> {
     const { metadataStore } = dependencies;
     const shown = pathText(options.path);
@@ -258,7 +258,7 @@ export class MirrorReceiver implements IncomingTransfer<Received> {
     if (found !== undefined && base !== undefined && !discards) {
       await checkMirrorUnchanged(dependencies, shown, found.ino, base);
     }
-    const receiver = new MirrorReceiver(dependencies, options, await openReceipt(dependencies, options, found), host);
+    const receiver = new MirrorReceiver(dependencies, options, await openReceipt(dependencies, options, found), owner);
     await receiver.#countSpooled().catch(async (error: unknown) => {
       await receiver.close();
       throw error;
@@ -332,7 +332,7 @@ export class MirrorReceiver implements IncomingTransfer<Received> {
     }
     this.#restores = plan && (plan.isCopy ? 'copy' : 'all');
     const publication = Object.assign(new MirrorPublication(this.dependencies, this.directory), { onProgress });
-    await this.host.publish(publication, () => this.#begin());
+    await this.owner.publish(publication, () => this.#begin());
     if (publication.refusal !== undefined) throw publication.refusal;
     return {
       snapshot: must(publication.published, 'a transfer is published or refused'),
@@ -398,6 +398,6 @@ export class MirrorReceiver implements IncomingTransfer<Received> {
     }
     metadataStore.mirrors.interrupt(this.directory);
     await changes.settled().catch(ignoreReportedElsewhere);
-    this.host.release();
+    this.owner.release();
   }
 }

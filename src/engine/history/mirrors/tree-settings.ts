@@ -9,7 +9,7 @@ import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
 import { hasRules, NOTIFICATION_SETTING, readOutboxRules } from '../../namespace/api/outbox.js';
-import { barrierIdentity, type TreeSettings } from '../../namespace/api/restore-plan.js';
+import { ancestorIdentity, type TreeSettings } from '../../namespace/api/restore-plan.js';
 import { QUOTAS_MAX } from '../../namespace/limits.js';
 import type { TreeReader } from '../../objects/key-lookup.js';
 import { toText } from '../../objects/keys.js';
@@ -35,10 +35,10 @@ export async function listPathDirectories(
 }
 
 /** @param depth the number of directories that are left out, from the root down */
-export async function barriersAbove(state: SavedState, path: readonly string[], depth = 0): Promise<string[]> {
+export async function listPrivateAncestors(state: SavedState, path: readonly string[], depth = 0): Promise<string[]> {
   const found: string[] = [];
   for (const row of (await listPathDirectories(state, path)).slice(depth, path.length)) {
-    if (!(await admitsEveryone(state, row))) found.push(barrierIdentity(row));
+    if (!(await admitsEveryone(state, row))) found.push(ancestorIdentity(row));
   }
   return found;
 }

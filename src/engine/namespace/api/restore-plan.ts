@@ -8,19 +8,19 @@ import { BUCKETS_MAX, DIRECTORY_DEPTH_MAX, QUOTAS_MAX } from '../limits.js';
 import { notificationRuleSchema } from './outbox.js';
 import type { NodeAttributes } from './tree-changes.js';
 
-/** The directories above a tree that keep some users out, each as `barrierIdentity` returns it. */
-export const barriersSchema = v.pipe(v.array(text), v.maxLength(DIRECTORY_DEPTH_MAX));
-export type Barriers = readonly string[];
+/** The directories above a tree that keep some users out, each as `ancestorIdentity` returns it. */
+export const privateAncestorsSchema = v.pipe(v.array(text), v.maxLength(DIRECTORY_DEPTH_MAX));
+export type PrivateAncestors = readonly string[];
 
 /** The creation time identifies an inode in every pool that has received it. The text is empty if there is none. */
 export const inodeIdentity = ({ btime }: { readonly btime: Time | undefined }): string =>
   btime === undefined ? '' : `${btime.seconds}.${btime.nanoseconds}`;
 
 /** Two directories can have the same creation time, so one stands for the other only with the same permissions. */
-export const barrierIdentity = (row: Pick<NodeAttributes, 'btime' | 'uid' | 'gid' | 'mode'>): string =>
+export const ancestorIdentity = (row: Pick<NodeAttributes, 'btime' | 'uid' | 'gid' | 'mode'>): string =>
   [inodeIdentity(row), row.uid, row.gid, row.mode].join(' ');
 
-export const ownerOfBarrier = (barrier: string): number => Number(barrier.split(' ')[1]);
+export const ownerOfAncestor = (ancestor: string): number => Number(ancestor.split(' ')[1]);
 
 const limit = v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1));
 /** Each has its holder, and the limits of the bytes and of the inodes. */

@@ -45,7 +45,7 @@ export interface FilePlace {
 }
 
 /** The extents of a range of a file, or of its first part. */
-export interface ExtentRun {
+export interface ExtentSequence {
   /** The extents in order. The first and the last may extend past the range. */
   readonly extents: readonly Extent[];
   /** `extents` is complete up to this offset. */
@@ -259,7 +259,7 @@ export async function extentsToCopy(
   row: InodeRow,
   start: number,
   end: number,
-): Promise<ExtentRun> {
+): Promise<ExtentSequence> {
   if (start >= end) return { extents: [], end: start };
   const { extents: found, all } = await overlapping(change, row, start, end);
   const extents: Extent[] = [];

@@ -13,7 +13,7 @@ import type { StoredBlob } from '../../../data/storage/api/storage.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import { FREE_SHARE_OF_POOL, PACK_EXTENT_BYTES_MIN } from '../limits.js';
 import { repackedBytesMin } from '../transactions/blob-usage.js';
-import { bypassesCache } from './runs.js';
+import { bypassesCache } from './window-sequences.js';
 
 /** Adjacent dirty bytes in one window. */
 interface DirtyRange {

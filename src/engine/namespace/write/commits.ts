@@ -40,7 +40,7 @@ interface Cursor {
 }
 
 /** A commit in progress. */
-interface Run {
+interface ActiveCommit {
   readonly active: ActiveInode;
   readonly writeBuffer: WriteBuffer;
   /** The inode's `sequence` when the commit began. */
@@ -127,14 +127,14 @@ export class Committer {
     const writeBuffer = writeBack.freeze(active);
     const leavingBytes = writeBuffer.dirtyMemoryBytes();
     memory.budget.leaving(leavingBytes);
-    const run: Run = { active, writeBuffer, sequence, leavingBytes, prepared: undefined };
+    const commit: ActiveCommit = { active, writeBuffer, sequence, leavingBytes, prepared: undefined };
     let running: Awaitable<void> = undefined;
     try {
-      running = this.#commit(run);
+      running = this.#commit(commit);
     } catch (error) {
       writeBack.poison(active, writeBuffer, asOperatingError(error));
     }
-    const ending = running instanceof Promise ? this.#endLater(run, running) : this.#end(run);
+    const ending = running instanceof Promise ? this.#endLater(commit, running) : this.#end(commit);
     if (ending === undefined) {
       onSettled(active);
     } else {
@@ -146,37 +146,37 @@ export class Committer {
     return active.commitDone;
   }
 
-  #commit(run: Run): Awaitable<void> {
-    const { active, writeBuffer } = run;
+  #commit(commit: ActiveCommit): Awaitable<void> {
+    const { active, writeBuffer } = commit;
     this.#options.writeBack.staleSizes.committing(active, writeBuffer);
-    return writeBuffer.staged.length > 0 ? this.#commitAfterStaging(run) : this.#commitStored(run);
+    return writeBuffer.staged.length > 0 ? this.#commitAfterStaging(commit) : this.#commitStored(commit);
   }
 
-  async #commitAfterStaging(run: Run): Promise<void> {
-    for (const chunk of run.writeBuffer.staged) await chunk.settled;
-    await this.#commitStored(run);
+  async #commitAfterStaging(commit: ActiveCommit): Promise<void> {
+    for (const chunk of commit.writeBuffer.staged) await chunk.settled;
+    await this.#commitStored(commit);
   }
 
-  #commitStored(run: Run): Awaitable<void> {
-    const { active, writeBuffer } = run;
+  #commitStored(commit: ActiveCommit): Awaitable<void> {
+    const { active, writeBuffer } = commit;
     if (writeBuffer.dead) return;
     return when(this.#planner.prepare(writeBuffer, inodeStorageClass(active.row)), (prepared) => {
-      run.prepared = prepared;
+      commit.prepared = prepared;
       if (writeBuffer.dead) return;
       return this.#apply(active, writeBuffer, prepared);
     });
   }
 
-  async #endLater(run: Run, running: Promise<void>): Promise<void> {
+  async #endLater(commit: ActiveCommit, running: Promise<void>): Promise<void> {
     try {
       await running;
     } catch (error) {
-      this.#options.writeBack.poison(run.active, run.writeBuffer, asOperatingError(error));
+      this.#options.writeBack.poison(commit.active, commit.writeBuffer, asOperatingError(error));
     }
-    await this.#end(run);
+    await this.#end(commit);
   }
 
-  #end({ active, writeBuffer, sequence, leavingBytes, prepared }: Run): Promise<void> | undefined {
+  #end({ active, writeBuffer, sequence, leavingBytes, prepared }: ActiveCommit): Promise<void> | undefined {
     if (active.committing === writeBuffer) active.committing = undefined;
     active.settledSequence =
       active.current === undefined ? active.sequence : Math.max(active.settledSequence, sequence);

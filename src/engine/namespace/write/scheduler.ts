@@ -82,7 +82,7 @@ export class CommitScheduler {
       if (current === undefined) continue;
       if (active.restoring || isScratch(active, current)) {
         // No commit will store its held windows.
-        this.#writeBack.runs.end(current);
+        this.#writeBack.sequences.end(current);
         continue;
       }
       if (now - current.sinceMs < intervalMs) oldestMs = Math.min(oldestMs, current.sinceMs);
@@ -97,7 +97,7 @@ export class CommitScheduler {
   #relieve(): void {
     // Full windows go first, because a commit cuts a window into two blobs.
     let started = false;
-    while (this.#budget.tight && this.#writeBack.runs.startLongest()) started = true;
+    while (this.#budget.tight && this.#writeBack.sequences.startLongest()) started = true;
     if (started && !this.#budget.tight) return;
     for (const active of this.#writeBack.dirty.values()) {
       if (this.#due.size >= COMMITS_IN_FLIGHT_MAX) return;

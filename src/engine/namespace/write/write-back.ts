@@ -21,7 +21,7 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { StoredBlob } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { WriteBuffer } from '../inodes/write-buffer.js';
-import { bypassesCache, Runs } from './runs.js';
+import { bypassesCache, WindowSequences } from './window-sequences.js';
 import { StaleSizes } from './stale-sizes.js';
 import type { DirtyChunk, ChunkMemory } from '../inodes/memory.js';
 import { privilegesLost } from '../api/modes.js';
@@ -51,7 +51,7 @@ export class WriteBack {
   readonly #memory: ChunkMemory;
   /** The inodes with changes that are not being committed yet, oldest first. */
   readonly #dirty = new NumberMap<ActiveInode>();
-  readonly runs = new Runs();
+  readonly sequences = new WindowSequences();
   /** The files whose size the kernel has wrong. */
   readonly staleSizes: StaleSizes;
   /** Called when an inode gains a write buffer, and with `urgent` when that has too many separate ranges. */
@@ -124,7 +124,7 @@ export class WriteBack {
   freeze(active: ActiveInode): WriteBuffer {
     const writeBuffer = must(active.current, 'nothing to commit');
     writeBuffer.frozen = true;
-    this.runs.end(writeBuffer);
+    this.sequences.end(writeBuffer);
     active.current = undefined;
     active.committing = writeBuffer;
     this.#dirty.delete(active.ino);
@@ -354,7 +354,7 @@ export class WriteBack {
       return stored;
     };
     // A commit waits for this only after it has frozen the buffer, which starts every store.
-    this.runs.add(writeBuffer, () => void (chunk.settled = start()));
+    this.sequences.add(writeBuffer, () => void (chunk.settled = start()));
   }
 
   async #store(active: ActiveInode, writeBuffer: WriteBuffer, chunk: DirtyChunk): Promise<void> {
@@ -483,7 +483,7 @@ export class WriteBack {
 
   #kill(writeBuffer: WriteBuffer): void {
     writeBuffer.dead = true;
-    this.runs.end(writeBuffer);
+    this.sequences.end(writeBuffer);
     this.unreserve(writeBuffer);
     // The committer may be using a frozen buffer's memory, and closes it itself.
     if (!writeBuffer.frozen) {

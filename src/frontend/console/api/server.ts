@@ -4,7 +4,7 @@ import type { PathStore } from '../../../engine/namespace/api/path-store.js';
 import type { SnapshotStore } from '../../../engine/namespace/api/snapshots.js';
 import type { S3Response } from '../../s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
-import type { SiteRequest, HttpSite } from '../../s3/api/site.js';
+import type { ApplicationRequest, HttpApplication } from '../../s3/api/application.js';
 import type { RequestUri } from '../../s3/protocol/request-uri.js';
 import type { ArchiveSource, BackupSelection } from './archive-source.js';
 import type { Actor, LocalUser, ConsoleSession } from './route.js';
@@ -28,7 +28,7 @@ export interface OperatorPassword {
 /** What the daemon does for the console. */
 export interface ConsoleBackend {
   /** The admin API. Closing it interrupts its requests. */
-  readonly api: Pick<HttpSite, 'answer'> & { close(): void };
+  readonly api: Pick<HttpApplication, 'answer'> & { close(): void };
   readonly operator?: OperatorPassword;
   /**
    * Runs a request of the control protocol for the operator. A paged task ends when `connection` aborts.
@@ -40,7 +40,7 @@ export interface ConsoleBackend {
    * @throws OperatingError
    */
   readonly delegate?:
-    | ((partition: number, request: SiteRequest, headers: ReadonlyMap<string, string>) => Promise<S3Response>)
+    | ((partition: number, request: ApplicationRequest, headers: ReadonlyMap<string, string>) => Promise<S3Response>)
     | undefined;
   /** Presigns a download with a user's own key. @throws OperatingError */
   share(
@@ -52,7 +52,8 @@ export interface ConsoleBackend {
    * @throws S3Error
    */
   readonly forward?:
-    ((request: SiteRequest, signer: SigningChoice, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
+    | ((request: ApplicationRequest, signer: SigningChoice, target: RequestUri) => Promise<S3Response | undefined>)
+    | undefined;
   /** Opens files of a point in one of the pool's backups. The caller must close the result. */
   openBackup(selection: BackupSelection): Promise<ArchiveSource>;
   /** Resolves when the line is durable. */
@@ -68,7 +69,7 @@ export interface ConsoleBackend {
 
 type SharedOptions = Omit<
   S3ServerOptions,
-  'store' | 'domain' | 'region' | 'blockPublicAccess' | 'signatureV2' | 'compat' | 'limits' | 'site'
+  'store' | 'domain' | 'region' | 'blockPublicAccess' | 'signatureV2' | 'compat' | 'limits' | 'application'
 >;
 
 export interface ConsoleOptions extends SharedOptions {

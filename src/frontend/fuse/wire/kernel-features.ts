@@ -31,7 +31,7 @@ export interface KernelFeatures {
   readonly clearsStoredPages: boolean;
   /**
    * Linux 6.16: an invalidation waits for the pages that are being written back. Older kernels send copies of them, and
-   * regard the originals as clean (../cache/write-back-barrier.ts).
+   * regard the originals as clean (../cache/write-back-waiter.ts).
    */
   readonly awaitsWriteBack: boolean;
   /** Linux 6.18: FUSE_NOTIFY_PRUNE drops an unused inode. Older kernels drop it only with its last name. */

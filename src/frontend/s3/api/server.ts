@@ -11,7 +11,7 @@ import type { Compat } from './exchange.js';
 import type { BodyBytes, GivenLimits, S3Limits, ServerLoad } from './load.js';
 import type { OtherPartitions, PartitionServing } from './partition.js';
 import type { SharedServing } from './shared-load.js';
-import type { HttpSite } from './site.js';
+import type { HttpApplication } from './application.js';
 import type { ServedStore } from './store.js';
 
 export interface WebsiteHosts {
@@ -49,8 +49,8 @@ export interface S3ServerOptions {
   readonly log: Log;
   /** Receives every request when it has ended. */
   readonly audit?: RequestAudit | undefined;
-  /** A site that, if it is given, answers all requests. */
-  readonly site?: HttpSite | undefined;
+  /** Answers all requests in place of the S3 API, if it is given. */
+  readonly application?: HttpApplication | undefined;
   /** The host names of websites. If they are given, the server serves the websites of buckets, and not the S3 API. */
   readonly websites?: WebsiteHosts | undefined;
   /** How the server serves its partition. This field and the next are given only in a cluster. */

@@ -24,7 +24,7 @@ import { asS3Error, S3Error } from '../protocol/errors.js';
 import { storedTarget, withCompat } from '../protocol/leading-slashes.js';
 import { FAILURE_LOG_MS, HEADERS_MAX } from '../protocol/limits.js';
 import { parseRequestUri, type RequestUri } from '../protocol/request-uri.js';
-import { bucketOfSite, ERROR_CODE, errorPage, parseSiteTarget, WEBSITE_HOP } from '../protocol/website.js';
+import { bucketOfWebsite, ERROR_CODE, errorPage, parseWebsiteTarget, WEBSITE_HOP } from '../protocol/website.js';
 import { answerSts, isStsRequest, stsErrorResponse } from '../sts/protocol.js';
 import type { HttpConnection } from './connection.js';
 import { asClusterError, HOP_HEADERS, signerNotice, unconfirmed, type Envelope } from './hop.js';
@@ -33,7 +33,7 @@ import { answerMinioPath } from './minio-paths.js';
 import { HttpResponseWriter, errorDocument } from './outgoing.js';
 import { Ticket } from './ticket.js';
 import { RequestRecord } from './request-record.js';
-import { siteRequest } from './site-request.js';
+import { applicationRequest } from './application-request.js';
 import { ConnectionTunnel } from './tunnel.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
@@ -110,8 +110,8 @@ export class RequestDispatcher {
     const ticket = new Ticket(this.admission, connection);
     const incoming = new HttpRequestReader(connection, ticket, request, response, awaitsContinue);
     const outgoing = new HttpResponseWriter(connection, ticket, incoming, response, this);
-    const { site, partition } = this.options;
-    outgoing.addHeaders(site?.headers ?? { 'x-amz-request-id': id, Server: 'Ostraka' });
+    const { application, partition } = this.options;
+    outgoing.addHeaders(application?.headers ?? { 'x-amz-request-id': id, Server: 'Ostraka' });
     const { method = '', url = '' } = request;
     const { headers } = incoming;
     let { client } = envelope ?? connection;
@@ -137,9 +137,11 @@ export class RequestDispatcher {
         client = this.proxies.clientOf(client, headers);
         ticket.group = addressGroup(client.address);
       }
-      if (site !== undefined) {
+      if (application !== undefined) {
         const shared = { handler: this.handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
-        answer = await site.answer(siteRequest({ method, url, client, incoming, ticket, record, signed, ...shared }));
+        answer = await application.answer(
+          applicationRequest({ method, url, client, incoming, ticket, record, signed, ...shared }),
+        );
         await confirm();
         return await outgoing.send(answer);
       }
@@ -186,7 +188,7 @@ export class RequestDispatcher {
       }
     } finally {
       this.#inFlight.delete(incoming);
-      if (!resent && (site === undefined || notes.operation !== undefined || notes.identity !== undefined)) {
+      if (!resent && (application === undefined || notes.operation !== undefined || notes.identity !== undefined)) {
         this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
       }
       await answer?.content?.return().catch(ignoreInCleanup);
@@ -202,9 +204,9 @@ export class RequestDispatcher {
   /** @throws S3Error */
   #targetOf(method: string, url: string, host: string, envelope: Envelope | undefined): RequestUri {
     const { websites } = this.options;
-    if (websites !== undefined) return parseSiteTarget(method, url, bucketOfSite(host, websites));
+    if (websites !== undefined) return parseWebsiteTarget(method, url, bucketOfWebsite(host, websites));
     if (envelope?.website !== undefined) {
-      return parseSiteTarget(method, url.slice(WEBSITE_HOP.length), envelope.website);
+      return parseWebsiteTarget(method, url.slice(WEBSITE_HOP.length), envelope.website);
     }
     return parseRequestUri(url, host, envelope === undefined ? this.#domain : envelope.domain);
   }

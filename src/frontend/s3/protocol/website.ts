@@ -23,7 +23,7 @@ const HOST = /^([a-z\d][a-z\d.-]{0,252}?)\.?(:\d{1,5})?$/;
  * console is a website.
  * @throws S3Error
  */
-export function bucketOfSite(host: string | undefined, { domain, reserved }: WebsiteHosts): string {
+export function bucketOfWebsite(host: string | undefined, { domain, reserved }: WebsiteHosts): string {
   const [, name = ''] = HOST.exec(host?.toLowerCase() ?? '') ?? [];
   if (!name.includes('.') || isIP(name) !== 0 || name === domain) {
     throw new S3Error('InvalidRequest', `The host name must name a bucket, as in BUCKET.${domain ?? 'localhost'}.`);
@@ -36,7 +36,7 @@ export function bucketOfSite(host: string | undefined, { domain, reserved }: Web
 }
 
 /** The query belongs to the page's scripts, so it is not decoded. @throws S3Error */
-export function parseSiteTarget(method: string, url: string, bucket: string): RequestUri {
+export function parseWebsiteTarget(method: string, url: string, bucket: string): RequestUri {
   if (!['GET', 'HEAD', 'OPTIONS'].includes(method)) {
     throw new S3Error('MethodNotAllowed', undefined, {
       fields: { Method: method },

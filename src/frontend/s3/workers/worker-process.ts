@@ -13,7 +13,7 @@ import type { TlsKeyPair, ProviderKeys } from '../api/shared-load.js';
 import { WorkerChannel } from '../remote/channel.js';
 import { CALLS_PER_TICK } from '../remote/limits.js';
 import type { StoreNotices } from '../remote/protocol.js';
-import { StoreHost } from '../remote/store-host.js';
+import { StoreServer } from '../remote/store-server.js';
 import { unpackRequest } from './ended-request.js';
 import { SILENT_CHECKS_AT_START, UNREAD_BYTES_MAX } from './limits.js';
 import { Messages } from './messages.js';
@@ -52,7 +52,7 @@ export class WorkerProcess {
   /** Resolves after that, when the worker's last calls have ended and nothing is left open for it. */
   readonly released: Promise<void>;
   readonly #channel: WorkerChannel<WorkerCalls & StoreNotices>;
-  readonly #host: StoreHost;
+  readonly #store: StoreServer;
   /** Fails the calls that wait for a provider, which must not delay a stop. The requests in flight bound them. */
   readonly #providerWaits = new Set<(error: OperatingError) => void>();
 
@@ -87,7 +87,7 @@ export class WorkerProcess {
     const channel = new WorkerChannel({ send, clock, callsPerTick: CALLS_PER_TICK, explain });
     this.#channel = channel;
     channel.serve(this.#calls());
-    this.#host = new StoreHost({ ...options, channel, slabs });
+    this.#store = new StoreServer({ ...options, channel, slabs });
     const drained = messages.listen((message) => {
       child.markAlive();
       channel.receive(message);
@@ -99,7 +99,7 @@ export class WorkerProcess {
       await this.exited;
       socket.destroy();
       for (const fail of this.#providerWaits) fail(new OperatingError('ECONNRESET', 'the worker has ended'));
-      await this.#host.close();
+      await this.#store.close();
       slabs.freeAll();
       closeDescriptor(memory);
     });
@@ -122,7 +122,7 @@ export class WorkerProcess {
   }
 
   settingsChanged(): void {
-    this.#host.settingsChanged();
+    this.#store.settingsChanged();
   }
 
   reserveHosts(names: readonly string[]): void {

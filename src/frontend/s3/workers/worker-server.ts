@@ -35,7 +35,7 @@ export interface ListenerKeeper {
   keep(listener: number): boolean;
 }
 
-export interface WorkerServerOptions extends Omit<S3ServerOptions, 'store' | 'site' | 'shared'> {
+export interface WorkerServerOptions extends Omit<S3ServerOptions, 'store' | 'application' | 'shared'> {
   readonly store: ObjectStore;
   readonly workers: number;
   readonly launch: WorkerProcessOptions['launch'];

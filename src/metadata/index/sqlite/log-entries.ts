@@ -7,9 +7,9 @@ import { closeSync, constants, openSync, readSync } from 'node:fs';
 import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { LOG_ENTRY_BYTES_MAX, MiB } from '../../../base/limits.js';
 import { OperatingError } from '../../../base/errors.js';
-import { RunReader } from '../../quorum/files/log-run.js';
+import { LogSequenceReader } from '../../quorum/files/log-sequence.js';
 import { sqliteErrno } from './sqlite-error.js';
-import { putEntry, type FilePiece, type RunFiles } from './worker-jobs.js';
+import { putEntry, type FilePiece, type LogSequenceFiles } from './worker-jobs.js';
 
 /** Read at one time: longer than every record. */
 const READ_BYTES = 2 * LOG_ENTRY_BYTES_MAX;
@@ -34,9 +34,9 @@ export class LogEntries {
    * @param alive called regularly to signal progress
    * @throws DamagedLogError
    */
-  read({ pieces, from, to }: RunFiles, alive: () => void): Buffer {
+  read({ pieces, from, to }: LogSequenceFiles, alive: () => void): Buffer {
     this.#used = 0;
-    const reader = new RunReader(from, to, this.#cipher);
+    const reader = new LogSequenceReader(from, to, this.#cipher);
     // Records are longer than what is kept of them. Memory that is never written is never there.
     const most = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
     if (this.#packed.length < most) {
@@ -61,7 +61,7 @@ export class LogEntries {
     return this.#packed.subarray(0, this.#used);
   }
 
-  #readPiece({ path, offset, bytes }: FilePiece, reader: RunReader, alive: () => void): void {
+  #readPiece({ path, offset, bytes }: FilePiece, reader: LogSequenceReader, alive: () => void): void {
     // The disk's content is untrusted, so do not follow a symbolic link or block on a pipe.
     const file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
     try {

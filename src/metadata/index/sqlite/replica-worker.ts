@@ -18,7 +18,7 @@ import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { checkFreeSpace } from '../../../base/free-space.js';
-import { samePoint } from '../../quorum/api/point.js';
+import { isSameLogPoint } from '../../quorum/api/log-point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import {
   SHRINK_BYTES_MIN,
@@ -40,7 +40,7 @@ import type {
   ReplicaUse,
   ReplicaJobReply,
   ReplicaJobRequest,
-  RunFiles,
+  LogSequenceFiles,
   ThreadData,
   VerifyStep,
 } from './worker-jobs.js';
@@ -139,12 +139,12 @@ function stage(packed: Uint8Array): number {
 /**
  * Stages a run and returns its row count. Equal points imply equal entries, whichever voter's log they were read from.
  */
-function stageRun(run: RunFiles, alive: () => void): number {
-  const { from, to } = run;
-  if (staged === undefined || !samePoint(staged.from, from) || !samePoint(staged.to, to)) {
+function stageRun(sequence: LogSequenceFiles, alive: () => void): number {
+  const { from, to } = sequence;
+  if (staged === undefined || !isSameLogPoint(staged.from, from) || !isSameLogPoint(staged.to, to)) {
     // The read overwrites the memory of the staged run, even if it fails.
     staged = undefined;
-    staged = { from, to, rows: stage(entries.read(run, alive)) };
+    staged = { from, to, rows: stage(entries.read(sequence, alive)) };
   }
   return staged.rows;
 }
@@ -156,7 +156,8 @@ function apply({ path, run, tallies }: Extract<ReplicaJob, { kind: 'apply' }>, a
     const { point, contents } = file.meta();
     if (contents === undefined) throw new DamagedFileError(`${file.path} has no row count or checksum total`);
     // The file may have been reopened, and may be an older one.
-    if (!samePoint(point, run.from)) throw new DamagedFileError(`${file.path} is not at the expected log position`);
+    if (!isSameLogPoint(point, run.from))
+      throw new DamagedFileError(`${file.path} is not at the expected log position`);
     const corrected = file.writeStaged(stageRun(run, alive), contents, alive, tallies);
     file.setMeta(run.to, contents);
     alive();
@@ -186,7 +187,7 @@ function verify(
     if (first) file.forgetPages();
     const { point, contents } = file.meta();
     if (contents === undefined) throw new DamagedFileError(`${path} has no row count or checksum total`);
-    if (at !== undefined && !samePoint(point, at)) {
+    if (at !== undefined && !isSameLogPoint(point, at)) {
       throw new DamagedFileError(`${path} is not at the expected log position`);
     }
     const endMs = systemClock.monotonicMs() + VERIFY_STEP_MS;

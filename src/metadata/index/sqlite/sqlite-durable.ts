@@ -24,7 +24,7 @@ import { describeDamage, dropCache, withFile } from '../../../data/disk/device/m
 import type {
   DurableReplica,
   LogPoint,
-  LogRun,
+  LogSequence,
   VerificationPause,
   PreparedCopy,
   ReplicaSource,
@@ -35,7 +35,7 @@ import { JobError } from './replica-thread.js';
 import { ReplicaThreads, type HangListener, type ReplicaClient } from './replica-threads.js';
 import { SqliteCopy } from './sqlite-copy.js';
 import { Verifications } from './verifications.js';
-import { clonePoint } from './worker-jobs.js';
+import { cloneLogPoint } from './worker-jobs.js';
 
 const FILE = 'replica.sqlite';
 const JOURNAL = `${FILE}-journal`;
@@ -123,19 +123,19 @@ export class SqliteDurableReplica implements DurableReplica {
     });
   }
 
-  apply(run: LogRun): Promise<void> {
+  apply(sequence: LogSequence): Promise<void> {
     return this.#exclusive(async () => {
       const at = this.#usable();
-      const { disk, from, to } = run;
+      const { disk, from, to } = sequence;
       assert(
         from.position === at.position && to.position > from.position,
         `entries ${from.position + 1} … ${to.position} applied at ${at.position}`,
       );
       assert(to.epoch >= from.epoch, `entry of epoch ${to.epoch} after epoch ${from.epoch}`);
       const pieces = await Promise.all(
-        run.pieces.map(async (piece) => ({ ...piece, path: await disk.externalPath(piece.path) })),
+        sequence.pieces.map(async (piece) => ({ ...piece, path: await disk.externalPath(piece.path) })),
       );
-      const files = { pieces, from: clonePoint(from), to: clonePoint(to) };
+      const files = { pieces, from: cloneLogPoint(from), to: cloneLogPoint(to) };
       try {
         await this.#verifications.write((tallies) =>
           this.#worker.request<'apply'>({ kind: 'apply', path: this.#path(FILE), run: files, tallies }),
@@ -162,7 +162,7 @@ export class SqliteDurableReplica implements DurableReplica {
             path: this.#path(FILE),
             use: 'durable',
             tally,
-            at: clonePoint(this.#usable()),
+            at: cloneLogPoint(this.#usable()),
           }),
         pause,
       ));

@@ -19,7 +19,7 @@ import { KiB, MiB } from '../../../base/limits.js';
 import { nativeRows } from '../../../base/native/native-rows.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { Row } from '../api/index-store.js';
-import { CHAIN_BYTES } from '../kv/point.js';
+import { CHAIN_BYTES } from '../kv/log-point.js';
 import {
   VERIFY_QUERY_ROWS,
   INDEX_FREE_BYTES_MIN,

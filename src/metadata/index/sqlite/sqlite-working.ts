@@ -42,7 +42,7 @@ import {
   WORKING_WRITE_MS,
   WORKING_WRITE_ROWS,
 } from '../limits.js';
-import { follows } from '../kv/point.js';
+import { follows } from '../kv/log-point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from '../kv/readable-replica.js';
 import { withReplicaCopy } from './sqlite-copy.js';
 import { SqliteView } from './sqlite-view.js';
@@ -53,7 +53,7 @@ import { JobError } from './replica-thread.js';
 import { ReplicaThreads, type ReplicaClient } from './replica-threads.js';
 import { UnwrittenRows } from './unwritten-rows.js';
 import { Verifications } from './verifications.js';
-import { clonePoint } from './worker-jobs.js';
+import { cloneLogPoint } from './worker-jobs.js';
 import { clearPlace, makeSynced, removeWorkingFiles, syncedPath, unsyncedPath, workingFiles } from './working-files.js';
 import { ignoreInCleanup, ignoreOptionalStep, ignoreUntilRetry } from '../../../base/expected-errors.js';
 
@@ -413,7 +413,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
         if (this.#memory.byteLength < least) this.#memory = new SharedArrayBuffer(least);
         return this.#memory;
       });
-      const job = { kind: 'write', path: this.#path, entries: packed, point: clonePoint(point) } as const;
+      const job = { kind: 'write', path: this.#path, entries: packed, point: cloneLogPoint(point) } as const;
       const { walBytes } = await this.#calling.enqueue(() =>
         this.#verifications.write((tallies) => this.#worker.request<'write'>({ ...job, tallies })),
       );

@@ -17,8 +17,8 @@ export interface FilePiece {
   readonly bytes: number;
 }
 
-/** Entries that the thread reads from a voter's log (quorum/files/log-run.ts). */
-export interface RunFiles {
+/** Entries that the thread reads from a voter's log (quorum/files/log-sequence.ts). */
+export interface LogSequenceFiles {
   readonly pieces: readonly FilePiece[];
   /** The replica's points before and after these entries. */
   readonly from: LogPoint;
@@ -60,7 +60,7 @@ export type ReplicaJob =
   | {
       readonly kind: 'apply';
       readonly path: string;
-      readonly run: RunFiles;
+      readonly run: LogSequenceFiles;
       readonly tallies: readonly VerificationTally[];
     }
   /** Verifies the next rows. A durable replica must be at the point `at`. */
@@ -157,6 +157,6 @@ export function putEntry(packed: Buffer, at: number, position: number, payload: 
 }
 
 /** Copies a point for posting. Its chain may be a view into a large buffer, all of which would otherwise be cloned. */
-export function clonePoint({ position, epoch, chain }: LogPoint): LogPoint {
+export function cloneLogPoint({ position, epoch, chain }: LogPoint): LogPoint {
   return { position, epoch, chain: Uint8Array.from(chain) };
 }

@@ -43,9 +43,9 @@ export interface LogPiece {
 
 /**
  * The location of consecutive entries in a voter's log. The replica reads and verifies them there
- * (../files/log-run.ts).
+ * (../files/log-sequence.ts).
  */
-export interface LogRun {
+export interface LogSequence {
   /** `from` is the point before the first entry, and `to` is the point of the last entry. */
   readonly from: LogPoint;
   readonly to: LogPoint;
@@ -129,7 +129,7 @@ export interface DurableReplica {
    * be written.
    * @throws OperatingError EBADMSG if the log holds different or damaged entries. The replica is then unchanged.
    */
-  apply(run: LogRun): Promise<void>;
+  apply(sequence: LogSequence): Promise<void>;
   /** Atomically replaces this replica with a copy of `source`. A crash leaves the old replica, the new one, or none. */
   rebuildFrom(source: ReplicaSource): Promise<void>;
   /** Does the slow part of `rebuildFrom` while this replica still receives entries. Only one call may run at a time. */

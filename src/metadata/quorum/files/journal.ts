@@ -13,7 +13,13 @@ import { isUuid, uuidBytes } from '../../../base/data/ids.js';
 import { KiB } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { Journal } from '../api/quorum-log.js';
-import { decodeLogRecord, followsPoint, RECORD_BYTES_MAX, recordPosition, type LogRecord } from '../format/record.js';
+import {
+  decodeLogRecord,
+  followsLogPoint,
+  RECORD_BYTES_MAX,
+  recordPosition,
+  type LogRecord,
+} from '../format/record.js';
 
 /** The header before the ring holds the identity and the two counters. */
 const HEADER_BYTES = 4 * KiB;
@@ -122,7 +128,7 @@ class RingJournal implements Journal {
       const length = this.#copyOut(ringAt, 4).readUInt32LE(0);
       if (length > RECORD_BYTES_MAX || 4 + length > left) break;
       const record = decodeLogRecord(this.#copyOut(ringAt + 4, length));
-      if (record?.bytes.length !== length || (before !== undefined && !followsPoint(record, before.point))) break;
+      if (record?.bytes.length !== length || (before !== undefined && !followsLogPoint(record, before.point))) break;
       found.push(record.bytes);
       before = record;
       at = (at + ringUnits(length)) >>> 0;

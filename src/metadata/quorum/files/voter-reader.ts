@@ -15,8 +15,8 @@ import { asOperatingError, crashOnBug, OperatingError } from '../../../base/erro
 import { MiB } from '../../../base/limits.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import { EntryTable } from '../format/entry-table.js';
-import { originPoint } from '../api/point.js';
-import { decodeLogRecord, followsPoint, recordLength, type LogRecord } from '../format/record.js';
+import { originLogPoint } from '../api/log-point.js';
+import { decodeLogRecord, followsLogPoint, recordLength, type LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import {
   BLOCK_BYTES,
@@ -104,7 +104,7 @@ class ImageReader {
     readonly identity: VoterIdentity,
     readonly names: VoterNames,
   ) {
-    this.table = new EntryTable(originPoint, identity.cipher);
+    this.table = new EntryTable(originLogPoint, identity.cipher);
   }
 
   get broken(): string | undefined {
@@ -192,7 +192,7 @@ class ImageReader {
     let before: LogPoint = header.base;
     for (;;) {
       const found = await scan.next();
-      if (found === undefined || !followsPoint(found.record, before)) return;
+      if (found === undefined || !followsLogPoint(found.record, before)) return;
       this.table.put(found.record, found.offset);
       before = found.record.point;
     }

@@ -18,7 +18,7 @@ import { must } from '../../../base/assert.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Disk, DiskFile } from '../../../data/disk/device/disk.js';
 import { buildEntryRows, type EntryTable } from '../format/entry-table.js';
-import { ownPoint } from '../api/point.js';
+import { copyLogPoint } from '../api/log-point.js';
 import type { LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import {
@@ -282,7 +282,7 @@ export class VoterWriter {
     const file = await disk.open(voterPath(logName(id)), { create: spare === undefined, write: true });
     this.#file = file;
     // The header lives as long as the file, so it must not keep a record's buffer alive.
-    this.#header = { id, base: ownPoint(this.#written) };
+    this.#header = { id, base: copyLogPoint(this.#written) };
     this.#ownFirst ??= id;
     this.#first ??= id;
     this.#offset = BLOCK_BYTES;

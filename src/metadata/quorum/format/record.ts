@@ -180,7 +180,7 @@ export function recordPosition(bytes: Buffer): number | undefined {
 }
 
 /** Whether `record` directly follows `before` in the same history. */
-export function followsPoint(record: LogRecord, before: LogPoint): boolean {
+export function followsLogPoint(record: LogRecord, before: LogPoint): boolean {
   return (
     record.position === before.position + 1 && record.epoch >= before.epoch && sameBytes(record.previous, before.chain)
   );

@@ -12,7 +12,7 @@ import { assert, must } from '../../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import { commonPosition, type EntryTable } from '../format/entry-table.js';
-import { originPoint, ownPoint, samePoint } from '../api/point.js';
+import { originLogPoint, copyLogPoint, isSameLogPoint } from '../api/log-point.js';
 import type { LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import { BLOCK_BYTES } from '../format/voter-format.js';
@@ -132,7 +132,7 @@ export class LogHistory {
       this.#bytes -= must(this.#records[this.#start], 'in range').bytes.length + LOG_ENTRY_MEMORY_BYTES;
       this.#start++;
     }
-    this.#before = ownPoint(must(this.#records[this.#start - 1], 'the last one').point);
+    this.#before = copyLogPoint(must(this.#records[this.#start - 1], 'the last one').point);
     if (this.#start > 1024 && this.#start * 2 > this.#records.length) {
       this.#records.splice(0, this.#start);
       this.#start = 0;
@@ -152,7 +152,7 @@ export class LogHistory {
 
   /** The point at `position`, or undefined if neither the window nor a log holds it. */
   pointAt(position: number): LogPoint | undefined {
-    if (position === 0) return originPoint;
+    if (position === 0) return originLogPoint;
     if (position > this.#head.position) return undefined;
     if (position === this.#before.position) return this.#before;
     if (position > this.#before.position) return this.#record(position).point;
@@ -166,7 +166,7 @@ export class LogHistory {
   /** Whether the history contains `point`. It is also false if no log reaches back that far. */
   holds(point: LogPoint): boolean {
     const own = this.pointAt(point.position);
-    return own !== undefined && samePoint(own, point);
+    return own !== undefined && isSameLogPoint(own, point);
   }
 
   /** The highest position up to which `table` agrees with the history, or undefined if they share no point. */

@@ -9,9 +9,9 @@ import { must } from '../../../base/assert.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { EntryTable } from '../format/entry-table.js';
 import { LogHistory } from './history.js';
-import { compareAdvance } from '../api/point.js';
+import { compareAdvance } from '../api/log-point.js';
 import type { QuorumOptions } from '../api/quorum-log.js';
-import { decodeLogRecord, followsPoint, type LogRecord } from '../format/record.js';
+import { decodeLogRecord, followsLogPoint, type LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import type { VoterImage } from '../files/voter-reader.js';
 import { LOG_BATCH_BYTES_MAX } from '../limits.js';
@@ -108,7 +108,7 @@ function fromJournal(options: QuorumOptions, end: LogPoint): LogRecord[] {
     const record = decodeLogRecord(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength), options.cipher);
     if (record === undefined) break;
     if (record.position <= end.position) continue;
-    if (!followsPoint(record, before)) break;
+    if (!followsLogPoint(record, before)) break;
     carried.push(record);
     before = record.point;
   }

@@ -38,7 +38,7 @@ import {
   type LineageLeadership,
   type LineageRecord,
 } from '../format/lineage-record.js';
-import { samePoint } from '../api/point.js';
+import { isSameLogPoint } from '../api/log-point.js';
 import type { LeadershipRecorder } from '../api/quorum-log.js';
 import type { VoterIdentity } from '../format/voter-format.js';
 import { readMark, readVoter, type VoterImage } from '../files/voter-reader.js';
@@ -249,7 +249,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     const known = this.#seen.get(directory.directory)?.log;
     if (known?.mark !== undefined) {
       const mark = await readMark(directory, identity);
-      if (mark !== undefined && samePoint(mark.point, known.mark.point)) return known;
+      if (mark !== undefined && isSameLogPoint(mark.point, known.mark.point)) return known;
     }
     return readVoter(directory, identity);
   }

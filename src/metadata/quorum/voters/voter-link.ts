@@ -17,7 +17,7 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { LinkContext } from './link-context.js';
 import type { VoterFiles } from '../files/log-damage.js';
-import { applySome, lastOfFile } from '../files/log-run.js';
+import { applySome, lastOfFile } from '../files/log-sequence.js';
 import type { VoterState, VoterStatus } from '../api/quorum-log.js';
 import type { LogRecord } from '../format/record.js';
 import { ReplicaHolder } from '../history/replica-holder.js';

@@ -2,7 +2,7 @@
 import { must } from '../../../base/assert.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import { EntryTable } from '../format/entry-table.js';
-import { formatLogPoint } from '../api/point.js';
+import { formatLogPoint } from '../api/log-point.js';
 import type { ReplicaHolder } from '../history/replica-holder.js';
 import { makeUsable } from '../history/replica-repair.js';
 import type { LinkContext } from './link-context.js';

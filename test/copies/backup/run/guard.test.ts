@@ -187,7 +187,7 @@ t.test('a mirror that is added again guards its files, and a promoted one warns 
   await nas.copy();
   t.has(await nas.report(), { mass_change: { files: 13 } });
 
-  await vault.site.mirrors.promote(['copy']);
+  await vault.backupContext.mirrors.promote(['copy']);
   const { target } = await nas.definitions.get('b');
   const { notes } = await nas.perform(undefined, (work) =>
     nas.withDestination(target, undefined, work, (opened) => choosePoint(opened, { at: Infinity })),

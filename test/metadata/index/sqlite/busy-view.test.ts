@@ -4,7 +4,7 @@
 import { readdir, rm } from 'node:fs/promises';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { openWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
 import { testKeys } from '../../../base/crypto/ciphers.js';
 import { until } from '../../../support/pool.js';
@@ -25,7 +25,7 @@ for (const keys of [undefined, testKeys]) {
     });
     t.teardown(() => replica.close().then(() => rm(directory, { recursive: true })));
     await replica.rebuildFrom(undefined);
-    let at = emptyPoint;
+    let at = emptyLogPoint;
     const apply = (): void => {
       for (let count = 0; count < 10; count++) {
         const entry = seededEntry(at);

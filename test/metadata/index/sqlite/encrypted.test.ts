@@ -10,7 +10,7 @@ import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import type { PoolKeys } from '../../../../src/base/crypto/pool-keys.js';
 import { MiB } from '../../../../src/base/limits.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { INDEX_PAGE_BYTES as PAGE } from '../../../../src/metadata/index/limits.js';
 import { ReplicaThreads } from '../../../../src/metadata/index/sqlite/replica-threads.js';
 import { SqliteReplicaStore } from '../../../../src/metadata/index/sqlite/sqlite-durable.js';
@@ -58,7 +58,7 @@ function write(file: SqliteFile, writes: readonly Write[]): void {
   putEntry(packed, 0, 1, payload);
   const contents = must(file.meta().contents, 'it has totals');
   file.writeStaged(stageRows(packed), contents, silent);
-  file.setMeta(emptyPoint, contents);
+  file.setMeta(emptyLogPoint, contents);
 }
 
 function filled(path: string, keys: PoolKeys | undefined): SqliteFile {

@@ -8,11 +8,11 @@ import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { LOG_ENTRY_BYTES_MAX } from '../../../../src/base/limits.js';
 import { LogEntries } from '../../../../src/metadata/index/sqlite/log-entries.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { SqliteReplicaStore } from '../../../../src/metadata/index/sqlite/sqlite-durable.js';
 import { packedEntries } from '../payload.js';
 import { openWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
-import type { LogEntry, LogPoint, LogRun } from '../../../../src/metadata/quorum/api/state-machine.js';
+import type { LogEntry, LogPoint, LogSequence } from '../../../../src/metadata/quorum/api/state-machine.js';
 import { silent, temporaryFolder } from '../engines.js';
 import { nextEntry } from '../fake-log.js';
 import { FolderDisk } from '../folder-disk.js';
@@ -27,7 +27,7 @@ async function folderDisk(t: { teardown: (action: () => Promise<void>) => void }
   return new FolderDisk(folder);
 }
 
-const fileOf = (run: LogRun): string => join(run.disk.directory, must(run.pieces[0], 'a piece').path);
+const fileOf = (run: LogSequence): string => join(run.disk.directory, must(run.pieces[0], 'a piece').path);
 
 function filled(from: LogPoint, sizes: readonly number[]): LogEntry[] {
   const entries: LogEntry[] = [];
@@ -50,15 +50,15 @@ t.test(
       [5, (2 * LOG_ENTRY_BYTES_MAX) / 3, 900_000, 900_000, 5],
       [1],
     ]) {
-      const entries = filled(emptyPoint, sizes);
+      const entries = filled(emptyLogPoint, sizes);
       const half = Math.ceil(entries.length / 2);
-      const first = writtenRun(disk, emptyPoint, entries.slice(0, half));
+      const first = writtenRun(disk, emptyLogPoint, entries.slice(0, half));
       const second = entries.length > half ? writtenRun(disk, first.to, entries.slice(half)) : { ...first, pieces: [] };
       const pieces = [...first.pieces, ...second.pieces].map((piece) => ({
         ...piece,
         path: join(disk.directory, piece.path),
       }));
-      const found = [...packedEntries(reader.read({ from: emptyPoint, to: second.to, pieces }, () => undefined))];
+      const found = [...packedEntries(reader.read({ from: emptyLogPoint, to: second.to, pieces }, () => undefined))];
       t.equal(found.length, entries.length);
       for (const [index, { point, payload }] of entries.entries()) {
         t.equal(found[index]?.[0], point.position);
@@ -72,8 +72,8 @@ t.test(
 t.test('where the log is damaged, cut short or gone, the replica stands and takes the right one next', async (t) => {
   const disk = await folderDisk(t);
   const replica = await new SqliteReplicaStore({ clock: systemClock, log: silent }).open(disk, 'voter');
-  const before = seededEntries(emptyPoint, 50);
-  await replica.apply(writtenRun(disk, emptyPoint, before));
+  const before = seededEntries(emptyLogPoint, 50);
+  await replica.apply(writtenRun(disk, emptyLogPoint, before));
   const from = must(replica.point, 'it applied');
   const after = seededEntries(from, 200);
   const damages: Record<string, (file: string) => void> = {
@@ -125,10 +125,10 @@ t.test('what was made of a batch is not taken for another one of the same positi
   const one = await store.open(disk, 'one');
   const two = await store.open(disk, 'two');
   const three = await store.open(disk, 'three');
-  const these = filled(emptyPoint, [10, 20]);
-  const others = filled(emptyPoint, [30, 40]);
-  const first = writtenRun(disk, emptyPoint, these);
-  const second = writtenRun(disk, emptyPoint, others);
+  const these = filled(emptyLogPoint, [10, 20]);
+  const others = filled(emptyLogPoint, [30, 40]);
+  const first = writtenRun(disk, emptyLogPoint, these);
+  const second = writtenRun(disk, emptyLogPoint, others);
   // The third replica has the same log as the first, which is not read again.
   await Promise.all([one.apply(first), three.apply(first), two.apply(second)]);
   const rows = async (replica: typeof one): Promise<string> => {

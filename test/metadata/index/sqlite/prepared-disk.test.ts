@@ -17,7 +17,7 @@ import {
 import { join } from 'node:path';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { INDEX_PAGE_BYTES } from '../../../../src/metadata/index/limits.js';
 import { openWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
 import { data, DIRECTORY, key, place, valueOf } from './durable-place.js';
@@ -28,7 +28,7 @@ import { applyFrom } from '../runs.js';
 t.test('a disk that anybody may have had names no file of the machine to be deleted or written', async (t) => {
   const { store, disk, file, folder } = await place(t);
   const replica = await store.open(disk, DIRECTORY);
-  const first = data(emptyPoint, { key: key(1), value: valueOf(1) });
+  const first = data(emptyLogPoint, { key: key(1), value: valueOf(1) });
   await applyFrom(disk, replica, [first]);
   await replica.close();
   const victim = join(folder, 'victim');
@@ -60,8 +60,8 @@ t.test('a disk that anybody may have had names no file of the machine to be dele
   symlinkSync(other, file);
   const before = readFileSync(other);
   const empty = await store.open(disk, DIRECTORY);
-  t.same(empty.point, emptyPoint, 'a link is no replica');
-  await applyFrom(disk, empty, [data(emptyPoint, { key: key(2), value: valueOf(2) })]);
+  t.same(empty.point, emptyLogPoint, 'a link is no replica');
+  await applyFrom(disk, empty, [data(emptyLogPoint, { key: key(2), value: valueOf(2) })]);
   t.ok(readFileSync(other).equals(before), 'what it led to is as it was');
   await empty.close();
 });
@@ -72,7 +72,7 @@ t.test(
   async (t) => {
     const { store, disk, file, folder } = await place(t);
     const replica = await store.open(disk, DIRECTORY);
-    await applyFrom(disk, replica, [data(emptyPoint, { key: key(1), value: valueOf(1) })]);
+    await applyFrom(disk, replica, [data(emptyLogPoint, { key: key(1), value: valueOf(1) })]);
     await replica.close();
     // One small table, and nothing for a tebibyte behind it. At 28 SQLite keeps the number of pages.
     const bytes = 2 ** 40;
@@ -105,7 +105,7 @@ t.test(
   async (t) => {
     const { store, disk, folder } = await place(t);
     const source = await store.open(disk, DIRECTORY);
-    await applyFrom(disk, source, [data(emptyPoint, { key: key(1), value: Buffer.alloc(300_000) })]);
+    await applyFrom(disk, source, [data(emptyLogPoint, { key: key(1), value: Buffer.alloc(300_000) })]);
     const full = join(folder, 'full');
     mkdirSync(full);
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', full]);

@@ -22,7 +22,7 @@ import { must } from '../../../../src/base/assert.js';
 import { seededRandom, systemClock, type Clock } from '../../../../src/base/async/clock.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { REPLICA_STALL_MS } from '../../../../src/base/limits.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { INDEX_PAGE_BYTES, REPLICA_SLOW_CALL_MS } from '../../../../src/metadata/index/limits.js';
 import type { SqliteReplicaStore } from '../../../../src/metadata/index/sqlite/sqlite-durable.js';
 import { openWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
@@ -49,7 +49,7 @@ function flipBit(file: Buffer, bytes: Buffer, bit: number): Buffer {
 /** Entries that write `rows` rows of 40 bytes, 20 to an entry. */
 function filling(rows: number): LogEntry[] {
   const entries: LogEntry[] = [];
-  let point = emptyPoint;
+  let point = emptyLogPoint;
   for (let at = 0; at < rows; at += 20) {
     const entry = data(point, ...Array.from({ length: 20 }, (_, i) => ({ key: key(at + i), value: valueOf(at + i) })));
     entries.push(entry);
@@ -75,7 +75,7 @@ t.test('rows that are new and rows that replace others alternate, and all are co
   let replica = await store.open(disk, DIRECTORY);
   const rows = (from: number, step: number, value: string): Write[] =>
     Array.from({ length: 20 }, (_, i) => ({ key: key(from + i * step), value: Buffer.from(value) }));
-  const first = data(emptyPoint, ...rows(0, 2, 'first'));
+  const first = data(emptyLogPoint, ...rows(0, 2, 'first'));
   await applyFrom(disk, replica, [first]);
   // Every other row is there already: the first one that is written is new, the last one too.
   const second = data(first.point, ...rows(1, 1, 'second'), ...rows(100, 1, 'second'));
@@ -102,7 +102,7 @@ t.test('a batch of more rows than the thread has memory for at once', async (t) 
   // Removals are the shortest entries for the rows that they are of. A few rows are written by the first entry and the
   // last.
   const entries: LogEntry[] = [];
-  let point = emptyPoint;
+  let point = emptyLogPoint;
   for (let at = 0, rows = 40_000; at < 600_000; at += rows) {
     const removed = Array.from({ length: rows }, (_, i): Write => ({ key: key(1000 + at + i), value: undefined }));
     let edge: 'first' | 'last' | undefined;
@@ -130,7 +130,7 @@ t.test('a batch has its net effect alone; each row carries the position that wro
   const { store, disk, file } = await place(t);
   const replica = await store.open(disk, DIRECTORY);
   const first = data(
-    emptyPoint,
+    emptyLogPoint,
     { key: key(1), value: Buffer.from('a') },
     { key: key(2), value: Buffer.alloc(300_000) },
   );
@@ -429,7 +429,7 @@ t.test('killed in the middle of batches, it stands at the end of one and holds i
   const { store, disk, folder } = await place(t);
   const random = seededRandom(4);
   const model = new Model();
-  let at = emptyPoint;
+  let at = emptyLogPoint;
   for (let round = 0; round < 6; round++) {
     const child = spawn(process.execPath, [join(import.meta.dirname, 'kill-durable-target.js'), folder], {
       stdio: ['ignore', 'pipe', 'inherit'],

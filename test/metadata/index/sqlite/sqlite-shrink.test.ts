@@ -6,7 +6,7 @@ import Database from 'better-sqlite3';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { INDEX_FREE_BYTES_MIN, INDEX_PAGE_BYTES } from '../../../../src/metadata/index/limits.js';
 import { TABLES } from '../../../../src/metadata/index/schema/tables.js';
 import { SqliteReplicaStore } from '../../../../src/metadata/index/sqlite/sqlite-durable.js';
@@ -84,11 +84,11 @@ async function replicaPlace(t: { teardown: (action: () => Promise<void>) => void
 t.test('a durable replica shrinks behind the batches that delete', async (t) => {
   const { file, disk, open } = await replicaPlace(t);
   const replica = await open();
-  const filling = entries(emptyPoint, written);
+  const filling = entries(emptyLogPoint, written);
   await applyFrom(disk, replica, filling);
   const full = statSync(file).size;
   t.ok(full > ROWS * VALUE_BYTES, `${full} bytes when it is full`);
-  const deleting = entries(filling.at(-1)?.point ?? emptyPoint, gone);
+  const deleting = entries(filling.at(-1)?.point ?? emptyLogPoint, gone);
   await applyFrom(disk, replica, deleting.slice(0, 25));
   const half = statSync(file).size;
   t.ok(half < full, `${half} bytes after half of them went`);
@@ -104,7 +104,7 @@ t.test('a durable replica shrinks behind the batches that delete', async (t) => 
 t.test('one that an earlier version made is rewritten when it is opened', async (t) => {
   const { file, disk, open } = await replicaPlace(t);
   const replica = await open();
-  const filling = entries(emptyPoint, written);
+  const filling = entries(emptyLogPoint, written);
   await applyFrom(disk, replica, filling);
   await replica.close();
   const db = new Database(file);
@@ -117,7 +117,7 @@ t.test('one that an earlier version made is rewritten when it is opened', async 
   const now = new Database(file, { readonly: true });
   t.equal(now.pragma('page_size', { simple: true }), INDEX_PAGE_BYTES);
   now.close();
-  const last = filling.at(-1)?.point ?? emptyPoint;
+  const last = filling.at(-1)?.point ?? emptyLogPoint;
   t.same(again.point, last);
   const deleting = entries(last, gone);
   await applyFrom(disk, again, deleting);
@@ -133,8 +133,8 @@ t.test('the working replica shrinks a little with each commit', async (t) => {
     openWorkingReplica({ directory: folder, bootId: 'b', clock: systemClock, log: silent });
   const replica = await open();
   await replica.rebuildFrom(undefined);
-  const filling = entries(emptyPoint, written);
-  const deleting = entries(filling.at(-1)?.point ?? emptyPoint, gone);
+  const filling = entries(emptyLogPoint, written);
+  const deleting = entries(filling.at(-1)?.point ?? emptyLogPoint, gone);
   for (const entry of filling) replica.apply(entry);
   await replica.flush();
   const pages = (): number => {
@@ -149,7 +149,7 @@ t.test('the working replica shrinks a little with each commit', async (t) => {
   for (const entry of deleting) replica.apply(entry);
   await replica.flush();
   // What is still free goes with what comes next.
-  let point = deleting.at(-1)?.point ?? emptyPoint;
+  let point = deleting.at(-1)?.point ?? emptyLogPoint;
   const more: LogEntry[] = [];
   for (let i = 0; i < 200; i++) {
     const [entry] = entries(point, (row) => Buffer.from([row % 251, i]), PER_ENTRY);
@@ -190,8 +190,8 @@ function bytesInUse(file: string): number {
 
 t.test('what was long and is short now leaves nothing behind', async (t) => {
   const { file, disk, open } = await replicaPlace(t);
-  const longOnes = entries(emptyPoint, long);
-  const shortOnes = entries(longOnes.at(-1)?.point ?? emptyPoint, short);
+  const longOnes = entries(emptyLogPoint, long);
+  const shortOnes = entries(longOnes.at(-1)?.point ?? emptyLogPoint, short);
   const wanted = shown(modelOf([...longOnes, ...shortOnes]).scan(everything));
   const durable = await open();
   for (const each of [longOnes, shortOnes]) await applyFrom(disk, durable, each);

@@ -9,7 +9,7 @@ import Database from 'better-sqlite3';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { openWorkingReplica, type SqliteWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
 import { currentBootId } from '../../../../src/metadata/index/sqlite/working-files.js';
 import { run } from '../../../support/run.js';
@@ -24,7 +24,7 @@ const open = (directory: string, bootId = 'boot-1'): Promise<SqliteWorkingReplic
 /** Applies entries to a replica and to a model of its expected contents. */
 class Follower {
   readonly model = new Model();
-  at = emptyPoint;
+  at = emptyLogPoint;
 
   constructor(readonly replica: SqliteWorkingReplica) {}
 
@@ -67,7 +67,7 @@ t.test('killed at any moment, it stands at a point and holds what the entries up
   const folder = await folderFor(t);
   const random = seededRandom(9);
   const model = new Model();
-  let at = emptyPoint;
+  let at = emptyLogPoint;
   for (let round = 0; round < 8; round++) {
     const committed = await runAndKill(folder, random.below(4), random.below(100));
     const replica = await open(folder);
@@ -89,7 +89,7 @@ t.test('another boot begins without a point and removes what was left', async (t
   const folder = await folderFor(t);
   const first = await open(folder);
   await first.rebuildFrom(undefined);
-  first.apply(seededEntry(emptyPoint));
+  first.apply(seededEntry(emptyLogPoint));
   await first.close();
   writeFileSync(join(folder, 'working-boot-1.sqlite-wal'), 'left by a kill');
   writeFileSync(join(folder, 'other'), 'not ours');
@@ -117,7 +117,7 @@ t.test('what was applied is written by itself after a while', async (t) => {
     log: silent,
   });
   await replica.rebuildFrom(undefined);
-  replica.apply(seededEntry(emptyPoint));
+  replica.apply(seededEntry(emptyLogPoint));
   const reader = new Database(replica.path, { readonly: true });
   const position = (): unknown => reader.prepare('SELECT position FROM meta').pluck().get();
   t.equal(position(), 0, 'it lies in memory');
@@ -134,7 +134,7 @@ t.test('damage is found at the start, or by the read that meets it; the file goe
   const folder = await folderFor(t);
   let replica = await open(folder);
   await replica.rebuildFrom(undefined);
-  let at = emptyPoint;
+  let at = emptyLogPoint;
   const model = new Model();
   for (let i = 0; i < 3000; i++) {
     const entry = seededEntry(at);
@@ -172,7 +172,7 @@ t.test('damage is found at the start, or by the read that meets it; the file goe
   t.notOk(existsSync(replica.path), 'the next start does not meet it again');
   t.throws(() => replica.apply(seededEntry(at)), { name: 'AssertionError' });
   await replica.rebuildFrom(undefined);
-  t.same(replica.point, emptyPoint, 'and it can be created again');
+  t.same(replica.point, emptyLogPoint, 'and it can be created again');
   await replica.close();
 
   writeFileSync(replica.path, 'no database');
@@ -218,7 +218,7 @@ t.test('a batch that cannot be written takes the replica away', async (t) => {
   const db = new Database(replica.path);
   db.exec('DROP TABLE kv');
   db.close();
-  replica.apply(seededEntry(emptyPoint));
+  replica.apply(seededEntry(emptyLogPoint));
   await t.rejects(replica.flush(), { code: 'EIO' });
   t.equal(replica.point, undefined);
   t.throws(() => replica.room(), { code: 'EIO' }, 'the log is given nothing that cannot be applied');

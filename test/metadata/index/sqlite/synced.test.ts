@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { openWorkingReplica, type SqliteWorkingReplica } from '../../../../src/metadata/index/sqlite/sqlite-working.js';
 import { TestPool } from '../../../support/pool.js';
 import { run } from '../../../support/run.js';
@@ -16,7 +16,7 @@ import { silent, temporaryFolder } from '../engines.js';
 import { everything, Model, shown } from '../model.js';
 import { seededEntries } from '../seeded-entries.js';
 
-const entries = seededEntries(emptyPoint, 4000);
+const entries = seededEntries(emptyLogPoint, 4000);
 const pointAt = (position: number) => must(entries[position - 1], 'in range').point;
 
 async function open(directory: string, bootId: string, synced = true): Promise<SqliteWorkingReplica> {
@@ -72,7 +72,7 @@ t.test('it takes over the unsynced file of a killed process of this boot, and of
 t.test('held entries are read, block no commit, and stay out of the file', async (t) => {
   const folder = await folderFor(t);
   const replica = await open(folder, 'one');
-  replica.holdAfter(emptyPoint);
+  replica.holdAfter(emptyLogPoint);
   await applyUpTo(replica, 3900);
   await replica.flush();
   replica.holdAfter(pointAt(100));

@@ -6,7 +6,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { MiB } from '../../../../src/base/limits.js';
-import { emptyPoint } from '../../../../src/metadata/index/kv/point.js';
+import { emptyLogPoint } from '../../../../src/metadata/index/kv/log-point.js';
 import { INDEX_PAGE_BYTES, REPLICA_CHECK_BYTES_MAX } from '../../../../src/metadata/index/limits.js';
 import { SqliteReplicaStore } from '../../../../src/metadata/index/sqlite/sqlite-durable.js';
 import { SqliteFile, stageRows } from '../../../../src/metadata/index/sqlite/sqlite-file.js';
@@ -25,7 +25,7 @@ const PER_ENTRY = 5000;
 const noPause = (): Promise<void> => Promise.resolve();
 
 /** Entries that write the even rows below `2 * rows`. */
-function filling(rows = 20_000, value = valueOf, from: LogPoint = emptyPoint): LogEntry[] {
+function filling(rows = 20_000, value = valueOf, from: LogPoint = emptyLogPoint): LogEntry[] {
   const entries: LogEntry[] = [];
   for (let first = 0; first < rows; first += PER_ENTRY) {
     const writes = Array.from({ length: PER_ENTRY }, (_, at) => ({
@@ -91,7 +91,7 @@ t.test('a tally follows the writes on both sides of its key', async (test) => {
     const packed = packedEntry(position, payload);
     file.begin();
     tally = must(file.writeStaged(stageRows(packed), contents, () => undefined, [tally])[0], 'one tally');
-    file.setMeta(emptyPoint, contents);
+    file.setMeta(emptyLogPoint, contents);
     file.commit();
   };
   write(must(filling(PER_ENTRY)[0], 'one entry').payload, 1);

@@ -6,7 +6,7 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { journalMemory, memoryJournal, openSharedJournal } from '../../../../src/metadata/quorum/files/journal.js';
-import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
+import { originLogPoint } from '../../../../src/metadata/quorum/api/log-point.js';
 import type { Journal } from '../../../../src/metadata/quorum/api/quorum-log.js';
 import { decodeLogRecord, encodeLogRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import { poolId } from '../world.js';
@@ -15,7 +15,7 @@ const identity = { poolId, bootId: 'boot' };
 const BYTES = 4096;
 
 class Writer {
-  last = originPoint;
+  last = originLogPoint;
 
   next(payloadBytes: number): LogRecord {
     const record = encodeLogRecord(this.last, 1, 'data', 0, Buffer.alloc(payloadBytes, this.last.position));

@@ -5,7 +5,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { EntryTable, buildEntryRows } from '../../../../src/metadata/quorum/format/entry-table.js';
-import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
+import { originLogPoint } from '../../../../src/metadata/quorum/api/log-point.js';
 import { encodeLogRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import type { VoterFileId } from '../../../../src/metadata/quorum/format/voter-format.js';
 
@@ -17,9 +17,9 @@ interface Known {
 
 /** A table and what must be in it; files of 900 entries, so that no piece of the table ends where a file does. */
 class Log {
-  readonly table = new EntryTable(originPoint);
+  readonly table = new EntryTable(originLogPoint);
   known: Known[] = [];
-  base = originPoint;
+  base = originLogPoint;
   #sequence = 0;
   #inFile = 900;
   #offset = 0;

@@ -7,11 +7,11 @@ import { seededRandom } from '../../../../src/base/async/clock.js';
 import { EPOCH_MAX } from '../../../../src/base/data/ids.js';
 import { packageRoot } from '../../../../src/base/package-root.js';
 import { journalMemory, memoryJournal } from '../../../../src/metadata/quorum/files/journal.js';
-import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
+import { originLogPoint } from '../../../../src/metadata/quorum/api/log-point.js';
 import {
   decodeLogRecord,
   encodeLogRecord,
-  followsPoint,
+  followsLogPoint,
   recordLength,
 } from '../../../../src/metadata/quorum/format/record.js';
 import {
@@ -30,7 +30,7 @@ import {
 import { poolId } from '../world.js';
 
 const identity = { poolId, voter: 7 };
-const data = encodeLogRecord(originPoint, 3, 'data', 0, Buffer.from('hello'));
+const data = encodeLogRecord(originLogPoint, 3, 'data', 0, Buffer.from('hello'));
 const barrier = encodeLogRecord(data.point, 3, 'barrier', 1, Buffer.alloc(0));
 const lead = encodeLogRecord(barrier.point, 4, 'lead', 2, Buffer.alloc(0));
 const mark = { id: { epoch: 4, sequence: 2 }, version: 9, first: { epoch: 3, sequence: 1 }, point: lead.point };
@@ -74,10 +74,10 @@ void t.test('what was written is read', (t) => {
   for (const record of [data, barrier, lead]) {
     t.same(decodeLogRecord(Buffer.concat([record.bytes, Buffer.alloc(9, 1)])), record);
   }
-  t.ok(followsPoint(barrier, data.point));
-  t.notOk(followsPoint(lead, data.point), 'leaves out one');
-  t.notOk(followsPoint(barrier, { ...data.point, chain: lead.point.chain }), 'another history');
-  t.notOk(followsPoint(barrier, { ...data.point, epoch: 4 }), 'an epoch that goes back');
+  t.ok(followsLogPoint(barrier, data.point));
+  t.notOk(followsLogPoint(lead, data.point), 'leaves out one');
+  t.notOk(followsLogPoint(barrier, { ...data.point, chain: lead.point.chain }), 'another history');
+  t.notOk(followsLogPoint(barrier, { ...data.point, epoch: 4 }), 'an epoch that goes back');
   t.equal(decodePromise(encodePromise(identity, 4), identity), 4);
   t.same(decodeMark(encodeMark(identity, mark), identity), mark);
   t.same(decodeLogHeader(encodeLogHeader(identity, header), identity), header);

@@ -10,7 +10,7 @@ import { seededRandom } from '../../../../src/base/async/clock.js';
 import { MessageCipher } from '../../../../src/base/crypto/message-cipher.js';
 import { putChecksum } from '../../../../src/base/native/checksums.js';
 import { packageRoot } from '../../../../src/base/package-root.js';
-import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
+import { originLogPoint } from '../../../../src/metadata/quorum/api/log-point.js';
 import type { OpenedLog, QuorumOptions } from '../../../../src/metadata/quorum/api/quorum-log.js';
 import { readVoter } from '../../../../src/metadata/quorum/files/voter-reader.js';
 import {
@@ -37,7 +37,7 @@ const open = (world: World, options: Partial<QuorumOptions> = {}): Promise<Opene
 t.test('golden record', async (t) => {
   const golden = readFileSync(join(packageRoot, 'test/golden/sealed-record.hex'), 'utf8').replace(/\s/g, '');
   t.equal(
-    encodeLogRecord(originPoint, 3, 'data', 0, SECRET, testCipher('log', testKeys, 1)).bytes.toString('hex'),
+    encodeLogRecord(originLogPoint, 3, 'data', 0, SECRET, testCipher('log', testKeys, 1)).bytes.toString('hex'),
     golden,
   );
   t.same(decodeLogRecord(Buffer.from(golden, 'hex'), testCipher('log'))?.payload, SECRET);
@@ -45,7 +45,7 @@ t.test('golden record', async (t) => {
 
 t.test('a record that was changed is refused, although its checksum is right', async (t) => {
   const cipher = testCipher('log');
-  const first = encodeLogRecord(originPoint, 3, 'data', 0, SECRET, cipher);
+  const first = encodeLogRecord(originLogPoint, 3, 'data', 0, SECRET, cipher);
   const second = encodeLogRecord(first.point, 3, 'data', 0, Buffer.from(SECRET).reverse(), cipher);
   const barrier = encodeLogRecord(second.point, 3, 'barrier', 1, Buffer.alloc(0), cipher);
   for (const { bytes } of [first, barrier]) {
@@ -62,7 +62,7 @@ t.test('a record that was changed is refused, although its checksum is right', a
   t.ok(decodeLogRecord(swapped), 'the checksum alone accepts the payload of another entry');
   t.equal(decodeLogRecord(swapped, cipher), undefined);
   t.equal(
-    decodeLogRecord(encodeLogRecord(originPoint, 3, 'data', 0, Buffer.alloc(99)).bytes, cipher),
+    decodeLogRecord(encodeLogRecord(originLogPoint, 3, 'data', 0, Buffer.alloc(99)).bytes, cipher),
     undefined,
     'plaintext',
   );

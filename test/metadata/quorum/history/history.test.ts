@@ -8,13 +8,13 @@ import { OperatingError } from '../../../../src/base/errors.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import { EntryTable } from '../../../../src/metadata/quorum/format/entry-table.js';
 import { LogHistory } from '../../../../src/metadata/quorum/history/history.js';
-import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
+import { originLogPoint } from '../../../../src/metadata/quorum/api/log-point.js';
 import { encodeLogRecord, RECORD_HEADER_BYTES, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import { BLOCK_BYTES } from '../../../../src/metadata/quorum/format/voter-format.js';
 import { REPLICA_BATCH_BYTES, REPLICA_BATCH_ENTRY_BYTES } from '../../../../src/metadata/quorum/limits.js';
 
 function filled(count: number): LogHistory {
-  const history = new LogHistory(originPoint);
+  const history = new LogHistory(originLogPoint);
   grow(history, count);
   return history;
 }
@@ -55,8 +55,8 @@ t.test('what is evicted is not read again', (test) => {
 });
 
 t.test('a log that is cut while it is read from is not taken for a damaged one', async (test) => {
-  const table = new EntryTable(originPoint);
-  let before = originPoint;
+  const table = new EntryTable(originLogPoint);
+  let before = originLogPoint;
   for (const sequence of [1, 2]) {
     table.addFile({ id: { epoch: 1, sequence }, base: before });
     for (let i = 0; i < 3; i++) {
@@ -81,7 +81,7 @@ t.test('a log that is cut while it is read from is not taken for a damaged one',
 });
 
 t.test('batches end where enough was appended, for all in the same places', (test) => {
-  const history = new LogHistory(originPoint);
+  const history = new LogHistory(originLogPoint);
   const payload = Buffer.alloc(MiB / 2);
   const perEntry = payload.length + RECORD_HEADER_BYTES + REPLICA_BATCH_ENTRY_BYTES;
   const each = Math.ceil(REPLICA_BATCH_BYTES / perEntry);

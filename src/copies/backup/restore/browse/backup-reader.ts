@@ -7,7 +7,7 @@ import type { BackupDestination, PointDownload } from '../../destinations/destin
 import { joinedDownload, findJoinedPathKind } from '../partitions/joined-download.js';
 import { findPathKind, type PathKind, refuseSeveralPaths } from '../points/point-paths.js';
 import type { PointReport } from '../../common/results.js';
-import { stored } from '../../common/site.js';
+import { stored } from '../../common/backup-context.js';
 import { type DestinationKind, destinationKind } from '../../destinations/kinds.js';
 import { partAddress } from '../../transfer/part-address.js';
 

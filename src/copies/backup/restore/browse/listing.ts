@@ -13,7 +13,7 @@ import {
   type NodeId,
 } from '../../../../engine/namespace/api/tree-changes.js';
 import { type IncompleteReport, describeIncomplete } from '../../common/results.js';
-import { shown, stored } from '../../common/site.js';
+import { shown, stored } from '../../common/backup-context.js';
 import type { OpenPoint } from './backup-reader.js';
 import type { PointEntry } from './file-report.js';
 import { OpenDirectories, outOfOrder } from './open-directories.js';

@@ -8,7 +8,7 @@ import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
 import type { ContentChange } from '../../../../engine/namespace/api/tree-changes.js';
 import type { ArchiveEntry, ArchiveSource } from '../../../../frontend/console/api/archive-source.js';
 import { hasCustomerKey } from '../../../../metadata/index/schema/object-rows.js';
-import { shown } from '../../common/site.js';
+import { shown } from '../../common/backup-context.js';
 import type { OpenPoint } from './backup-reader.js';
 import type { PointEntry } from './file-report.js';
 import { PointListing } from './listing.js';

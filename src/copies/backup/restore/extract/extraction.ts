@@ -3,7 +3,7 @@ import { asOperatingError, refuse } from '../../../../base/errors.js';
 import { ACCESS_ACL } from '../../../../engine/namespace/api/acl.js';
 import type { OutgoingTransfer } from '../../../../engine/namespace/api/mirrors.js';
 import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
-import { type Barriers, ownerOfBarrier } from '../../../../engine/namespace/api/restore-plan.js';
+import { type PrivateAncestors, ownerOfAncestor } from '../../../../engine/namespace/api/restore-plan.js';
 import { type Change, positionAfter, START } from '../../../../engine/namespace/api/tree-changes.js';
 import { isOpenMode } from '../../../../engine/namespace/tree/private-paths.js';
 import type { BackupReader, OpenPoint } from '../browse/backup-reader.js';
@@ -13,9 +13,9 @@ import type { PointChoice } from '../points/choose-point.js';
 import { reconnecting } from '../../destinations/open-destination.js';
 import { partNotes } from '../../common/part-record.js';
 import { unconfirmedText } from '../../common/damage-text.js';
-import { barriersInBackup, spelledChoice } from '../points/point-paths.js';
+import { privateAncestorsInBackup, spelledChoice } from '../points/point-paths.js';
 import { describeIncomplete, type PointReport } from '../../common/results.js';
-import { stored, type BackupWork } from '../../common/site.js';
+import { stored, type BackupWork } from '../../common/backup-context.js';
 import { readChanges } from '../../transfer/pump.js';
 import type { Described } from './attributes.js';
 import { Names } from './names.js';
@@ -71,7 +71,7 @@ class Extraction {
   #writer: TreeWriter | undefined;
   #identity: string | undefined;
   #position = START;
-  #barriers: Barriers = [];
+  #privateAncestors: PrivateAncestors = [];
   #isGuarded = false;
   /** An earlier command has written all files. */
   #isStaged = false;
@@ -122,7 +122,7 @@ class Extraction {
     const notes = carried?.cluster === undefined ? [] : partNotes(carried.cluster, stored([...carried.path, ...path]));
     for (const note of notes) this.#tally.note(note);
     if (carried?.unconfirmedSince !== undefined) this.#tally.note(unconfirmedText(carried.unconfirmedSince));
-    this.#barriers = barriersInBackup(download, carried, path);
+    this.#privateAncestors = privateAncestorsInBackup(download, carried, path);
     this.#outgoing = download.outgoing;
     return download.outgoing;
   }
@@ -168,7 +168,10 @@ class Extraction {
     if (this.#isGuarded) return;
     const { attributes, xattrs } = this.#topReader.top;
     const isTopPrivate = !isOpenMode(attributes.mode) || xattrs?.has(ACCESS_ACL) === true;
-    await target.guard({ top: isTopPrivate ? attributes.uid : undefined, above: this.#barriers.map(ownerOfBarrier) });
+    await target.guard({
+      top: isTopPrivate ? attributes.uid : undefined,
+      above: this.#privateAncestors.map(ownerOfAncestor),
+    });
     this.#isGuarded = true;
   }
 

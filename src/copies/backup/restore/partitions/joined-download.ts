@@ -22,7 +22,7 @@ import {
 } from '../../../../engine/namespace/api/tree-changes.js';
 import type { Carried } from '../../common/carried-definitions.js';
 import type { PointDownload } from '../../destinations/destination.js';
-import { shown } from '../../common/site.js';
+import { shown } from '../../common/backup-context.js';
 import { type OpenPart, type Parts, type Share, type PartitionPoint, withPart } from './choose-parts.js';
 import {
   descendInBucket,
@@ -306,7 +306,7 @@ export async function joinedDownload(
       `this point in time has no ${shown(path.map(nameFromStored))}`,
       'Give a path from the top of the backup.',
     );
-  const { outgoing, barriers } = await withPart(open, head.source.partition, (destination) =>
+  const { outgoing, privateAncestors } = await withPart(open, head.source.partition, (destination) =>
     destination.download(head.source.point, head.path.map(nameFromStored), false),
   );
   const { accounts, damaged, source } = await withPart(open, 0, async (destination) => {
@@ -337,6 +337,6 @@ export async function joinedDownload(
     accounts: async () => accounts,
     definitions: Buffer.from(JSON.stringify(plan.definitions())),
     damaged: [...(damaged ?? []), ...parts.lacking],
-    barriers,
+    privateAncestors,
   };
 }

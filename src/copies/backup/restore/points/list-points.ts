@@ -3,7 +3,7 @@ import { ignoreAbsent } from '../../../../base/expected-errors.js';
 import { chosenPaths } from '../../../../engine/namespace/api/included-paths.js';
 import { parseDefinitions } from '../../common/carried-definitions.js';
 import type { PointReport } from '../../common/results.js';
-import { shown } from '../../common/site.js';
+import { shown } from '../../common/backup-context.js';
 import type { BackupDestination } from '../../destinations/destination.js';
 import { MIRROR_POINTS_EXAMINED } from '../../limits.js';
 

@@ -9,14 +9,14 @@ import {
   type PathChoice,
 } from '../../../../engine/namespace/api/included-paths.js';
 import type { PoolPath } from '../../../../engine/namespace/api/path-store.js';
-import type { Barriers } from '../../../../engine/namespace/api/restore-plan.js';
+import type { PrivateAncestors } from '../../../../engine/namespace/api/restore-plan.js';
 import type { Carried } from '../../common/carried-definitions.js';
 import type { BackupDestination, PointDownload } from '../../destinations/destination.js';
 import type { PointReport } from '../../common/results.js';
-import { shown } from '../../common/site.js';
+import { shown } from '../../common/backup-context.js';
 
-/** Stands for directories of which the backup says nothing. No pool has this barrier. */
-const UNKNOWN: Barriers = [''];
+/** Stands for directories of which the backup says nothing. No pool has this ancestor. */
+const UNKNOWN: PrivateAncestors = [''];
 
 export type PathKind = 'directory' | 'file';
 
@@ -74,9 +74,13 @@ export function originalPath({ outgoing }: PointDownload, carried: Carried | und
 }
 
 /** Returns the directories that kept users from a downloaded path when the point was made. */
-export function barriersInBackup(download: PointDownload, carried: Carried | undefined, path: PoolPath): Barriers {
+export function privateAncestorsInBackup(
+  download: PointDownload,
+  carried: Carried | undefined,
+  path: PoolPath,
+): PrivateAncestors {
   const pointDepth = originalPath(download, carried, path).length - path.length;
   const abovePoint = carried?.barriers ?? (pointDepth > 1 ? UNKNOWN : []);
-  const withinPoint = download.barriers ?? (path.length > 0 ? UNKNOWN : []);
+  const withinPoint = download.privateAncestors ?? (path.length > 0 ? UNKNOWN : []);
   return [...abovePoint, ...withinPoint];
 }

@@ -12,7 +12,7 @@ import { findPathRow } from '../../../../engine/history/mirrors/tree-states.js';
 import { openSavedState } from '../../common/carried-definitions.js';
 import type { Backup } from '../../common/definitions.js';
 import type { PointReport } from '../../common/results.js';
-import { type BackupContext, stored } from '../../common/site.js';
+import { type BackupContext, stored } from '../../common/backup-context.js';
 import type { BackupDestination } from '../../destinations/destination.js';
 import { isEmpty, formatRestorePoint, shortId, withDoubts } from './choose-point.js';
 import { listPoints } from './list-points.js';
@@ -44,13 +44,13 @@ export function predecessorAmong(points: readonly PointReport[], own?: string): 
 
 /** A full restore keeps the state of its point in a snapshot, and so does a mirror that was promoted. */
 async function hasReceived(
-  site: BackupContext,
+  backupContext: BackupContext,
   directories: readonly PoolPath[],
   points: readonly PointReport[],
 ): Promise<boolean> {
   const ids = new Set(points.map(({ state }) => state));
   for (const directory of directories) {
-    const states = await site.states(directory).catch(ignoreCodes('ENOENT', 'ENOTDIR'));
+    const states = await backupContext.states(directory).catch(ignoreCodes('ENOENT', 'ENOTDIR'));
     if (states?.some(({ state }) => ids.has(state.id)) === true) return true;
   }
   return false;
@@ -58,19 +58,19 @@ async function hasReceived(
 
 /** @param copied what this pool's backup copies */
 export async function findPredecessor(
-  site: BackupContext,
+  backupContext: BackupContext,
   destination: BackupDestination,
   copied: PathChoice,
 ): Promise<Predecessor | undefined> {
   const { points } = await listPoints(destination);
-  return unlessRestored(site, predecessorAmong(points, site.id), points, [copied.path]);
+  return unlessRestored(backupContext, predecessorAmong(points, backupContext.id), points, [copied.path]);
 }
 
 /** Returns a note if the destination has files of another pool that this one has not restored. */
-export async function unrestoredNotes(site: BackupContext, destination: BackupDestination): Promise<string[]> {
+export async function unrestoredNotes(backupContext: BackupContext, destination: BackupDestination): Promise<string[]> {
   const { points } = await listPoints(destination);
-  const foreign = points.filter(({ pool }) => pool !== site.id);
-  const found = await unlessRestored(site, predecessorAmong(foreign), foreign, []);
+  const foreign = points.filter(({ pool }) => pool !== backupContext.id);
+  const found = await unlessRestored(backupContext, predecessorAmong(foreign), foreign, []);
   if (found === undefined) return [];
   return [
     `The backup also has the files of another pool (${formatRestorePoint(found.point)}). For those, add --source ${found.source}.`,
@@ -78,14 +78,14 @@ export async function unrestoredNotes(site: BackupContext, destination: BackupDe
 }
 
 async function unlessRestored(
-  site: BackupContext,
+  backupContext: BackupContext,
   found: Predecessor | undefined,
   points: readonly PointReport[],
   further: readonly PoolPath[],
 ): Promise<Predecessor | undefined> {
   if (found === undefined) return undefined;
   const directories = [...further, found.choice.path, ...chosenPaths(found.choice)];
-  const isRestored = await hasReceived(site, directories, points);
+  const isRestored = await hasReceived(backupContext, directories, points);
   return isRestored ? undefined : found;
 }
 
@@ -115,9 +115,9 @@ export function refuseBeforeRestore(predecessor: Predecessor, hint: string): nev
   throw new OperatingError('EEXIST', predecessorText(predecessor), { hint, subcode: SUBCODES.notRestored });
 }
 
-async function hasFiles(site: BackupContext, copied: PathChoice): Promise<boolean> {
+async function hasFiles(backupContext: BackupContext, copied: PathChoice): Promise<boolean> {
   for (const path of chosenPaths(copied)) {
-    const row = await findPathRow(openSavedState(site), stored(path)).catch(ignoreCodes('ENOTDIR'));
+    const row = await findPathRow(openSavedState(backupContext), stored(path)).catch(ignoreCodes('ENOTDIR'));
     if (row?.size !== 0) return true;
   }
   return false;
@@ -129,16 +129,16 @@ async function hasFiles(site: BackupContext, copied: PathChoice): Promise<boolea
  * @throws OperatingError EEXIST
  */
 export async function refuseEmptyRun(
-  site: BackupContext,
+  backupContext: BackupContext,
   backup: Backup,
   destination: BackupDestination,
 ): Promise<void> {
   // A cluster is restored into partition 0, and the others may well stay empty.
-  const isFurtherPart = backup.whole !== undefined && site.cluster?.partition !== 0;
-  if (isFurtherPart || (await hasFiles(site, backup))) return;
-  const predecessor = await findPredecessor(site, destination, backup);
+  const isFurtherPart = backup.whole !== undefined && backupContext.cluster?.partition !== 0;
+  if (isFurtherPart || (await hasFiles(backupContext, backup))) return;
+  const predecessor = await findPredecessor(backupContext, destination, backup);
   if (predecessor === undefined) return;
-  const advice = restoreAdvice(predecessor, site.name, backup.name);
+  const advice = restoreAdvice(predecessor, backupContext.name, backup.name);
   // The record of a failure keeps no hint.
   refuse('EEXIST', `this pool has no files yet, and ${predecessorText(predecessor)}. ${advice}`);
 }

@@ -16,7 +16,7 @@ import { parseDefinitions, openSavedState } from '../../common/carried-definitio
 import { allChanges } from '../../common/damage-text.js';
 import { type BackupRecord, backupExclusions } from '../../common/definitions.js';
 import type { GuardRecord } from '../../common/guard-record.js';
-import { shown, type BackupContext, stored } from '../../common/site.js';
+import { shown, type BackupContext, stored } from '../../common/backup-context.js';
 import type { BackupDestination } from '../../destinations/destination.js';
 import { LossLedger, nextBaselines } from './baselines.js';
 import { hasShrunk, Judgement, type MassLoss } from './judgement.js';
@@ -43,7 +43,7 @@ interface CountedState {
 
 export class ChangeGuard {
   constructor(
-    private readonly site: BackupContext,
+    private readonly backupContext: BackupContext,
     private readonly record: BackupRecord,
     private readonly destination: Pick<BackupDestination, 'points' | 'download'>,
     private readonly signal: AbortSignal,
@@ -56,7 +56,7 @@ export class ChangeGuard {
     if (guard !== undefined && guard.last.snapshot >= snapshot.id) return guard;
 
     const tree = await this.#treeOf(snapshot);
-    const all = this.site.pool.namespace.snapshots.all();
+    const all = this.backupContext.pool.namespace.snapshots.all();
     const last = guard === undefined ? base : all.find(({ id }) => id === guard.last.snapshot);
     // A damaged row must not stop the backup.
     const exact = last && (await this.#compareTrees(last, snapshot, tree).catch(ignoreCodes('EIO')));
@@ -79,7 +79,7 @@ export class ChangeGuard {
 
   /** Returns undefined if the backup's directory, or one above its paths, was replaced. */
   async #compareTrees(last: Snapshot, snapshot: Snapshot, after: SavedTree): Promise<Comparison | undefined> {
-    const { site, signal } = this;
+    const { backupContext, signal } = this;
     const before = await this.#treeOf(last);
     if (before.top !== after.top || !isDeepStrictEqual(before.limited, after.limited)) return undefined;
 
@@ -92,8 +92,8 @@ export class ChangeGuard {
     const lost = new LostFiles(before, after, (file) => {
       for (const ledger of compared) ledger.add(file, nowMs);
     });
-    const { index, classes } = site.pool.namespace.metadataStore;
-    await lost.list({ index, classes, clock: site.clock }, signal);
+    const { index, classes } = backupContext.pool.namespace.metadataStore;
+    await lost.list({ index, classes, clock: backupContext.clock }, signal);
 
     const stillBusy = guard?.busyFolders.filter(({ atMs }) => nowMs - atMs < limits.OLD_AFTER_MS) ?? [];
     const busy = new Set(stillBusy.map(({ folder }) => folder));
@@ -159,7 +159,7 @@ export class ChangeGuard {
       return { ...guard.last, files: guard.last.files, bytes: 0, hasAllTypes: false };
     }
     const points = await this.destination.points();
-    const isOwn = (pool: string | null | undefined): boolean => expiresOthers || pool === this.site.id;
+    const isOwn = (pool: string | null | undefined): boolean => expiresOthers || pool === this.backupContext.id;
     const point = points.findLast(({ pool }) => pool === null || isOwn(pool));
     if (point === undefined) return undefined;
     // The time of a point is rounded down, and a repository counts the top directory too.
@@ -202,13 +202,13 @@ export class ChangeGuard {
 
   /** Every tree gets the present paths and exclusions, so a change of those loses no file. */
   async #treeOf(snapshot: Snapshot): Promise<SavedTree> {
-    const { site } = this;
+    const { backupContext } = this;
     const { path, included } = this.record.backup;
-    const top = await findPathRow(openSavedState(site, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
+    const top = await findPathRow(openSavedState(backupContext, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
     const exclusions = backupExclusions(this.record.backup);
     // A tag counts by its name, so that the guard reads no data.
     const filter = exclusions && { exclusions, hasSignature: async () => true };
-    return SavedTree.open(site.pool.index, site.clock, snapshot, top?.ino ?? 0, {
+    return SavedTree.open(backupContext.pool.index, backupContext.clock, snapshot, top?.ino ?? 0, {
       included: included?.map(stored),
       filter,
     });

@@ -11,7 +11,7 @@ const MIRROR = 'ssh://vault/tank/copy';
 const predecessorOf = (machine: Machine, address: string) =>
   machine.perform(undefined, (work) =>
     machine.withDestination({ address }, undefined, work, (opened) =>
-      findPredecessor(machine.site, opened, { path: [] }),
+      findPredecessor(machine.backupContext, opened, { path: [] }),
     ),
   );
 
@@ -23,7 +23,7 @@ for (const address of [STORE, MIRROR]) {
     t.equal(await predecessorOf(nas, address), undefined);
 
     const fresh = await world.start('fresh');
-    t.match(await predecessorOf(fresh, address), { point: { pool: nas.site.id } });
+    t.match(await predecessorOf(fresh, address), { point: { pool: nas.backupContext.id } });
     await fresh.define({ everySeconds: 3600 }, address);
     fresh.start();
     t.teardown(() => fresh.stop());
@@ -36,7 +36,7 @@ for (const address of [STORE, MIRROR]) {
     await world.pass(HOUR_MS);
     t.equal((await fresh.report()).last_failure, null);
     t.equal((await pointsOf(fresh)).length, 2, 'the schedule has begun by itself');
-    const { find } = await restored(world, address === STORE ? { own: { pool: fresh.site.id } } : {}, address);
+    const { find } = await restored(world, address === STORE ? { own: { pool: fresh.backupContext.id } } : {}, address);
     t.ok(await find('/thesis'));
   });
 }
@@ -60,6 +60,6 @@ t.test('a mirror that another pool has overwritten still gives this pool its own
   await other.define();
   await other.copy({ force: true });
   await t.rejects(restored(world, {}, MIRROR), /several pools/);
-  t.ok(await (await restored(world, { own: { pool: nas.site.id } }, MIRROR)).find('/first'));
-  t.ok(await (await restored(world, { source: other.site.id }, MIRROR)).find('/strange'));
+  t.ok(await (await restored(world, { own: { pool: nas.backupContext.id } }, MIRROR)).find('/first'));
+  t.ok(await (await restored(world, { source: other.backupContext.id }, MIRROR)).find('/strange'));
 });

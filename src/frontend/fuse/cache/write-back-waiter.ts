@@ -3,7 +3,7 @@
  * its pages, and regards the originals as clean at once. Neither an invalidation nor an unmount waits for the copies.
  *
  * The kernel holds background requests back only while the most that it allows are unanswered (`flush_bg_queue`). The
- * barrier asks for an empty range of a file (FUSE_NOTIFY_RETRIEVE), whose answer arrives behind all requests that are
+ * waiter asks for an empty range of a file (FUSE_NOTIFY_RETRIEVE), whose answer arrives behind all requests that are
  * not held back. If too few were unanswered in the meantime, the kernel holds none.
  */
 import type { Buffer } from 'node:buffer';
@@ -27,7 +27,7 @@ const FIRST_NUMBER = 2 ** 40;
 const mayBeBackground = (opcode: number): boolean =>
   opcode === Opcode.WRITE || opcode === Opcode.READ || opcode === Opcode.RELEASE;
 
-export class WriteBackBarrier {
+export class WriteBackWaiter {
   readonly #notify: (message: Buffer) => Promise<number>;
   readonly #clock: Clock;
   /** The background requests so far. */

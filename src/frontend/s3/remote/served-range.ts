@@ -3,7 +3,7 @@ import { Mutex } from '../../../base/async/mutex.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { ObjectRange } from '../../../engine/namespace/api/object-store.js';
 
-export class HostedRange implements ObjectRange {
+export class ServedRange implements ObjectRange {
   readonly #reading = new Mutex();
   /** The rest of the last piece. */
   #rest: Uint8Array = new Uint8Array(0);

@@ -4,18 +4,18 @@ import { sameBytes, CHECKSUM_BYTES } from '../../../base/native/checksums.js';
 import type { LogPoint } from './state-machine.js';
 
 /** The point of the empty history. */
-export const originPoint: LogPoint = { position: 0, epoch: 0, chain: Buffer.alloc(CHECKSUM_BYTES) };
+export const originLogPoint: LogPoint = { position: 0, epoch: 0, chain: Buffer.alloc(CHECKSUM_BYTES) };
 
 /**
  * Returns the point with a copy of its chain. An entry's chain is a view that would keep the record's whole buffer
  * alive.
  */
-export function ownPoint(point: LogPoint): LogPoint {
+export function copyLogPoint(point: LogPoint): LogPoint {
   return { ...point, chain: Buffer.from(point.chain) };
 }
 
 /** Whether two points have the same position and chain, and therefore the same history. */
-export function samePoint(a: LogPoint, b: LogPoint): boolean {
+export function isSameLogPoint(a: LogPoint, b: LogPoint): boolean {
   return a.position === b.position && sameBytes(a.chain, b.chain);
 }
 

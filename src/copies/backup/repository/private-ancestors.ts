@@ -1,17 +1,17 @@
 /** Finds the directories of a point that keep users from a path in it. */
 import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
-import { type Barriers, barrierIdentity } from '../../../engine/namespace/api/restore-plan.js';
+import { type PrivateAncestors, ancestorIdentity } from '../../../engine/namespace/api/restore-plan.js';
 import { isOpenMode } from '../../../engine/namespace/tree/private-paths.js';
 import type { TreeReference } from './log.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { decodeAttributes, decodeLinkRow, nameKey, ROW, rowKey } from './rows.js';
 
 /** @throws OperatingError, also if the point lacks the path */
-export async function readBarriers(
+export async function readPrivateAncestors(
   store: RepositoryDependencies,
   { root, top }: TreeReference,
   path: readonly string[],
-): Promise<Barriers> {
+): Promise<PrivateAncestors> {
   const get = async (key: string): Promise<string | undefined> =>
     (await store.trees.page(root, key, `${key}\0`)).values[0];
   const found: string[] = [];
@@ -19,7 +19,7 @@ export async function readBarriers(
   for (const name of path) {
     const attributes = decodeAttributes((await get(rowKey(id, ROW.attributes))) ?? '');
     if (!isOpenMode(attributes.mode) || (await get(rowKey(id, ROW.xattr, ACCESS_ACL))) !== undefined) {
-      found.push(barrierIdentity(attributes));
+      found.push(ancestorIdentity(attributes));
     }
     const key = nameKey(id, name);
     const link = await get(key);

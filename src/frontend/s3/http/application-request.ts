@@ -1,8 +1,8 @@
-/** Presents a request to a `HttpSite`, and notes what the audit log is to record of it. */
+/** Presents a request to a `HttpApplication`, and notes what the audit log is to record of it. */
 import { percentEncode } from '../../../base/values/percent-encoding.js';
 import type { RequestPeer, SignerIdentity } from '../api/caller.js';
 import type { S3Handler, S3Response } from '../api/exchange.js';
-import type { ScreenedRequest, SiteRequest } from '../api/site.js';
+import type { ScreenedRequest, ApplicationRequest } from '../api/application.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { parseRequestUri } from '../protocol/request-uri.js';
@@ -46,7 +46,7 @@ export function screenedRequest(
   };
 }
 
-export function siteRequest(parts: RequestFields): SiteRequest {
+export function applicationRequest(parts: RequestFields): ApplicationRequest {
   const { incoming, record } = parts;
   return {
     ...screenedRequest(parts),

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { S3Response } from '../s3/api/exchange.js';
-import type { HttpSite, SiteRequest } from '../s3/api/site.js';
+import type { HttpApplication, ApplicationRequest } from '../s3/api/application.js';
 import { S3Error } from '../s3/protocol/errors.js';
 import { parseQuery, parseRequestUri } from '../s3/protocol/request-uri.js';
 import { describePerson } from '../s3/sso/persons.js';
@@ -43,12 +43,12 @@ const signInSchema = v.union([
 
 const matches = (given: string | undefined, secret: string): boolean =>
   given !== undefined && digestSecret(given) === digestSecret(secret);
-const actorOf = ({ operator }: OpenSession, { client }: SiteRequest): Actor => ({
+const actorOf = ({ operator }: OpenSession, { client }: ApplicationRequest): Actor => ({
   ...operator,
   address: client.address,
 });
 /** Cookies ignore the port, so the name keeps the consoles of several pools apart. */
-const cookieName = (request: SiteRequest): string => `ostraka-${splitHostHeader(request).port}`;
+const cookieName = (request: ApplicationRequest): string => `ostraka-${splitHostHeader(request).port}`;
 
 function partitionOf(query: Query): number {
   const text = query.get(PARTITION_PARAMETER) ?? '0';
@@ -56,15 +56,15 @@ function partitionOf(query: Query): number {
   return Number(text);
 }
 
-function setCookie(request: SiteRequest, value: string, seconds: number): Record<string, string> {
+function setCookie(request: ApplicationRequest, value: string, seconds: number): Record<string, string> {
   const secure = request.client.secure ? '; Secure' : '';
   return {
     'set-cookie': `${cookieName(request)}=${value}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${secure}`,
   };
 }
 
-export class ConsoleSite implements HttpSite {
-  readonly headers: HttpSite['headers'];
+export class ConsoleApplication implements HttpApplication {
+  readonly headers: HttpApplication['headers'];
   readonly #names: readonly string[];
   readonly #sso: SingleSignOn;
 
@@ -80,7 +80,7 @@ export class ConsoleSite implements HttpSite {
     this.#sso = new SingleSignOn(options.namespace.objects.accounts, options);
   }
 
-  async answer(request: SiteRequest): Promise<S3Response> {
+  async answer(request: ApplicationRequest): Promise<S3Response> {
     try {
       return await this.#answer(request);
     } catch (thrown) {
@@ -90,7 +90,7 @@ export class ConsoleSite implements HttpSite {
     }
   }
 
-  async #answer(request: SiteRequest): Promise<S3Response> {
+  async #answer(request: ApplicationRequest): Promise<S3Response> {
     const { url, headers } = request;
     const [path = ''] = url.split('?', 1);
     if (this.options.isDelegate === true) {
@@ -121,7 +121,7 @@ export class ConsoleSite implements HttpSite {
     return this.#answerApi(request, session, path, parseQuery(url.slice(path.length + 1)));
   }
 
-  async #answerApi(request: SiteRequest, session: OpenSession, path: string, query: Query): Promise<S3Response> {
+  async #answerApi(request: ApplicationRequest, session: OpenSession, path: string, query: Query): Promise<S3Response> {
     const method = isRead(request) ? 'GET' : request.method;
     const route = this.#routeOf(request, path);
     const readsContent = method === 'GET' && (path === S3_PATH || route?.content === true);
@@ -148,7 +148,7 @@ export class ConsoleSite implements HttpSite {
     return delegate(partition, request, headers);
   }
 
-  async #answerDelegated(request: SiteRequest, path: string, query: Query): Promise<S3Response> {
+  async #answerDelegated(request: ApplicationRequest, path: string, query: Query): Promise<S3Response> {
     const route = this.#routeOf(request, path);
     const sender = request.headers.get(DELEGATED_HEADER);
     if (route?.ofPartition !== true || sender === undefined) {
@@ -160,17 +160,21 @@ export class ConsoleSite implements HttpSite {
     return this.#respond(route, request, { session, actor, query });
   }
 
-  #routeOf(request: SiteRequest, path: string): ConsoleRoute | undefined {
+  #routeOf(request: ApplicationRequest, path: string): ConsoleRoute | undefined {
     return this.routes.find((each) => each.path === path && each.method === (isRead(request) ? 'GET' : request.method));
   }
 
-  async #respond(route: ConsoleRoute, request: SiteRequest, asked: Asked): Promise<S3Response> {
+  async #respond(route: ConsoleRoute, request: ApplicationRequest, asked: Asked): Promise<S3Response> {
     const answer = await this.#run(route, request, asked);
     if ('json' in answer) return jsonResponse(answer.json);
     return contentResponse(answer.content, request.headers.get('range'), asked.query.has(INLINE_PARAMETER));
   }
 
-  async #run(route: ConsoleRoute, request: SiteRequest, { session, actor, query }: Asked): Promise<ConsoleAnswer> {
+  async #run(
+    route: ConsoleRoute,
+    request: ApplicationRequest,
+    { session, actor, query }: Asked,
+  ): Promise<ConsoleAnswer> {
     const actions: Omit<AuditedAction, 'failure'>[] = [];
     const call: ConsoleCall = {
       session,
@@ -194,7 +198,12 @@ export class ConsoleSite implements HttpSite {
     }
   }
 
-  async #runS3(request: SiteRequest, session: OpenSession, query: Query, hasToken: boolean): Promise<S3Response> {
+  async #runS3(
+    request: ApplicationRequest,
+    session: OpenSession,
+    query: Query,
+    hasToken: boolean,
+  ): Promise<S3Response> {
     const identity = this.sessions.identityOf(session);
     if (identity === undefined) return refuseRequest(request, 403, 'only an S3 user may do this');
     const target = query.get(S3_TARGET_PARAMETER) ?? '';
@@ -212,7 +221,7 @@ export class ConsoleSite implements HttpSite {
     return harmlessS3Response(forwarded ?? (await request.runS3(identity, target)), key, query.has(INLINE_PARAMETER));
   }
 
-  async #signIn(request: SiteRequest): Promise<S3Response> {
+  async #signIn(request: ApplicationRequest): Promise<S3Response> {
     // The body is read before the admission, so a sender who withholds it occupies no place and has a fixed deadline.
     const credentials = await readJsonBody(request, signInSchema, SIGN_IN_BYTES_MAX);
     await request.admit(undefined);
@@ -243,7 +252,7 @@ export class ConsoleSite implements HttpSite {
     return this.#welcome(request, session);
   }
 
-  async #signInPerson(request: SiteRequest, returned: SsoReturn): Promise<OpenSession> {
+  async #signInPerson(request: ApplicationRequest, returned: SsoReturn): Promise<OpenSession> {
     const operation = 'ConsoleSignIn';
     let user: string | undefined;
     try {
@@ -265,7 +274,7 @@ export class ConsoleSite implements HttpSite {
     }
   }
 
-  async #welcome(request: SiteRequest, session: OpenSession): Promise<S3Response> {
+  async #welcome(request: ApplicationRequest, session: OpenSession): Promise<S3Response> {
     const earlier = this.#sessionOf(request);
     if (earlier !== undefined) this.sessions.end(earlier);
     // A person's shown name need not be unique, so the line also has the user's name.
@@ -283,13 +292,13 @@ export class ConsoleSite implements HttpSite {
     );
   }
 
-  async #signOut(request: SiteRequest, session: OpenSession): Promise<S3Response> {
+  async #signOut(request: ApplicationRequest, session: OpenSession): Promise<S3Response> {
     await request.admit(this.#sender(session));
     if (matches(request.headers.get(TOKEN_HEADER), session.token)) this.sessions.end(session);
     return jsonResponse({}, setCookie(request, '', 0));
   }
 
-  #sessionOf(request: SiteRequest): OpenSession | undefined {
+  #sessionOf(request: ApplicationRequest): OpenSession | undefined {
     const prefix = `${cookieName(request)}=`;
     const cookies = (request.headers.get('cookie') ?? '').split(/[;,] */).filter((each) => each.startsWith(prefix));
     // A page on another port can add a cookie of the same name.

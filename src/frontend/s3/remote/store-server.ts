@@ -13,7 +13,7 @@ import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import { withCondition } from '../calls/condition.js';
 import type { WorkerChannel } from './channel.js';
-import { HostedRange } from './hosted-range.js';
+import { ServedRange } from './served-range.js';
 import { SETTINGS_ROWS_AT_A_TIME } from './limits.js';
 import { packListing } from './packed-listing.js';
 import type {
@@ -32,7 +32,7 @@ import { SettingsFeed } from './settings.js';
 import { viewSharedRange, type SharedMemoryRange, type Slabs } from './shared-memory.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
-export interface StoreHostOptions {
+export interface StoreServerOptions {
   readonly store: api.ObjectStore;
   readonly others?: OtherPartitions | undefined;
   readonly channel: Pick<
@@ -86,8 +86,8 @@ async function ifApproved(
   }
 }
 
-export class StoreHost {
-  readonly #options: StoreHostOptions;
+export class StoreServer {
+  readonly #options: StoreServerOptions;
   readonly #feed: SettingsFeed;
   /** The worker's limit on requests in flight bounds these. */
   readonly #drafts = new Map<WorkerHandle, HostedDraft>();
@@ -102,7 +102,7 @@ export class StoreHost {
   /** Until the worker has had all settings it serves nothing, so they may arrive in parts. */
   #rowsMax = SETTINGS_ROWS_AT_A_TIME;
 
-  constructor(options: StoreHostOptions) {
+  constructor(options: StoreServerOptions) {
     this.#options = options;
     const { channel, store } = this.#options;
     this.#feed = new SettingsFeed(store);
@@ -257,7 +257,7 @@ export class StoreHost {
         this.#ranges.set(
           range,
           (isDirect === true ? reader.readDirectly?.(start, end) : undefined) ??
-            new HostedRange(reader.read(start, end)),
+            new ServedRange(reader.read(start, end)),
         );
       },
       read: (range, into) =>

@@ -9,7 +9,7 @@ import type { LogPoint } from '../../quorum/api/state-machine.js';
 export const CHAIN_BYTES = 16;
 
 /** The point before the first entry. */
-export const emptyPoint: LogPoint = { position: 0, epoch: 0, chain: new Uint8Array(CHAIN_BYTES) };
+export const emptyLogPoint: LogPoint = { position: 0, epoch: 0, chain: new Uint8Array(CHAIN_BYTES) };
 
 /**
  * Asserts that a replica at `point` may apply the entry at `next`: the next position, and an epoch that does not go

@@ -10,14 +10,14 @@ import type { DiskSet } from '../../data/disk/disk-set.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import type { Appender } from './appender.js';
-import { deleteRun, listRuns, runName, withStore } from './checkpoint-objects.js';
+import { deleteCheckpointRun, listCheckpointRuns, runName, withStore } from './checkpoint-objects.js';
 import { hasRun } from './checkpoint-record.js';
-import { acrossZones, storesNeeded, writeRun } from './checkpoint-writer.js';
+import { acrossZones, storesNeeded, writeCheckpointRun } from './checkpoint-writer.js';
 import type { CheckpointRun } from './layout.js';
-import { checkSignal, type RunAccess, type RunContent } from './run-rows.js';
+import { checkSignal, type CheckpointRunAccess, type CheckpointRunContent } from './run-rows.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
-export interface RunStoresOptions extends RunAccess {
+export interface CheckpointStoresOptions extends CheckpointRunAccess {
   readonly disks: Pick<DiskSet, 'membership' | 'disk'>;
   readonly log: Log;
 }
@@ -34,7 +34,7 @@ interface Kept {
   readonly sparedBelow: number;
 }
 
-export class RunStores {
+export class CheckpointStores {
   /** Why the last run is missing from a store that is online. */
   incomplete: OperatingError | undefined;
   readonly #pruning = new PendingWork();
@@ -52,7 +52,7 @@ export class RunStores {
   #serial = 0;
 
   constructor(
-    private readonly options: RunStoresOptions,
+    private readonly options: CheckpointStoresOptions,
     private readonly appender: Pick<Appender, 'epoch' | 'missingStores'>,
   ) {}
 
@@ -80,7 +80,7 @@ export class RunStores {
    * @throws OperatingError if too few stores take it; the errors of the content and of `record`
    */
   async write(
-    content: RunContent,
+    content: CheckpointRunContent,
     record: (run: CheckpointRun) => Promise<void>,
     members = this.options.disks.membership.members,
   ): Promise<CheckpointRun> {
@@ -98,7 +98,7 @@ export class RunStores {
       const name = runName(this.appender.epoch, this.#serial);
       this.#inProgress.add(name);
       try {
-        const run = await writeRun({ ...writing, name, stores: stores.slice(0, m + 1) });
+        const run = await writeCheckpointRun({ ...writing, name, stores: stores.slice(0, m + 1) });
         if (run.stores.length < Math.max(needed, Math.min(m + 1, usable().length))) continue;
         this.incomplete = run.stores.length > m ? undefined : [...refused.values()].at(-1);
         await record(run);
@@ -179,7 +179,7 @@ export class RunStores {
   ): Promise<void> {
     checkSignal(this.options);
     this.#comparing.set(address, client);
-    const names = await listRuns(client);
+    const names = await listCheckpointRuns(client);
     const lacking = runs.filter(({ name, stores }) => stores.includes(address) && !names.includes(name));
     this.#lacking.set(address, lacking);
     // If etcd has forgotten a merge, a run that it does not name may be the only copy of their rows.
@@ -199,7 +199,7 @@ export class RunStores {
         !inProgress.includes(name) &&
         Number.parseInt(name) >= sparedBelow
       ) {
-        await deleteRun(client, name);
+        await deleteCheckpointRun(client, name);
       }
     }
   }

@@ -9,16 +9,16 @@ import type { MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { EntryTable } from '../format/entry-table.js';
-import { ownPoint, samePoint } from '../api/point.js';
-import { decodeLogRecord, followsPoint, recordLength, RECORD_HEADER_BYTES } from '../format/record.js';
-import type { DurableReplica, LogEntry, LogPiece, LogPoint, LogRun } from '../api/state-machine.js';
+import { copyLogPoint, isSameLogPoint } from '../api/log-point.js';
+import { decodeLogRecord, followsLogPoint, recordLength, RECORD_HEADER_BYTES } from '../format/record.js';
+import type { DurableReplica, LogEntry, LogPiece, LogPoint, LogSequence } from '../api/state-machine.js';
 import { BLOCK_BYTES, compareFiles, logName, voterPath } from '../format/voter-format.js';
 import { closeQuietly } from './voter-reader.js';
 
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
 /** Locates the entries after `from`, up to position `to`, in the log that `table` describes. */
-export function locateLogRun(disk: Disk, table: EntryTable, from: LogPoint, to: number): LogRun {
+export function locateLogSequence(disk: Disk, table: EntryTable, from: LogPoint, to: number): LogSequence {
   assert(table.has(from.position + 1) && table.has(to), () => `the log has no entries ${from.position + 1} … ${to}`);
   const pieces: LogPiece[] = [];
   for (let first = from.position + 1; first <= to;) {
@@ -50,7 +50,7 @@ export async function applySome(
 ): Promise<void> {
   for (let entries = to - from.position; ; entries = Math.ceil(entries / 4)) {
     try {
-      await replica.apply(locateLogRun(disk, table, from, from.position + entries));
+      await replica.apply(locateLogSequence(disk, table, from, from.position + entries));
       return;
     } catch (error) {
       if (!isErrno(error, 'ENOSPC') || entries === 1 || replica.point === undefined) throw error;
@@ -70,8 +70,8 @@ export function lastOfFile(table: EntryTable, first: number, to: number): number
   return low;
 }
 
-/** Verifies and decodes the records of a run incrementally. */
-export class RunReader {
+/** Verifies and decodes the records of a sequence incrementally. */
+export class LogSequenceReader {
   readonly #to: LogPoint;
   readonly #cipher: MessageCipher | undefined;
   #at: LogPoint;
@@ -105,20 +105,20 @@ export class RunReader {
         if (needed === BLOCK_BYTES || ZEROS.compare(rest, 0, needed, 0, needed) !== 0) throw this.#damaged();
       } else {
         const record = decodeLogRecord(rest, this.#cipher);
-        if (record === undefined || !followsPoint(record, this.#at)) throw this.#damaged();
+        if (record === undefined || !followsLogPoint(record, this.#at)) throw this.#damaged();
         this.#at = record.point;
         visit(record);
       }
       at += needed;
     }
     // The caller may reuse `bytes`.
-    this.#at = ownPoint(this.#at);
+    this.#at = copyLogPoint(this.#at);
     return at;
   }
 
-  /** @throws OperatingError EBADMSG if the last record read is not the last of the run. */
+  /** @throws OperatingError EBADMSG if the last record read is not the last of the sequence. */
   end(): void {
-    if (!samePoint(this.#at, this.#to)) throw this.#damaged();
+    if (!isSameLogPoint(this.#at, this.#to)) throw this.#damaged();
   }
 
   #damaged(): OperatingError {
@@ -126,17 +126,20 @@ export class RunReader {
   }
 }
 
-/** Reads a whole run, for in-memory replicas. @throws OperatingError EBADMSG if the log does not hold these entries. */
-export async function readLogRun(run: LogRun): Promise<LogEntry[]> {
-  const reader = new RunReader(run.from, run.to, run.cipher);
+/**
+ * Reads a whole sequence, for in-memory replicas. @throws OperatingError EBADMSG if the log does not hold these
+ * entries.
+ */
+export async function readLogSequence(sequence: LogSequence): Promise<LogEntry[]> {
+  const reader = new LogSequenceReader(sequence.from, sequence.to, sequence.cipher);
   const entries: LogEntry[] = [];
-  for (const { path, offset, bytes } of run.pieces) {
-    const file = await run.disk.open(path);
+  for (const { path, offset, bytes } of sequence.pieces) {
+    const file = await sequence.disk.open(path);
     try {
       const read = await file.read(offset, bytes);
       reader.take(read, offset, true, (entry) => entries.push(entry));
     } catch (thrown) {
-      throw asOperatingError(thrown, { disk: run.disk.directory, path });
+      throw asOperatingError(thrown, { disk: sequence.disk.directory, path });
     } finally {
       await closeQuietly(file);
     }

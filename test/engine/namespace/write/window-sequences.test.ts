@@ -5,7 +5,7 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { KiB } from '../../../../src/base/limits.js';
-import { WRITE_RUN_WINDOWS } from '../../../../src/engine/namespace/limits.js';
+import { WRITE_SEQUENCE_WINDOWS } from '../../../../src/engine/namespace/limits.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 import { collect, contentOf, O_RDWR, openPool, pattern, readAll, root, ROOT, type Test } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
@@ -45,8 +45,8 @@ async function writers(test: Test, count: number, windows: number, budgetWindows
   return { pool, namespace, storage, files, writeUpTo, flush, intact, blobs };
 }
 
-t.test('files that are written side by side are stored in runs of whole windows', async (t) => {
-  const windows = 3 * WRITE_RUN_WINDOWS;
+t.test('files that are written side by side are stored in sequences of whole windows', async (t) => {
+  const windows = 3 * WRITE_SEQUENCE_WINDOWS;
   const { files, writeUpTo, flush, intact, blobs } = await writers(t, 4, windows, 64);
   await writeUpTo(windows * WINDOW);
   await flush();

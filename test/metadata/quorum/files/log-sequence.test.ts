@@ -3,8 +3,8 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { EntryTable } from '../../../../src/metadata/quorum/format/entry-table.js';
-import { RunReader, locateLogRun } from '../../../../src/metadata/quorum/files/log-run.js';
-import { originPoint } from '../../../../src/metadata/quorum/api/point.js';
+import { LogSequenceReader, locateLogSequence } from '../../../../src/metadata/quorum/files/log-sequence.js';
+import { originLogPoint } from '../../../../src/metadata/quorum/api/log-point.js';
 import { encodeLogRecord, type LogRecord } from '../../../../src/metadata/quorum/format/record.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
 import type { LogPoint } from '../../../../src/metadata/quorum/api/state-machine.js';
@@ -36,7 +36,7 @@ function written(all: readonly LogRecord[], writes: readonly number[]): Buffer {
 
 /** The positions that a reader finds, given pieces of these sizes. */
 function read(bytes: Buffer, from: LogPoint, to: LogPoint, chunk: number, offset = 5 * BLOCK_BYTES): number[] {
-  const reader = new RunReader(from, to);
+  const reader = new LogSequenceReader(from, to);
   const found: number[] = [];
   for (let at = 0; at < bytes.length;) {
     const end = Math.min(at + chunk, bytes.length);
@@ -55,22 +55,22 @@ const SIZES = [10, 0, 300, 4000, 3968, 5, 20_000, 1, 64, 100];
 const WRITES = [3, 1, 1, 2, 3];
 
 t.test('records are found whatever the pieces in which their bytes come', async (test) => {
-  const all = records(originPoint, SIZES);
+  const all = records(originLogPoint, SIZES);
   const bytes = written(all, WRITES);
   const to = must(all.at(-1), 'some').point;
   const wanted = all.map(({ position }) => position);
   // As a run, it ends with the last record.
   const end = bytes.lastIndexOf(must(all.at(-1), 'some').bytes) + must(all.at(-1), 'some').bytes.length;
   for (const chunk of [1, 63, 64, 65, 1000, BLOCK_BYTES - 1, BLOCK_BYTES, 30_000, 1e6]) {
-    test.same(read(bytes.subarray(0, end), originPoint, to, chunk), wanted, `${chunk} bytes at a time`);
+    test.same(read(bytes.subarray(0, end), originLogPoint, to, chunk), wanted, `${chunk} bytes at a time`);
   }
 });
 
 t.test('what is damaged, missing, of another history or too little is refused', async (test) => {
-  const all = records(originPoint, SIZES);
+  const all = records(originLogPoint, SIZES);
   const to = must(all.at(-1), 'some').point;
   const good = written(all, WRITES);
-  const refused = (bytes: Buffer, what: string, from = originPoint, end = to): void => {
+  const refused = (bytes: Buffer, what: string, from = originLogPoint, end = to): void => {
     test.throws(() => read(bytes, from, end, 1e6), { code: 'EBADMSG' }, what);
   };
   const random = seededRandom(3);
@@ -93,18 +93,18 @@ t.test('what is damaged, missing, of another history or too little is refused', 
   refused(written(all.slice(1), WRITES), 'one is missing at the beginning');
   refused(written([...all.slice(0, 4), ...all.slice(5)], WRITES), 'one is missing in between');
   refused(written([...all, ...records(to, [7])], [...WRITES, 1]), 'one too many');
-  refused(written(records(originPoint, SIZES, 'b'), WRITES), 'another history');
-  refused(good, 'it follows something else', { ...originPoint, chain: Buffer.alloc(16, 1) });
+  refused(written(records(originLogPoint, SIZES, 'b'), WRITES), 'another history');
+  refused(good, 'it follows something else', { ...originLogPoint, chain: Buffer.alloc(16, 1) });
 });
 
 t.test('a run is one piece of each file that it touches', async (test) => {
   const disk = { directory: '/nowhere' } as Disk;
-  const table = new EntryTable(originPoint);
-  const all = records(originPoint, [10, 10, 10, 10, 10, 10, 10]);
+  const table = new EntryTable(originLogPoint);
+  const all = records(originLogPoint, [10, 10, 10, 10, 10, 10, 10]);
   const file = (sequence: number, base: LogPoint): void => {
     table.addFile({ id: { epoch: 1, sequence }, base });
   };
-  file(1, originPoint);
+  file(1, originLogPoint);
   for (const [index, record] of all.entries()) {
     if (index === 3) file(2, must(all[2], 'it').point);
     if (index === 6) file(3, must(all[5], 'it').point);
@@ -116,8 +116,8 @@ t.test('a run is one piece of each file that it touches', async (test) => {
     offset: BLOCK_BYTES * first,
     bytes: BLOCK_BYTES * (last - first) + bytes,
   });
-  test.same(locateLogRun(disk, table, originPoint, 2).pieces, [piece(1, 1, 2)]);
-  const whole = locateLogRun(disk, table, must(all[0], 'it').point, 7);
+  test.same(locateLogSequence(disk, table, originLogPoint, 2).pieces, [piece(1, 1, 2)]);
+  const whole = locateLogSequence(disk, table, must(all[0], 'it').point, 7);
   test.same(whole.pieces, [piece(1, 2, 3), piece(2, 1, 3), piece(3, 1, 1)]);
   test.same(whole.to, must(all[6], 'it').point);
 });

@@ -20,7 +20,7 @@ const UNMANAGED_ACCOUNTS =
   'name. Look for users and keys that were removed after the backup.';
 
 /** The cluster of which the pool is a partition. */
-export interface SiteCluster {
+export interface BackupCluster {
   readonly partition: number;
   /** Returns the id of partition 0, which tells one cluster from another. */
   id(): Promise<string>;
@@ -33,8 +33,8 @@ export interface SiteCluster {
   ask(partition: number, request: { readonly verb: string }): Promise<unknown>;
 }
 
-export interface SiteOptions {
-  readonly cluster?: SiteCluster | undefined;
+export interface BackupContextOptions {
+  readonly cluster?: BackupCluster | undefined;
   readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'managed' | 'readOnlyReason'> & {
     readonly diskSet: { readonly membership: { readonly poolId: Uuid; readonly poolName?: string } };
   };
@@ -67,16 +67,16 @@ export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
 export const isAmong = (path: string, directories: readonly string[]): boolean =>
   directories.some((each) => each === '/' || `${path}/`.startsWith(`${each}/`));
 
-export class BackupContext implements SiteOptions {
-  readonly pool: SiteOptions['pool'];
+export class BackupContext implements BackupContextOptions {
+  readonly pool: BackupContextOptions['pool'];
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly blocksPublicAccess: SiteOptions['blocksPublicAccess'];
-  readonly cluster: SiteOptions['cluster'];
+  readonly blocksPublicAccess: BackupContextOptions['blocksPublicAccess'];
+  readonly cluster: BackupContextOptions['cluster'];
   readonly #imports = new Mutex();
 
-  constructor(options: SiteOptions) {
+  constructor(options: BackupContextOptions) {
     this.pool = options.pool;
     this.clock = options.clock;
     this.random = options.random;

@@ -5,7 +5,7 @@
 import type { RequestPeer, SignerIdentity } from './caller.js';
 import type { S3Response } from './exchange.js';
 
-export interface SiteRequest {
+export interface ApplicationRequest {
   readonly method: string;
   /** The path and the query, as they were sent. */
   readonly url: string;
@@ -42,11 +42,11 @@ export interface SiteRequest {
 }
 
 /** What a cluster's router knows of a request before it forwards it. */
-export type ScreenedRequest = Pick<SiteRequest, 'method' | 'url' | 'headers' | 'client' | 'admit' | 'refuse'>;
+export type ScreenedRequest = Pick<ApplicationRequest, 'method' | 'url' | 'headers' | 'client' | 'admit' | 'refuse'>;
 
-export interface HttpSite {
+export interface HttpApplication {
   /** Every response gets these. */
   readonly headers: Readonly<Record<string, string>>;
   /** @throws S3Error, which the client receives as an S3 error document */
-  answer(request: SiteRequest): Promise<S3Response>;
+  answer(request: ApplicationRequest): Promise<S3Response>;
 }
