@@ -67,7 +67,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a file from a private folder is restored for all to read',
     file: 'src/copies/backup/restore/restore-planner.ts',
-    fixed: 'isExposed: isMoved || barriers.length > 0',
+    fixed: 'isExposed: isMoved || ancestors.length > 0',
     broken: 'isExposed: isMoved',
     seed: 628,
     action: 'backup restore',
