@@ -237,7 +237,7 @@ class PoolOpener {
     const backupSchedule = unwritable ? undefined : new IndexBackupSchedule({ ...common, backups, jobs });
     if (!unwritable) {
       const tasks = namespace.tasks.group(common);
-      sealing?.start(tasks);
+      sealing?.start(tasks, () => namespace.objects.accounts.reopenSecrets());
       this.#closing.push(() => diskErrors.close());
       const { external } = quorum;
       external?.allowIncrements(() => features.require(['incremental-checkpoints']));

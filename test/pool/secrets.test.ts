@@ -159,6 +159,27 @@ t.test('a pool without its key opens, refuses the old keys, and issues new ones'
   t.same([accountsOf(pool).accessKey(made.access_key)?.secret, await problemsOf(pool)], [made.secret_key, []]);
 });
 
+t.test('the secrets open without a restart when a disk with a second share returns', async (t) => {
+  const rig = await PoolRig.create(t);
+  const [, late = '', ...others] = rig.disks();
+  let pool = await rig.open();
+  await store(pool);
+  const witnesses = pool.diskSet.membership.members.filter(({ role }) => role === 'witness');
+  await rig.close(pool);
+  await removeMachineShare(rig);
+  for (const place of [...others, ...witnesses.map(({ directory }) => directory)]) await rm(shareOf(place));
+  await rename(late, `${late}.away`);
+  pool = await rig.open();
+  const find = (): unknown => new Keyring(accountsOf(pool)).find({ id: 'KEY', token: undefined }, 0);
+  t.throws(find, /access key/i);
+
+  await rename(`${late}.away`, late);
+  await pool.diskSet.probeNow();
+  await until('the key is open', async () => accountsOf(pool).accessKey('KEY')?.unopened === undefined);
+  t.doesNotThrow(find);
+  t.same(await secretsOf(pool), [SECRET, target]);
+});
+
 t.test('secrets in the clear are sealed at the start, and leave nothing behind', async (t) => {
   const rig = await PoolRig.create(t, 3);
   let pool = await rig.open();

@@ -99,7 +99,7 @@ export interface Reach {
 
 /** How a command line names the partitions of a cluster. */
 export interface PartitionChoice {
-  /** It has the option for `all` partitions, the plain `name` of a pool, or another spelling, which means `one`. */
+  /** The option for `all` partitions, the plain `name` of a pool, or another spelling, which means `one`. */
   readonly asked: 'all' | 'name' | 'one';
   /** The spelling of that option. It is undefined if the command has an `--all` of its own, and says what it covers. */
   readonly allOption: string | undefined;

@@ -29,7 +29,7 @@ const FEATURE = 'sealed-secrets';
 const CONTEXT = Buffer.from('ostraka stored secret');
 const LOST = 'the key that protects the stored secrets of this pool cannot be found';
 const LOST_HINT =
-  "It needs two of the pool's disks, or one and the file POOL_ID.share of the old machine. Bring them back and restart the pool, or enter the secret again.";
+  "It needs two of the pool's disks, or one and the file POOL_ID.share of the old machine. Bring the disk back, restore that file and restart the pool, or enter the secret again.";
 
 export interface PoolSecretsOptions extends Pick<ServiceDependencies, 'index' | 'diskSet' | 'log'> {
   readonly quorum: Pick<QuorumLog, 'writable' | 'external' | 'purge'>;
@@ -49,6 +49,9 @@ export class PoolSecrets implements StoredSecrets {
   readonly #choosing = new Mutex();
   #task: Task | undefined;
   #current: SharedKey | undefined;
+  /** The row that names the pool's key, until that key is found and the secrets are open. */
+  #wantedKey: Buffer | undefined;
+  #hasNewDisk = true;
   #mayHavePlainRows = true;
   #hasReportedLoss = false;
   #waitsFor: string | undefined;
@@ -65,27 +68,57 @@ export class PoolSecrets implements StoredSecrets {
     // An index that was restored may not name the key. New disks still need their shares, for the backups and exports
     // that use it.
     const [row] = await Promise.all([options.index.get(secretKeyKey()), secrets.shares.load()]);
-    secrets.#current = [...secrets.shares.keys.values()].find(({ id }) => row?.equals(encodeSetting(id)));
+    secrets.#current = secrets.#keyNamedBy(row);
+    if (row === undefined || secrets.#current !== undefined) return secrets;
+    // A store may be offline only because the leader that was just replaced has written to it once more.
+    await options.diskSet.probeNow();
+    await secrets.shares.load();
+    secrets.#current = secrets.#keyNamedBy(row);
+    if (secrets.#current === undefined) secrets.#wantedKey = row;
     return secrets;
   }
 
-  /** Begins to repair the shares, and to seal what earlier releases stored. The pool must be writable. */
-  start(tasks: Supervisor): void {
+  #keyNamedBy(row: Buffer | undefined): SharedKey | undefined {
+    return [...this.shares.keys.values()].find(({ id }) => row?.equals(encodeSetting(id)));
+  }
+
+  /** Looks for a key that was missing at the start on the disks that have returned. */
+  async #recoverKey(reopen: () => Promise<void>): Promise<void> {
+    if (this.#wantedKey === undefined) return;
+    if (this.#hasNewDisk) {
+      this.#hasNewDisk = false;
+      await this.shares.load();
+    }
+    if (this.#keyNamedBy(this.#wantedKey) === undefined) return;
+    await reopen();
+    this.#wantedKey = undefined;
+    this.#options.log('info', 'found the key that protects the stored secrets');
+  }
+
+  /**
+   * Begins to repair the shares, and to seal what earlier releases stored. The pool must be writable.
+   * @param reopen opens the secrets that are kept in memory, once a key that was missing has been found
+   */
+  start(tasks: Supervisor, reopen: () => Promise<void>): void {
     let rounds = 0;
     const task = tasks.add({
       name: 'secrets',
       what: 'the protection of secrets',
       effect: 'writes',
       everyMs: SECRETS_POLL_MS,
-      step: () => {
+      step: async () => {
         rounds++;
+        await this.#recoverKey(reopen);
         return this.#round(rounds === 1);
       },
       undone: () => this.shares.failure,
     });
     this.#task = task;
     this.#options.diskSet.onChange((_number, disk) => {
-      if (disk !== undefined && !task.stopped) void this.shares.spread();
+      if (disk === undefined || task.stopped) return;
+      void this.shares.spread();
+      this.#hasNewDisk = true;
+      if (this.#wantedKey !== undefined) task.wake(0);
     });
     task.start(0);
   }

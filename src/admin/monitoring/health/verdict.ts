@@ -449,7 +449,7 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
       'secrets-lost',
       'degraded',
       `S3 refuses ${plural(lostSecrets, 'access key')}, because too few shares of the key for secrets were found. ` +
-        'Bring back a second disk and restart the pool, or delete the keys that "ostraka key list" shows as secret-lost and create new ones',
+        'Bring back a second disk, or delete the keys that "ostraka key list" shows as secret-lost and create new ones',
     );
   }
   if (open.auditFailure !== undefined) {

@@ -127,6 +127,32 @@ export class AccountStore extends TableView<Tables> implements Accounts {
     }
   }
 
+  /** Opens the secrets of the keys and providers that were loaded while the pool lacked the key that protects them. */
+  async reopenSecrets(): Promise<void> {
+    if (this.#reopened().count === 0) return;
+    const reopen = (): Promise<void> =>
+      this.options.transact('s3', async () => {
+        const { keys, providers } = this.#reopened();
+        for (const key of keys) this.tables.keys.set(key.id, key);
+        for (const provider of providers) this.tables.providers.set(provider.name, provider);
+        this.revision++;
+        this.onChange?.();
+      });
+    await (this.aroundEdit?.(reopen) ?? reopen());
+  }
+
+  /** Returns the keys and providers whose secrets are not open in memory, but can be opened now. */
+  #reopened(): { keys: AccessKey[]; providers: Provider[]; count: number } {
+    const keys = [...this.tables.keys.values()]
+      .flatMap(({ unopened, ...row }) => (unopened === undefined ? [] : openKey({ ...row, ...unopened }, this.options)))
+      .filter(({ unopened }) => unopened === undefined);
+    const providers = [...this.tables.providers.values()]
+      .filter(({ secrets }) => secrets === undefined)
+      .map((provider) => openProvider(provider, this.options.secrets ?? UNSEALED))
+      .filter(({ secrets }) => secrets !== undefined);
+    return { keys, providers, count: keys.length + providers.length };
+  }
+
   /** Returns the present rows, for another partition of a cluster. */
   copyTables(): Tables {
     const tables = Object.entries(this.tables) as [string, ReadonlyMap<string, unknown>][];
