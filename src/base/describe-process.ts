@@ -11,7 +11,7 @@ export async function describeProcess(pid: number): Promise<string> {
   return title.startsWith('ostraka ') ? `process ${pid} (${title})` : `process ${pid}`;
 }
 
-/** The title is empty if the process cannot be seen. */
+/** Resolves with the command line of a process, or with an empty string if the process cannot be seen. */
 export async function processTitle(pid: number): Promise<string> {
   return (await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(orElse(''))).replaceAll('\0', ' ').trim();
 }

@@ -6,7 +6,10 @@ import { statfsSync } from 'node:fs';
 import { OperatingError } from './errors.js';
 import { MiB } from './limits.js';
 
-/** @throws OperatingError ENOSPC unless this process may use `bytes` more in the folder; any error of statfs(2) */
+/**
+ * Checks that the folder's file system has room for `bytes`.
+ * @throws OperatingError ENOSPC unless this process may use `bytes` more in the folder; any error of statfs(2)
+ */
 export function checkFreeSpace(folder: string, bytes: number): void {
   const { blocks, bavail, bfree, bsize } = statfsSync(folder);
   // Root may also use the reserved blocks, which are 5 % of an ext4 file system by default.

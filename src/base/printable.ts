@@ -58,12 +58,14 @@ export function encodeName(text: string): Buffer {
   return Buffer.concat(pieces.map(bytesOf));
 }
 
+/** Returns true if a result of `decodeName` holds bytes that were not valid UTF-8. */
 export const hasRawBytes = (text: string): boolean => RAW_BYTE.test(text);
 
 /**
  * Converts a decoded name to the index's form, which has one character for each byte. The next function is the inverse.
  */
 export const storedName = (text: string): string => encodeName(text).toString('latin1');
+/** Works like `decodeName`, for a name that is stored with one character for each byte. */
 export const nameFromStored = (bytes: string): string => decodeName(Buffer.from(bytes, 'latin1'));
 
 /** Returns the bytes of a name in which any byte may be written as %XX, with one character for each byte. */

@@ -3,7 +3,7 @@ import { homedir } from 'node:os';
 import { isAbsolute, join, resolve } from 'node:path';
 import { crashOnBug, OperatingError } from './errors.js';
 
-/** Absolute paths. `ensureFolder` creates the directories when they are needed. */
+/** The absolute paths of a user's directories. `ensureFolder` creates them when they are needed. */
 export interface Folders {
   /** Pool definitions, NAME.json. */
   readonly config: string;

@@ -47,6 +47,7 @@ const ALIGNMENT_SHARE = 0.1;
 /** Node's timers may fire this much too early. */
 const EARLY_MS = 5;
 
+/** Returns `pauseMs`, shortened a little so that the pause ends at or near a whole or half second. */
 export function alignedPause(nowMs: number, pauseMs: number): number {
   const gridMs = ALIGNMENTS_MS.find((each) => pauseMs >= each && pauseMs % each === 0);
   if (gridMs === undefined) return pauseMs;

@@ -3,9 +3,10 @@
  * to a factor of two.
  */
 
-/** The last bucket also takes everything above 2^35 µs (nine hours). */
+/** The number of buckets in a histogram. The last bucket also takes everything above 2^35 µs (nine hours). */
 export const BUCKETS = 36;
 
+/** A summary of the durations in a histogram. */
 export interface Durations {
   readonly count: number;
   /** The quantiles and the maximum, in microseconds. */

@@ -29,7 +29,10 @@ export async function inParallel<Item, Result>(
   return results;
 }
 
-/** @throws the first failure in the list, once all have ended */
+/**
+ * Waits until all the promises have settled, even if some of them fail.
+ * @throws the first failure in the list, once all have ended
+ */
 export async function allEnded(work: readonly Promise<unknown>[]): Promise<void> {
   for (const result of await allSettled(work)) {
     if (result.status === 'rejected') throw result.reason;

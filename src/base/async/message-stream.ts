@@ -20,7 +20,10 @@ export interface Message {
   readonly payload: Buffer;
 }
 
-/** The methods that read throw an OperatingError: ECONNRESET at the end of the stream, EMSGSIZE, or EPROTO. */
+/**
+ * Reads and writes framed messages on a stream. The methods that read throw an OperatingError: ECONNRESET at the end of
+ * the stream, EMSGSIZE, or EPROTO.
+ */
 export class MessageStream {
   readonly #text = new StringDecoder();
   #unread: Buffer = Buffer.alloc(0);

@@ -26,7 +26,10 @@ async function readQueues(): Promise<Map<string, number>> {
   return queues;
 }
 
-/** Resolves with undefined if the kernel does not list the connection. */
+/**
+ * Resolves with the number of bytes that the socket's peer has not acknowledged. Resolves with undefined if the kernel
+ * does not list the connection.
+ */
 export async function unacknowledgedBytes(
   { localPort, remotePort }: Socket,
   clock: Clock,

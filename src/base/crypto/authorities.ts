@@ -31,6 +31,6 @@ export function certificateValidity(chain: Uint8Array): Pick<X509Certificate, 'v
   return new X509Certificate(chain);
 }
 
-/** @param code that of a socket's error */
+/** Returns true if the code of a socket's error means a failure of TLS or of a certificate. */
 export const isTlsFailure = (code: string): boolean =>
   /CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code);

@@ -9,6 +9,7 @@ import { assert } from '../assert.js';
 import type { Random } from '../async/clock.js';
 import { KEY_BYTES } from './pool-keys.js';
 
+/** The highest position of a share. Positions begin at 1, because the value at 0 is the key. */
 export const POSITION_MAX = 255;
 const ID_BYTES = 8;
 
@@ -25,7 +26,10 @@ async function valueAt(pair: Pair, position: number): Promise<Uint8Array> {
   return known?.subarray(0, KEY_BYTES) ?? combine(pair.map((share) => point(share, sharePosition(share) ^ position)));
 }
 
-/** The key and the shares are private fields, so that logging this object reveals nothing. */
+/**
+ * A key together with two of its shares, from which further shares can be computed. The key and the shares are private
+ * fields, so that logging this object reveals nothing.
+ */
 export class SharedKey {
   /** The id of the key. It is derived from the key, and so shows whether two shares are intact. */
   readonly id: string;

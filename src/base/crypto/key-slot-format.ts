@@ -5,7 +5,10 @@
 import * as v from 'valibot';
 import { integer } from '../data/schemas.js';
 
-/** A wrong passphrase is tried against every slot, and each attempt takes about half a second. */
+/**
+ * The most key slots of a pool. A wrong passphrase is tried against every slot, and each attempt takes about half a
+ * second.
+ */
 export const KEY_SLOTS_MAX = 16;
 
 const hex = (bytes: number): v.GenericSchema<unknown, string> =>
@@ -29,7 +32,10 @@ export const keySlotSchema = v.object({
   wrapped: hex(60),
 });
 
-/** What makes a slot for a secret without Argon2id, so that a daemon can do it. `key` is secret. */
+/**
+ * The key that was derived from a secret, with the parameters of the derivation. A daemon can make a slot from it
+ * without running Argon2id. `key` is secret.
+ */
 export const slotKeySchema = v.object({ ...v.pick(keySlotSchema, ['argon2id', 'salt']).entries, key: hex(32) });
 export type SlotKey = v.InferOutput<typeof slotKeySchema>;
 

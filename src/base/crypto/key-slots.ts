@@ -54,6 +54,7 @@ export async function deriveSlotKey(random: Random, given: Secret): Promise<Slot
   return { ...derivation, key: Buffer.from(await wrappingKey(secret, derivation)).toString('hex') };
 }
 
+/** Returns a key slot that holds the master key, encrypted with a key that was already derived from a secret. */
 export function wrapSlot(
   { clock, random }: { readonly clock: Clock; readonly random: Random },
   keys: PoolKeys,
@@ -127,6 +128,7 @@ function sameMac(a: string, b: string): boolean {
   return timingSafeEqual(Buffer.from(a, 'hex'), Buffer.from(b, 'hex'));
 }
 
+/** Returns the list of slots with its MAC, which is computed from the master key. */
 export function signSlots(
   keys: PoolKeys,
   poolId: Uuid,
@@ -161,6 +163,7 @@ export function proveChange(keys: PoolKeys, base: string, content: SlotContent):
   return macOf(keys, `change ${base}`, content);
 }
 
+/** Returns true if `proof` is what `proveChange` returns for the same change. */
 export function isProven(keys: PoolKeys, base: string, content: SlotContent, proof: string): boolean {
   return sameMac(proveChange(keys, base, content), proof);
 }

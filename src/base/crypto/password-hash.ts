@@ -20,6 +20,7 @@ export function hashPassword(password: string, salt: string): Promise<string> {
   });
 }
 
+/** Resolves with true if the password has this hash. The hashes are compared in constant time. */
 export async function isPassword(password: string, salt: string, hash: string): Promise<boolean> {
   return timingSafeEqual(Buffer.from(await hashPassword(password, salt)), Buffer.from(hash));
 }

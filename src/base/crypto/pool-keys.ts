@@ -9,7 +9,7 @@ import { assert } from '../assert.js';
 /** The size of every key: AES-256. */
 export const KEY_BYTES = 32;
 
-/** Each use has keys of its own. These names are part of the on-disk format. */
+/** The use for which a key is derived from the master key. These names are part of the on-disk format. */
 export type KeyPurpose =
   | 'blob'
   | 'log'
@@ -26,7 +26,10 @@ export type KeyPurpose =
 
 const NO_SALT = new Uint8Array(0);
 
-/** The key is a private field, so that logging this object or converting it to JSON reveals nothing. */
+/**
+ * Holds a pool's master key, and derives the other keys from it. The master key is a private field, so that logging
+ * this object or converting it to JSON reveals nothing.
+ */
 export class PoolKeys {
   readonly #master: Buffer;
 

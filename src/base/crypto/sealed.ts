@@ -14,7 +14,8 @@ const TAG_BYTES = 16;
 export const SEAL_BYTES = NONCE_BYTES + TAG_BYTES;
 
 /**
- * The nonce is random, so neither a crash nor a copy of the pool repeats it. One key may seal at most 2^32 messages.
+ * Encrypts and authenticates a message. The nonce is random, so neither a crash nor a copy of the pool repeats it. One
+ * key may seal at most 2^32 messages.
  * @param context says where the message belongs. It is authenticated but not stored, and `unseal` needs the same bytes.
  */
 export function seal(key: Uint8Array, plaintext: Uint8Array, context: Uint8Array, random: Random): Buffer {

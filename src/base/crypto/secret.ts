@@ -38,7 +38,10 @@ function textOf(raw: Buffer): string | undefined {
   return isUtf8(raw) ? raw.toString() : undefined;
 }
 
-/** The bytes are a private field, so that logging this object reveals nothing. */
+/**
+ * A passphrase, the content of a key file, or a recovery key. The bytes are a private field, so that logging this
+ * object reveals nothing.
+ */
 export class Secret {
   /**
    * True if the secret cannot be guessed, so a new slot for it needs no Argon2id. Any text other than a recovery key

@@ -1,10 +1,12 @@
 /** How code that keeps a secret in the index protects it. `pool/secrets/` has the implementation. */
 
-/** A sealed secret begins with this. No secret in the clear does. */
+/** The first character of a sealed secret. No secret in the clear begins with it. */
 export const SEALED_MARK = '\0';
 
+/** Returns the text to store instead of a secret. It is synchronous, so a transaction can call it. */
 export type SecretSealer = (secret: string) => string;
 
+/** Encrypts (seals) secrets before they are stored in the index, and decrypts them again. */
 export interface StoredSecrets {
   /**
    * Returns the text to store instead of a secret. The result differs at every call. The first call may write to the
@@ -26,7 +28,7 @@ export interface StoredSecrets {
   open(stored: string): string;
 }
 
-/** An encrypted pool needs no more, because its whole index is encrypted. */
+/** Stores secrets as they are. An encrypted pool needs no more, because its whole index is encrypted. */
 export const UNSEALED: StoredSecrets = {
   seal: (secret) => Promise.resolve(secret),
   sealer: () => Promise.resolve((secret) => secret),

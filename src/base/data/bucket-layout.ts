@@ -28,8 +28,10 @@ export const layoutSchema = v.object({
   move: v.optional(v.object({ start: text, end: text, to: count, from: v.array(count), files: count })),
 });
 export type BucketLayout = Infer<typeof layoutSchema>;
+/** A range of a bucket's keys, with the partition that has them. */
 export type OwnedSpan = BucketLayout['ranges'][number];
 
+/** Returns true if the key lies in the span. */
 export const holds = ({ start, end }: KeySpan, key: string): boolean => start <= key && key < end;
 export const overlaps = (a: KeySpan, b: KeySpan): boolean => a.start < b.end && b.start < a.end;
 export const coversSpan = (outer: KeySpan, inner: KeySpan): boolean =>
@@ -40,11 +42,12 @@ export function intersection(a: KeySpan, b: KeySpan): KeySpan {
   return { start: a.start > b.start ? a.start : b.start, end: a.end < b.end ? a.end : b.end };
 }
 
+/** Returns the layout of a bucket whose keys are all in one partition. */
 export function wholeLayout(name: string, partition: number, generation = 0): BucketLayout {
   return { name, generation, primary: partition, ranges: [{ ...ALL_KEYS, partition }] };
 }
 
-/** A bucket also counts as split while it moves. */
+/** Returns true if the bucket's keys are in several partitions, or are being moved. */
 export const isSplit = ({ ranges, move }: BucketLayout): boolean => ranges.length > 1 || move !== undefined;
 
 export function findKeyRange({ ranges, primary }: BucketLayout, key: string): OwnedSpan {

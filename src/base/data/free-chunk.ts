@@ -9,7 +9,10 @@ import { nativeIo } from '../native/native-io.js';
 /** A smaller chunk is not worth the call. */
 const FREED_BYTES_MIN = 12 * KiB;
 
-/** The chunk may be empty afterwards. */
+/**
+ * Frees a buffer's memory at once, if the buffer is large and covers its whole `ArrayBuffer`. The chunk may be empty
+ * afterwards.
+ */
 export function freeChunk({ buffer, length }: Buffer): void {
   if (length >= FREED_BYTES_MIN && length === buffer.byteLength) nativeIo().detachBuffer(buffer);
 }

@@ -15,10 +15,10 @@ export type Uuid = string & { readonly brand: 'uuid' };
  */
 export type DiskNumber = number;
 
-/** epoch × 2^32 + counter: exact in a double up to epoch 2^20. */
+/** Identifies a blob. The value is epoch × 2^32 + counter, which is exact in a double up to epoch 2^20. */
 export type BlobId = number;
 
-/** epoch × 2^20 + counter. */
+/** Identifies a segment. The value is epoch × 2^20 + counter. */
 export type SegmentId = number;
 
 /** The number of leaderships that a pool can have. */

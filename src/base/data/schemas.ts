@@ -23,6 +23,7 @@ export function about<Schema extends v.GenericSchema>(description: string, schem
   return v.pipe(schema, v.description(description)) as unknown as Schema;
 }
 
+/** `T`, read-only at every depth. */
 export type Frozen<T> = T extends string | Uint8Array
   ? T
   : T extends object

@@ -10,7 +10,10 @@ export interface StoreSpace {
   readonly refusesWrites: boolean;
 }
 
-/** Any value in a request asks for the space. The answer is "TOTAL FREE" in bytes, or "TOTAL FREE unwritable". */
+/**
+ * The HTTP header that reports a store's space. Any value in a request asks for the space. The answer is "TOTAL FREE"
+ * in bytes, or "TOTAL FREE unwritable".
+ */
 export const SPACE_HEADER = 'x-ostraka-space';
 
 export function formatStoreSpace({ totalBytes, freeBytes, refusesWrites }: StoreSpace): string {

@@ -269,7 +269,10 @@ export async function fuseMount(request: FuseMountRequest, hint?: string): Promi
   return check(outcome, r.mountpoint, hint).fd;
 }
 
-/** @throws OperatingError EBUSY if the mount is in use and `lazy` is false; EINVAL if nothing is mounted there */
+/**
+ * Unmounts a FUSE file system.
+ * @throws OperatingError EBUSY if the mount is in use and `lazy` is false; EINVAL if nothing is mounted there
+ */
 export async function fuseUnmount(mountpoint: string, lazy: boolean, byHelper: boolean): Promise<void> {
   check(await native().unmount(WAITER, mountpoint, lazy, byHelper), mountpoint);
 }

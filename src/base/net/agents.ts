@@ -154,8 +154,8 @@ function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | un
 }
 
 /**
- * The AWS SDK's credential providers take the result as their `requestHandler`. Idle connections do not keep the
- * process alive.
+ * Creates the keep-alive agents for HTTP and HTTPS, which use a proxy where one applies. The AWS SDK's credential
+ * providers take the result as their `requestHandler`. Idle connections do not keep the process alive.
  */
 export function createAgents({ ca, onread, idleMs = IDLE_CONNECTION_MS }: AgentOptions = {}): Agents {
   const options = {

@@ -21,6 +21,7 @@ export const STORE_PORT_OFFSET = 2;
 const filesOf = (cluster: string): HostFiles =>
   hostFiles(resolveUserFolders(process.env, process.geteuid?.() ?? 0), cluster);
 
+/** Returns the path of the Unix socket of this host's own store. */
 export const ownStoreSocket = (cluster: string): string => filesOf(cluster).storeSocket;
 
 const LIST_REREAD_MS = 1000;
@@ -54,7 +55,10 @@ export function followEndpoint(cluster: string, hostId: string, first: string): 
   };
 }
 
-/** @throws OperatingError EACCES if this machine is no host of the cluster, or the error of reading its files */
+/**
+ * Reads the cluster's certificate authority and this host's access keys.
+ * @throws OperatingError EACCES if this machine is no host of the cluster, or the error of reading its files
+ */
 export async function readHostAccess(
   cluster: string,
 ): Promise<{ ca: string; keys: { accessKeyId: string; secretAccessKey: string } }> {

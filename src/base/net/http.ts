@@ -31,8 +31,8 @@ export interface HttpRequest
 class ProtocolSwitch extends Error {}
 
 /**
- * The other end chooses these errors, so none is a bug. The message has no part of the URL but the host, since a URL
- * may be a secret.
+ * Converts the error of an HTTP request into an operating error. The other end chooses these errors, so none is a bug.
+ * The message has no part of the URL but the host, since a URL may be a secret.
  */
 export function httpFailure(thrown: unknown): OperatingError {
   const error = thrown as NodeJS.ErrnoException;
@@ -139,7 +139,10 @@ export class HttpClient {
   }
 }
 
-/** @throws OperatingError E2BIG, or the error with which the body breaks off */
+/**
+ * Reads a whole body of at most `bytesMax` bytes into one buffer.
+ * @throws OperatingError E2BIG, or the error with which the body breaks off
+ */
 export async function readBody(body: AsyncIterable<Buffer>, bytesMax = Infinity): Promise<Buffer> {
   const pieces: Buffer[] = [];
   let bytes = 0;

@@ -19,7 +19,10 @@ function ipv6Address(digits: string): string {
   return new URL(`http://[${groups}]`).hostname.slice(1, -1);
 }
 
-/** Each address has the form that it has in a parsed URL, without brackets. */
+/**
+ * Resolves with the IP addresses of this machine. Each address has the form that it has in a parsed URL, without
+ * brackets.
+ */
 export async function ownAddresses(): Promise<string[]> {
   const routes = await readTable('fib_trie');
   const interfaces = await readTable('if_inet6');

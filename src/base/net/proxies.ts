@@ -2,7 +2,7 @@
 import { BlockList, isIP } from 'node:net';
 import { refuse } from '../errors.js';
 
-/** @param hostname as a URL has it */
+/** Returns true for `localhost` and for loopback addresses. `hostname` has the form that it has in a URL. */
 export const isLoopbackHost = (hostname: string): boolean => /^(127(\.\d+){3}|\[::1\]|localhost)$/.test(hostname);
 
 export const withoutBrackets = (hostname: string): string => hostname.replace(/^\[(.*)\]$/, '$1');

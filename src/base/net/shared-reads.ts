@@ -9,6 +9,7 @@ import { READ_BYTES } from './limits.js';
 
 const shared = Buffer.allocUnsafeSlow(READ_BYTES);
 
+/** Asserts that a piece of a body is a copy, and not a view of the shared buffer, which the next read overwrites. */
 export function checkCopied(piece: Buffer): void {
   assert(piece.buffer !== shared.buffer, "Node's HTTP parser copies a body");
 }
@@ -19,4 +20,5 @@ function callback(this: Socket, bytes: number): boolean {
   return true;
 }
 
+/** The `onread` option that makes a socket read into the shared buffer. */
 export const SHARED_READS: OnReadOpts = { buffer: shared, callback };

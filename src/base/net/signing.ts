@@ -7,12 +7,15 @@ import { percentEncode, percentEncodePath } from '../values/percent-encoding.js'
 export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
 const SIGNED_NAME = /^(?:host$|content-type$|content-md5$|x-amz-)/;
 
-/** Text has one character for each byte. */
+/** Returns the SHA-256 hash in hexadecimal. A string must have one character for each byte. */
 export const sha256 = (bytes: string | Uint8Array): string =>
   hash('sha256', typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes);
 export const sign = (key: Buffer, text: string): string => createHmac('sha256', key).update(text).digest('hex');
 
-/** @param scope DATE/REGION/SERVICE/aws4_request */
+/**
+ * Derives the key that signs requests from a secret access key.
+ * @param scope DATE/REGION/SERVICE/aws4_request
+ */
 export function signingKey(secret: string, scope: string): Buffer {
   return scope
     .split('/')
@@ -25,6 +28,7 @@ export function stringToSign(timeAndScope: string, canonicalRequest: string): st
 
 const canonicalValue = (value = ''): string => value.replace(/[ \t]+/g, ' ').replace(/^ | $/g, '');
 
+/** The credentials, the region and the time with which a request is signed. */
 export interface Signing {
   /** A temporary key has a session token. */
   readonly key: { readonly id: string; readonly secret: string; readonly sessionToken?: string | undefined };

@@ -53,7 +53,10 @@ function readInstalled(): Set<string> {
   );
 }
 
-/** Without `ca`, the context trusts Node's authorities and the system's, which are read once. */
+/**
+ * Returns the TLS context for an outgoing connection. Without `ca`, the context trusts Node's authorities and the
+ * system's, which are read once.
+ */
 export function createTrustContext(given = NONE): SecureContext {
   if (given.ca) return createSecureContext(given);
   const own = given.cert ? given : NONE;
@@ -66,6 +69,7 @@ export function createTrustContext(given = NONE): SecureContext {
   return trust;
 }
 
+/** The TLS options that name the server and verify its certificate's identity. */
 export interface ServerIdentity {
   /** The server name for SNI. Empty for an IP address, which SNI does not allow. */
   readonly servername: string;

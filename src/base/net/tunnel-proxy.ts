@@ -15,7 +15,10 @@ export interface TunnelProxy {
 /** A member of etcd keeps about ten connections to each of the others. */
 const CONNECTIONS_MAX = 256;
 
-/** @param placeOf gets HOST:PORT, and returns where that is now; any other target is refused */
+/**
+ * Starts a proxy that accepts only CONNECT requests.
+ * @param placeOf gets HOST:PORT, and returns where that is now; any other target is refused
+ */
 export async function startTunnelProxy(
   placeOf: (authority: string) => { host: string; port: number } | undefined,
 ): Promise<TunnelProxy> {

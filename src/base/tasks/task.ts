@@ -16,6 +16,7 @@ import { type Backoff, backoffMs } from './backoff.js';
 /** The strongest thing that work does without asking the gate again. */
 export type Effect = 'reads' | 'writes' | 'sends' | 'deletes' | 'deletes-by-age';
 
+/** Decides whether background work may run now. */
 export interface TaskGate {
   /** Returns why work with this effect has to wait, if it has to. */
   refusal(effect: Effect): OperatingError | undefined;

@@ -1,6 +1,6 @@
 /** Applies the change of one setting. */
 
-/** In a change, undefined keeps a setting and null removes it. */
+/** Returns the value of a setting after a change. In a change, undefined keeps a setting and null removes it. */
 export function afterChange<T>(old: T | undefined, change: T | null | undefined): T | undefined {
   return change === undefined ? old : (change ?? undefined);
 }

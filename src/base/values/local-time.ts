@@ -15,11 +15,15 @@ function offsetMsAt(ms: number): number {
   return 1000 * nativeIo().utcOffset(Math.floor(ms / 1000));
 }
 
+/** Converts a UTC time to local time, both in milliseconds. */
 export function toLocalMs(ms: number): number {
   return ms + offsetMsAt(ms);
 }
 
-/** A time that the clocks skip moves forward by the gap. Of one that they repeat, the first counts. */
+/**
+ * Converts a local time to UTC, both in milliseconds. A time that the clocks skip moves forward by the gap. Of one that
+ * they repeat, the first counts.
+ */
 export function fromLocalMs(localMs: number): number {
   const byEarlierOffset = localMs - offsetMsAt(localMs - DAY_MS);
   if (toLocalMs(byEarlierOffset) === localMs) return byEarlierOffset;

@@ -16,6 +16,7 @@ function spellingsOf(name: string): string[] {
   return [...new Set(spellings)];
 }
 
+/** Returns true if no name with other bytes, such as another Unicode form, could be meant by this one. */
 export function hasOneSpelling(name: string): boolean {
   return spellingsOf(name).length === 1;
 }

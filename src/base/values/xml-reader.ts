@@ -27,7 +27,7 @@ const TO_PROTECT =
 const PROTECTED = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufdd0\ufffe\uffff]/g;
 /* eslint-enable no-control-regex */
 
-/** Namespaces and attributes are dropped. */
+/** An element of a parsed document. Namespaces and attributes are dropped. */
 export interface XmlNode<Child> {
   readonly name: string;
   readonly text: string;

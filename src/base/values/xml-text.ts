@@ -7,8 +7,8 @@ const TO_ESCAPE = new RegExp(NEEDS_ESCAPE, 'g');
 const ENTITIES: Readonly<Record<string, string>> = { '"': '&quot;', '&': '&amp;', '<': '&lt;', '>': '&gt;' };
 
 /**
- * Control characters become character references, as on AWS. XML 1.0 forbids most of them even then, so a client that
- * expects such keys asks for URL encoding.
+ * Escapes text for an XML document. Control characters become character references, as on AWS. XML 1.0 forbids most of
+ * them even then, so a client that expects such keys asks for URL encoding.
  */
 export function escapeXml(text: string): string {
   return NEEDS_ESCAPE.test(text)

@@ -13,6 +13,7 @@ import { nativeOpener } from './open-disk-set.js';
 import { normaliseStoreAddress } from './s3/address.js';
 import { connectS3 } from './s3/connect.js';
 
+/** An open local directory or store. */
 export type OpenDiskDirectory = NativeDirectory | ObjectDirectory;
 
 /**

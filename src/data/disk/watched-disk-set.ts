@@ -2,8 +2,8 @@
  * Implements `DiskSet` over any `DiskOpener`. disk-set.ts has the contract, and disk-watch.ts the states of one disk.
  * The daemon opens the set before the rest of the pool and closes it last.
  *
- * It keeps I9: all present disks are locked before any is used, and if another process owns one, the whole pool is
- * refused. A directory is never written unless its superblock identifies it as a member.
+ * Only one process may write to a pool (I9): all present disks are locked before any is used, and if another process
+ * owns one, the whole pool is refused. A directory is never written unless its superblock identifies it as a member.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { must } from '../../base/assert.js';

@@ -115,7 +115,9 @@ export const BAD_SECTORS_MS = 10_000;
  */
 export const DAMAGED_RECORDS_MAX = 256;
 export const DAMAGED_BYTES_MAX = 64 * MiB;
-/** On a small disk they take at most this share, so that they do not use up its reserve. */
+/**
+ * The largest share of a disk that the kept corrupt records take, so that they do not use up a small disk's reserve.
+ */
 export const DAMAGED_DISK_SHARE = 1 / 64;
 /**
  * The number of discarded records that are remembered for a retry after a disk refused to free them. The next start
@@ -189,5 +191,5 @@ export const SHARD_SEARCH_TRIES_MAX = 256;
  * 9 s.
  */
 export const DIRECT_AVOID_MS = 30_000;
-/** The stores to which it keeps a client. Each partition has its own addresses. */
+/** The most stores to which a transfer worker keeps a client. Each partition has its own addresses. */
 export const DIRECT_STORES_MAX = 2048;

@@ -46,20 +46,20 @@ export const PACE_HEAVY_LOAD = 0.8;
  */
 export const SCRUB_DAYS_USUAL = 30;
 /**
- * The least share of scrub and rebalance, and that of a job with low priority. It leaves the 99th percentile of latency
- * unchanged.
+ * The least share of the time that scrub, rebalance and any job with low priority get in a busy pool. It leaves the
+ * 99th percentile of latency unchanged.
  */
 export const PACE_SHARE = 0.01;
 /**
- * The least share of heal and drain, which restore or keep redundancy. Blobs with no redundancy left are rebuilt at
- * full speed.
+ * The least share of the time for heal and drain, which restore or keep redundancy. Blobs with no redundancy left are
+ * rebuilt at full speed.
  */
 export const HEAL_SHARE = 0.5;
-/** The least share of compaction, which only gains space. */
+/** The least share of the time for compaction, which only gains space. */
 export const COMPACT_SHARE = 0.2;
 /**
- * The least share of a conversion, and of a deduplication that the operator starts. They may have to read a whole pool
- * that is never idle.
+ * The least share of the time for a conversion, and for a deduplication that the operator starts. They may have to read
+ * a whole pool that is never idle.
  */
 export const CONVERT_SHARE = 0.1;
 /**

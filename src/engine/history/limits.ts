@@ -53,7 +53,10 @@ export const SENT_RANGES_MAX = 2 ** 20;
  * ones.
  */
 export const SPOOLED_CHUNKS_MAX = 2 ** 22;
-/** The least size of a range that those tables take while they are half empty, and when they are nearly full. */
+/**
+ * The least size of a range that a sender or a receiver remembers: the first value while its table is at most half
+ * full, and the second when the table is nearly full.
+ */
 export const SHARED_BYTES_MIN = 512;
 export const SHARED_BYTES_MAX = 1 * MiB;
 /** The blobs that an incremental sender looks for in its base, at about 100 bytes each. */

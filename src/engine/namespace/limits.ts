@@ -166,7 +166,7 @@ export const RELEASE_TIME_FACTOR = 2;
  */
 export const MEASURE_DELAY_MS = 1000;
 export const MEASURE_SHARE = 0.2;
-/** The blobs that it measures between two pauses. Each takes up to a few milliseconds. */
+/** The blobs that the usage meter measures between two pauses. Each takes up to a few milliseconds. */
 export const MEASURE_STEP_BLOBS = 8;
 /**
  * Blobs that several partitions use are measured again at this interval, and at the shorter one while writes find no

@@ -66,17 +66,22 @@ async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<Fou
   return type === S_IFDIR && row.etag === '' ? undefined : { names, parents, entry, row };
 }
 
+/** Finds the object at a key's ordinary path, and does not look in `.s3-keys`. */
 export async function findAtPath(tree: TreeReader, bucket: Ino, key: string): Promise<FoundObject | undefined> {
   const names = keyToPath(bucket, key);
   return names && objectAt(tree, await walk(tree, bucket, names), key.endsWith('/') ? S_IFDIR : S_IFREG);
 }
 
+/** Finds the object of a key in `.s3-keys`, which holds the keys that cannot be paths. */
 export async function findEscaped(tree: TreeReader, bucket: Ino, key: string): Promise<FoundObject | undefined> {
   if ((await tree.dirent(bucket, ESCAPED_KEYS_DIRECTORY)) === undefined) return undefined;
   return objectAt(tree, await walk(tree, bucket, escapedKeyPath(key)), S_IFREG);
 }
 
-/** A key has both files only if the mount made the one at its path later, so that one counts. */
+/**
+ * Finds the object of a key, first at its path and then in `.s3-keys`. A key has both files only if the mount made the
+ * one at its path later, so that one counts.
+ */
 export async function findObject(tree: TreeReader, bucket: Ino, key: string): Promise<FoundObject | undefined> {
   return (await findAtPath(tree, bucket, key)) ?? findEscaped(tree, bucket, key);
 }
@@ -144,7 +149,10 @@ export async function quotaOfKey(tree: TreeReader, bucket: Ino, key: string): Pr
   return (await nearestDirectory(tree, bucket, key))?.quota ?? 0;
 }
 
-/** A bucket may name the uid and gid of its files. They count in the quota of the user who writes them all the same. */
+/**
+ * Returns the owner of a new file in a bucket. A bucket may name the uid and gid of its files. They count in the quota
+ * of the user who writes them all the same.
+ */
 export function newFileOwner({ files }: Bucket, sender: FileOwner): FileOwner {
   return files === undefined ? sender : { ...sender, uid: files.uid, gid: files.gid };
 }

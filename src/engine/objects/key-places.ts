@@ -67,7 +67,10 @@ async function ancestry(change: PlaceReader, bucketAt: BucketAt, ino: Ino): Prom
   return undefined;
 }
 
-/** A repair by `check` can outdate a hint, so this falls back on a search. */
+/**
+ * Finds the name of an inode in the directory that its row hints at. A repair by `check` can outdate a hint, so this
+ * falls back on a search.
+ */
 export async function findNameByHint(change: PlaceReader, row: InodeRow): Promise<string | undefined> {
   const name = await findEntryName(change, row);
   // The hint of such a file may lead to a name that it lost before versioning began.
@@ -96,6 +99,7 @@ export async function findBucketPath(
   return { bucket, names: [...names, name] };
 }
 
+/** Resolves with the bucket and the path of a file, or with undefined if it has no known name in a bucket. */
 export async function placeOfFile(
   change: PlaceReader,
   bucketAt: BucketAt,

@@ -13,28 +13,34 @@ import { ObjectError } from '../namespace/api/object-store.js';
 
 export const ESCAPED_KEYS_DIRECTORY = '.s3-keys';
 /**
- * A longer escaped key continues in a sub-directory. The rest of NAME_BYTES_MAX is for the end of a character and the
- * mark.
+ * The length at which an escaped key is cut into names. A longer escaped key continues in a sub-directory. The rest of
+ * NAME_BYTES_MAX is for the end of a character and the mark.
  */
 export const ESCAPED_NAME_BYTES = 240;
-/** Ends the name of such a sub-directory. */
+/** The last character of the name of a sub-directory in which a long escaped key continues. */
 export const CONTINUED = '+';
 
 const NOT_ASCII = /[\u0080-\uffff]/;
 
+/** Encodes text as UTF-8, in a string with one character for each byte. */
 export function toBytes(text: string): string {
   return NOT_ASCII.test(text) ? Buffer.from(text).toString('latin1') : text;
 }
 
+/** Reverses `toBytes`. */
 export function toText(bytes: string): string {
   return NOT_ASCII.test(bytes) ? Buffer.from(bytes, 'latin1').toString() : bytes;
 }
 
+/** Returns true if a string with one character for each byte is valid UTF-8. */
 export function isText(bytes: string): boolean {
   return !NOT_ASCII.test(bytes) || isUtf8(Buffer.from(bytes, 'latin1'));
 }
 
-/** @throws ObjectError KeyTooLong */
+/**
+ * Works like `toBytes`, and checks the length of the key.
+ * @throws ObjectError KeyTooLong
+ */
 export function keyBytes(key: string): string {
   const bytes = toBytes(key);
   if (bytes.length > KEY_BYTES_MAX) {

@@ -7,7 +7,8 @@ import { KiB, MiB } from '../../base/limits.js';
  */
 export const BUCKET_SETTINGS_CHARS = { ofOwner: 2 * MiB, ofPool: 16 * MiB } as const;
 /**
- * A setting up to this size does not count there, so that an owner at the limit cannot prevent `bucket set --private`.
+ * A setting up to this size does not count toward BUCKET_SETTINGS_CHARS, so that an owner at the limit cannot prevent
+ * `bucket set --private`.
  */
 export const SMALL_SETTING_CHARS = 100;
 /** The content headers, user metadata and tags of one object. */
@@ -49,7 +50,9 @@ export const VERSION_COPY_ATTEMPTS_MAX = 64;
  * the name by then.
  */
 export const KEY_MOVE_DELAY_MS = 1000;
-/** The removed names that wait for that. After more removals, all escaped keys are tried. */
+/**
+ * The removed names that wait for a key to move there from `.s3-keys`. After more removals, all escaped keys are tried.
+ */
 export const FREED_NAMES_MAX = 4096;
 /**
  * The most empty directories that are removed with their bucket. They go in one transaction, which holds up all other

@@ -94,6 +94,7 @@ function merged(paths: ListedKey<InodeRow>[], escaped: ListedKey<InodeRow>[]): L
 
 export const keyRange = ({ directory }: Bucket, key: string): KeyRange => ({ bucket: directory, key: toBytes(key) });
 
+/** Returns the range of keys that a listing reads. */
 export function listedRange(bucket: Bucket, { prefix, delimiter }: ObjectListOptions): KeyRange {
   return { ...keyRange(bucket, prefix), isTree: delimiter !== '/' };
 }

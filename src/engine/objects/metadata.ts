@@ -20,7 +20,10 @@ const textOf = (value: Uint8Array): string => Buffer.from(decodeBytes(value, 'xa
 
 export type MetadataChanges = ReadonlyMap<string, string | undefined>;
 
-/** @throws ObjectError MetadataTooLarge */
+/**
+ * Checks that an object's metadata is within the size limits.
+ * @throws ObjectError MetadataTooLarge
+ */
 export function checkMetadataSize(metadata: MetadataChanges): void {
   let bytes = 0;
   for (const [name, value = ''] of metadata) {

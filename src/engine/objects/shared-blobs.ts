@@ -18,6 +18,7 @@ export interface SharedBlobsOptions extends Pick<NamespaceDependencies, 'metadat
   readonly clock: Pick<Clock, 'after'>;
 }
 
+/** An upload that waits to share a blob with others. */
 export interface SmallObject {
   readonly data: Uint8Array;
   /** Adds the object's extent, in the transaction that registers the blob. */

@@ -52,8 +52,8 @@ async function findByMark(
 }
 
 /**
- * The origin rows stay behind when a bucket is restored or moved, and older releases wrote none. The marks are then
- * searched.
+ * Resolves with the id of the version that was copied from the source's version `id`. The origin rows stay behind when
+ * a bucket is restored or moved, and older releases wrote none. The marks are then searched.
  */
 export async function findBySourceId(
   dependencies: Dependencies,

@@ -14,7 +14,7 @@ import type { MetadataStore } from '../namespace/transactions/metadata-store.js'
 
 /** The uploads that are read at a time. Each row holds the metadata of its object. */
 export const UPLOAD_ROWS = 32;
-/** A scan of this many rows takes a few milliseconds, and is repeated after every change. */
+/** The largest scan that is repeated after every change. It takes a few milliseconds. */
 export const EXACT_ROWS_MAX = 2000;
 /** A larger one serves this long for each row, which keeps the scans below a percent of the daemon's time. */
 const REUSE_MS_PER_ROW = 2;

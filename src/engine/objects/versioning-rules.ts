@@ -35,7 +35,10 @@ export function withVersioning(bucket: Bucket, change: VersioningChange): Bucket
   };
 }
 
-/** @throws ObjectError NoObjectLock */
+/**
+ * Checks that the bucket has Object Lock.
+ * @throws ObjectError NoObjectLock
+ */
 export function checkObjectLock({ name, objectLock }: Bucket): void {
   if (!objectLock) throw new ObjectError('NoObjectLock', `the bucket "${name}" does not have Object Lock`);
 }

@@ -112,6 +112,7 @@ export function headerRestBytes(preamble: Buffer): number {
 }
 
 /**
+ * Verifies and decodes the header of an export.
  * @param cipher the export must be sealed with its key. Without it, the export must be plain.
  * @throws DecodeError
  */
@@ -157,7 +158,10 @@ export interface EncodedChunk {
   readonly checksum: Buffer;
 }
 
-/** @param rows in ascending key order, and few enough to compress in about a millisecond */
+/**
+ * Encodes rows as one chunk of an export.
+ * @param rows in ascending key order, and few enough to compress in about a millisecond
+ */
 export function encodeChunk(rows: readonly Row[], compressed = true, cipher?: PartCipher): EncodedChunk {
   const writer = new ByteWriter(64 * KiB);
   for (const { key, value } of rows) writer.sized(key).sized(value);
@@ -188,6 +192,7 @@ export function encodeExportTrailer(chunks: number, rows: number, chained: Uint8
   ]);
 }
 
+/** The decoded fixed fields that begin a chunk or the trailer. */
 export type Preamble =
   | {
       readonly kind: 'chunk';

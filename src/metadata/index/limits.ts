@@ -10,13 +10,13 @@ export const VERIFY_STEP_MS = 25;
 /** One step reads this much of a durable replica's file from the media. */
 export const VERIFY_READ_BYTES = 1 * MiB;
 /**
- * SQLite's check of all pages cannot run in steps. Up to this size it takes less than half a second. In a larger file,
- * SQLite checks only the free list.
+ * The largest file in which SQLite checks all pages. That check cannot run in steps, and takes less than half a second
+ * at this size. In a larger file, SQLite checks only the free list.
  */
 export const VERIFY_PAGES_BYTES_MAX = 64 * MiB;
 /**
- * A shrink journals the pages that it moves. On a nearly full disk it is tried with ever smaller steps, down to this
- * one.
+ * The smallest step in which a replica's file shrinks. A shrink journals the pages that it moves, so on a nearly full
+ * disk it is tried with ever smaller steps.
  */
 export const SHRINK_BYTES_MIN = 16 * KiB;
 /** The working replica frees its unused space after this long without a write. */
@@ -67,8 +67,8 @@ export const WORKING_WRITE_MS = 500;
 /** The working replica checkpoints its write-ahead log after this many SQLite commits. */
 export const WORKING_CHECKPOINT_COMMITS = 8;
 /**
- * An open view keeps the write-ahead log from being reset. At this size views are invalidated, so that the system disk
- * does not fill.
+ * The size of the write-ahead log at which open views are invalidated, so that the system disk does not fill. An open
+ * view keeps that log from being reset.
  */
 export const WORKING_VIEW_WAL_BYTES_MAX = 1024 * MiB;
 /**

@@ -19,6 +19,7 @@ import type { QuorumLog, VoterChange } from './api/quorum-log.js';
 import { highestNamedEpoch } from './format/voter-format.js';
 import { surveyVoter } from './files/voter-reader.js';
 
+/** The parts of a pool that a change of its members uses. */
 export interface ChangingPool {
   readonly log: QuorumLog;
   readonly disks: Pick<DiskSet, 'membership' | 'disk' | 'changeMembership'>;

@@ -72,7 +72,10 @@ export const VOTER_HEDGE_MS_MIN = 5;
  * less time may never be written.
  */
 export const REPLICA_INTERVAL_MS = 5_000;
-/** A busy log puts that off for at most this long. Each batch takes a rotating disk half a second, in eight flushes. */
+/**
+ * A busy log puts off a partial batch for at most this long. Each batch takes a rotating disk half a second, in eight
+ * flushes.
+ */
 export const REPLICA_DELAY_MS_MAX = 30_000;
 /**
  * A busy log stops putting off a replica's batch once the log has grown by this much. Streams of large writes stay

@@ -18,6 +18,7 @@ import type { LogPoint } from './api/state-machine.js';
  */
 const BLIND_RETRY_MS = 10 * 60_000;
 
+/** Why a pool was opened read-only, and what was found on its voters. */
 export interface ReadOnlyState {
   readonly reason: string;
   /** The highest epoch seen. */

@@ -21,6 +21,7 @@ const texts: Partial<Record<ErrnoName, string>> = {
 };
 
 /**
+ * Returns the operating error for a failed native call.
  * @param status negative errno
  * @param action what was tried, as a verb
  * @param directory the disk

@@ -57,7 +57,7 @@ export interface ShardFailure {
  */
 export type Hedging = (hedge: () => void) => () => void;
 
-/** The result of `remake`. */
+/** The result of `StripeIo.remake`, which rebuilds shards from k others and writes them. */
 export interface Remade {
   /** The sources that were tried and found unusable. */
   readonly sources: ShardFailure[];

@@ -5,12 +5,10 @@
  */
 import { OperatingError } from '../../../base/errors.js';
 
-/**
- * Every leadership writes these formats, so a pool gains them when it is first opened with a majority of its voters.
- */
+/** The features that every writer uses. A pool gains them when it is first opened with a majority of its voters. */
 export const BASE_FEATURES: readonly string[] = ['lineage', 'shard-digests'];
 
-/** A pool gains each of these when it is first used. */
+/** The features that a pool gains when each of them is first used. */
 export const OPTIONAL_FEATURES = [
   's3',
   'snapshots',
@@ -36,10 +34,10 @@ export const OPTIONAL_FEATURES = [
 ] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 
-/** A pool has this feature from its creation, or never. */
+/** The feature of an encrypted pool. A pool has it from its creation, or never. */
 export const ENCRYPTION_FEATURE = 'encryption';
 
-/** A superblock gains this as soon as its membership names a store. */
+/** The feature of a pool that uses stores. A superblock gains it as soon as its membership names a store. */
 export const STORES_FEATURE = 'stores';
 
 const KNOWN_FEATURES: ReadonlySet<string> = new Set([
@@ -49,7 +47,10 @@ const KNOWN_FEATURES: ReadonlySet<string> = new Set([
   STORES_FEATURE,
 ]);
 
-/** @throws OperatingError ENOTSUP, naming the features that this program does not know. */
+/**
+ * Checks that this program knows all the features that a pool requires.
+ * @throws OperatingError ENOTSUP, naming the features that this program does not know.
+ */
 export function checkFeatures(features: readonly string[], directory: string): void {
   const unknown = features.filter((feature) => !KNOWN_FEATURES.has(feature));
   if (unknown.length === 0) return;

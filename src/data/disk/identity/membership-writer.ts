@@ -18,8 +18,8 @@ import { updateSuperblock } from './superblock-file.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 /**
- * Rejects if another process has become the leader. It is called for each voter's disk after its superblock was
- * written.
+ * A check that rejects if another process has become the leader. It is called for each voter's disk after its
+ * superblock was written.
  */
 export type Fence = (disk: Disk) => Promise<void>;
 

@@ -5,7 +5,9 @@
  */
 import type { DiskNumber, Uuid } from '../../../base/data/ids.js';
 
-/** A data disk holds shards and may vote. A witness is a small directory that only votes. */
+/**
+ * The role of a pool's member. A data disk holds shards and may vote. A witness is a small directory that only votes.
+ */
 export type MemberRole = 'data' | 'witness';
 
 /**

@@ -26,6 +26,7 @@ const bodySchema = v.object({
  * one.
  */
 export type CatalogExtent = v.InferOutput<typeof extentSchema>;
+/** The directories and files that a catalog lists. */
 export type CatalogContents = v.InferOutput<typeof bodySchema>;
 export type CatalogFileEntry = CatalogContents['files'][number];
 
@@ -40,7 +41,10 @@ export interface CatalogName {
 
 const digits = (number: number): string => String(number).padStart(12, '0');
 
-/** @param nonce makes the key unique */
+/**
+ * Returns the object key of a catalog.
+ * @param nonce makes the key unique
+ */
 export function catalogKey({ generation, sequence, writer }: CatalogName, nonce: string): string {
   return `${CATALOG_PREFIX}${digits(generation)}-${digits(sequence)}-${writer}${nonce}`;
 }
@@ -54,11 +58,15 @@ export function catalogPartKey(run: string, part: number): string {
   return `${PARTS_PREFIX}${run}/${digits(part)}`;
 }
 
+/** Returns the ids of the runs of parts that hold the extents' bytes. An extent inside the catalog has none. */
 export function listExtentRuns(extents: readonly CatalogExtent[]): string[] {
   return extents.flatMap((extent) => ('run' in extent ? extent.run : []));
 }
 
-/** The checksum covers the key, so that an older catalog cannot pass for a newer one. */
+/**
+ * Encodes a catalog that will be stored under `key`. The checksum covers the key, so that an older catalog cannot pass
+ * for a newer one.
+ */
 export function encodeCatalog(key: string, contents: CatalogContents): Buffer {
   const body = Buffer.from(JSON.stringify(contents));
   return Buffer.concat([MAGIC, Buffer.of(VERSION), checksum(Buffer.from(key), body), body]);

@@ -10,8 +10,8 @@ const PATH_CHARACTERS_MAX = 1024;
 export const isDirectoryAddress = (address: string): boolean => /^(\/|file:)/i.test(address);
 
 /**
- * A single word may be the name of a backup, and HOST:/DIR or a URL with a slip in it must not become a local
- * directory.
+ * Returns true if the text is clearly a relative path, such as `./nas` or `backups/nas`. A single word may be the name
+ * of a backup, and HOST:/DIR or a URL with a slip in it must not become a local directory.
  */
 export const isRelativePath = (text: string): boolean => /^(\.\.?(\/|$)|[^:/]+\/(?!.*:\/\/))/s.test(text);
 
@@ -19,7 +19,10 @@ export const isRelativePath = (text: string): boolean => /^(\.\.?(\/|$)|[^:/]+\/
 export const isInsideDirectory = (path: string, directory: string): boolean =>
   join(path, '/').startsWith(join(directory, '/'));
 
-/** @throws OperatingError EINVAL */
+/**
+ * Converts a path or a file: URL to an absolute path.
+ * @throws OperatingError EINVAL
+ */
 export function normaliseDirectory(text: string): string {
   const inUrl = /^file:(?:\/\/(?:localhost)?|(?!\/\/))(\/.*)$/is.exec(text)?.[1];
   if (inUrl === undefined && /^file:/i.test(text)) {

@@ -48,9 +48,9 @@ export interface ListedPage {
 }
 
 /**
- * Every call has a time limit, retries what may be retried, and rejects with an OperatingError: ENOENT for a missing
- * object, ENXIO for a missing bucket, EACCES for refused credentials, ENOSPC for a full store, ETIMEDOUT or ENOTCONN
- * for an unreachable one, and otherwise EIO.
+ * A client of a flat store of objects. Every call has a time limit, retries what may be retried, and rejects with an
+ * OperatingError: ENOENT for a missing object, ENXIO for a missing bucket, EACCES for refused credentials, ENOSPC for a
+ * full store, ETIMEDOUT or ENOTCONN for an unreachable one, and otherwise EIO.
  */
 export interface ObjectClient {
   /** The address of the store, without credentials. */

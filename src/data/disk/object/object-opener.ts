@@ -10,7 +10,10 @@ export function openObjectDirectory(client: ObjectClient, clock: Clock = systemC
   return Promise.resolve(new ObjectDirectory(client.address, client, clock, systemRandom));
 }
 
-/** @param connect returns a new client for each directory or disk, which closes it */
+/**
+ * Returns a `DiskOpener` for the addresses of stores.
+ * @param connect returns a new client for each directory or disk, which closes it
+ */
 export function objectOpener(
   connect: (address: string) => Promise<ObjectClient>,
   clock: Clock = systemClock,

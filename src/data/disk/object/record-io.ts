@@ -50,7 +50,10 @@ export function shardDigest(seed: number, shard: Uint8Array): number {
   return headerDigest(buildShardHeader(new Uint8Array(), seed, shard), shard.length);
 }
 
-/** @param content room for the header, and then the shard */
+/**
+ * Computes a record's header, and writes it to the start of `content`.
+ * @param content room for the header, and then the shard
+ */
 export function fillHeader({ prefix, seed }: ShardRecord, content: Buffer): void {
   buildShardHeader(prefix, seed, content.subarray(HEADER_BYTES)).copy(content);
 }

@@ -162,6 +162,7 @@ async function askSample(http: BucketHttp, requests: Requests, prefix: string): 
 }
 
 /**
+ * Resolves with the settings of the bucket that endanger a backup under `prefix`.
  * @param usesVersions the backup works with versions, which it may be able to list without seeing the setting
  * @throws OperatingError if the store fails
  */

@@ -19,6 +19,7 @@ interface GivenAccess {
   readonly keys: StoreCredentials | undefined;
 }
 
+/** Loads the AWS SDK and creates its client on first use. */
 export class LazySdk {
   #client: Promise<S3Client> | undefined;
 

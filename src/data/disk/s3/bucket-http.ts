@@ -54,6 +54,7 @@ export interface BucketHttpAnswer {
   readonly document: AnswerElement | undefined;
 }
 
+/** What a client needs to reach a bucket and to sign its requests. */
 export interface BucketAccess {
   readonly address: string;
   readonly region: string;

@@ -15,8 +15,10 @@ import type { BucketProtection, RetentionMode } from './versioned-client.js';
 /** A setting of a bucket, as read from the store. Undefined if it is not set, or if the store lacks the feature. */
 export type StoreSetting<T> = T | undefined | 'unknown';
 
+/** The Object Lock configuration of a bucket. */
 export type BucketLock = Pick<BucketProtection, 'hasLock' | 'retention'>;
 
+/** Returns the request that reads a setting of a bucket, such as `versioning`. */
 export const settingCall = (name: string): BucketHttpCall => ({ method: 'GET', query: { [name]: '' } });
 
 /** A rejection handler for the request of a setting. @throws OperatingError if the store fails */
@@ -27,7 +29,10 @@ export function refusedSetting(thrown: unknown): StoreSetting<never> {
   return status === 404 || isUnsupportedByStore(error) ? undefined : 'unknown';
 }
 
-/** @throws OperatingError if the store fails */
+/**
+ * Reads one setting of a bucket, such as `versioning` or `lifecycle`.
+ * @throws OperatingError if the store fails
+ */
 export async function askSetting(
   http: BucketHttp,
   requests: Requests,
@@ -64,6 +69,7 @@ export async function deletesAfterRetention(http: BucketHttp, requests: Requests
   return valueOf('Status') === 'enabled' && valueOf('DeleteAfterRetention') === 'true';
 }
 
+/** The address of a store, and its key prefix in the bucket. */
 export interface StorePrefix {
   readonly address: string;
   readonly prefix: string;

@@ -10,7 +10,7 @@ export const isArchive = (storageClass: string | undefined): boolean =>
 
 const hasArchiveClass = (entry: AnswerElement): boolean => isArchive(entry.textOf('StorageClass'));
 
-/** The key of the result still has the store's prefix. */
+/** Converts one entry of a listing. The key of the result still has the store's prefix. */
 export function listedObject(entry: AnswerElement): ListedObject {
   const restoredUntilMs = parseDateMs(entry.first('RestoreStatus')?.textOf('RestoreExpiryDate'));
   return {
@@ -22,8 +22,9 @@ export function listedObject(entry: AnswerElement): ListedObject {
 }
 
 /**
- * A restored object keeps its class. Not every store knows the option that reveals it, so only a page with such a class
- * asks for it.
+ * Requests a page of a listing, and requests it again with the restore status if it has archived objects. A restored
+ * object keeps its class. Not every store knows the option that reveals it, so only a page with such a class asks for
+ * it.
  */
 export async function withRestoreStatus(list: (headers: HttpFields) => Promise<AnswerElement>): Promise<AnswerElement> {
   const page = await list({});

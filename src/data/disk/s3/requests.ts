@@ -37,6 +37,7 @@ export function plainAttempt(signal: AbortSignal, moved: () => void = ignore): A
   return { signal, sent: moved, received: moved, watchQueue: ignore };
 }
 
+/** The bytes that a request is expected to send and receive, and the signal that aborts it. */
 export interface RequestTransfer {
   readonly uploadBytes?: number;
   readonly downloadBytes?: number | undefined;

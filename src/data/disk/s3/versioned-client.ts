@@ -12,7 +12,10 @@ export interface WriteOptions {
 
 export type RetentionMode = 'GOVERNANCE' | 'COMPLIANCE';
 
-/** A setting that the store lacks or does not show counts as off here. `risks` reports one that it does not show. */
+/**
+ * The versioning and Object Lock settings of a bucket. A setting that the store lacks or does not show counts as off
+ * here. `risks` reports one that it does not show.
+ */
 export interface BucketProtection {
   readonly isVersioned: boolean;
   readonly hasLock: boolean;

@@ -11,6 +11,7 @@ export interface BlobRecipe {
   readonly secret: { readonly salt: Uint8Array; readonly key: Uint8Array } | undefined;
 }
 
+/** The fields of a location that result from compressing and encrypting a blob. */
 export type EncodedFields = Pick<Location, 'codec' | 'bytes' | 'encoding'>;
 
 /** Records of one blob, described for a process that has not opened the pool. */
@@ -45,6 +46,7 @@ export interface RemoteContent extends BlobSender {
   readonly length: number;
 }
 
+/** The part of a draft that lets another node write its blobs to the stores. */
 export interface DirectDraft {
   /**
    * Appends one blob, ahead of any bytes that are written. Resolves with false, and changes nothing, if it cannot be
@@ -68,6 +70,7 @@ export interface PinnedRange {
   close(): Promise<void>;
 }
 
+/** The part of an object's reader that lets another node read its blobs from the stores. */
 export interface DirectReader {
   readonly pinRange?: ((start: number, end: number) => PinnedRange) | undefined;
 }

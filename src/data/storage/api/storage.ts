@@ -316,8 +316,9 @@ export interface Storage {
    */
   passed(location: Location): Location[];
   /**
-   * Frees a blob's space after the reads in flight on it have finished. The caller guarantees I5. Records on offline
-   * disks remain until `scan` finds them.
+   * Frees a blob's space after the reads in flight on it have finished. The caller guarantees that the last reference
+   * was dropped durably, and that no reader can reach the blob (I5). Records on offline disks remain until `scan` finds
+   * them.
    * @throws OperatingError if an online disk refused to free its shard. The other shards are freed; the caller retries
    * with the same location.
    */
@@ -467,6 +468,8 @@ export interface Storage {
 export type SegmentFilter = (segments: readonly SegmentId[]) => readonly SegmentId[];
 
 /**
- * `presence` reports only the records that were never written: their header is blank, or beyond the end of the file.
+ * How much of each shard record an inspection verifies. `presence` reports only the records that were never written:
+ * their header is blank, or beyond the end of the file. `headers` checks that each record is in its place, and `frames`
+ * also verifies its content.
  */
 export type InspectionDepth = 'presence' | 'headers' | 'frames';

@@ -21,7 +21,10 @@ export interface Chunks {
   readonly table: Uint8Array;
 }
 
-/** `NativeChunks` describes these calls. An empty key means no encryption. */
+/**
+ * Compresses, encrypts and decodes the chunks of a blob. `NativeChunks` describes these calls. An empty key means no
+ * encryption.
+ */
 export interface ChunkCodec {
   compress(chunks: Chunks, level: number, content: Uint8Array, work: Uint8Array): Awaitable<unknown>;
   pack(chunks: Chunks, key: Uint8Array, content: Uint8Array, work: Uint8Array): Awaitable<unknown>;
@@ -63,7 +66,7 @@ function nativeCodec(threads: boolean): ChunkCodec {
   };
 }
 
-/** Keeps all but the smallest work off the event loop. */
+/** The codec that runs all but the smallest work on threads, off the event loop. */
 export const threadedCodec = nativeCodec(true);
-/** Finishes each call before it returns, so that a simulation stays deterministic. */
+/** The codec that finishes each call before it returns, so that a simulation stays deterministic. */
 export const synchronousCodec = nativeCodec(false);

@@ -11,7 +11,7 @@ import type { BlobEncoding, Location } from '../../../base/data/location.js';
 import { KiB } from '../../../base/limits.js';
 import { isEncryptedBlob, SALT_BYTES, type EncodedBlobLayout } from './layout.js';
 
-/** No trailer is longer: the table of the most and smallest chunks takes 4 KiB. */
+/** The largest size of a trailer. The table of the most and smallest chunks takes 4 KiB. */
 export const TRAILER_BYTES_MAX = 5 * KiB;
 
 type Identity = Pick<Location, 'blob' | 'codec'>;
@@ -23,7 +23,10 @@ function contextOf({ blob, codec }: Identity): Uint8Array {
   return context;
 }
 
-/** The table is encrypted too, because the compressed sizes of its chunks would identify a known file. */
+/**
+ * Encodes the trailer of a blob. In an encrypted blob the table of chunks is encrypted too, because their compressed
+ * sizes would identify a known file.
+ */
 export function encodeBlobTrailer(layout: EncodedBlobLayout, key: Uint8Array, random: Random): Buffer {
   const { salt, encoding } = layout;
   const description = Buffer.concat([new Uint8Array(4), encoding.parameters.subarray(salt.length)]);

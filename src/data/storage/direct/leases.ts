@@ -39,7 +39,10 @@ async function encode(
   return { codec, bytes, encoding: { ...encoding, parameters: Uint8Array.from(encoding.parameters) } };
 }
 
-/** See `Storage.storeFrom`. */
+/**
+ * Stores a blob whose shards another node encodes and writes, and resolves with its location. It implements
+ * `Storage.storeFrom`.
+ */
 export async function storeRemoteContent(
   pool: StorageState,
   writer: Writer,
@@ -80,7 +83,10 @@ export async function storeRemoteContent(
   return (await writer.write({ purpose: 'store', location, shards, fill, digests: () => digests })).blob.location;
 }
 
-/** See `Storage.sourceOf`. */
+/**
+ * Describes a pinned blob to another node, which will read `bytes` of it from the stores. Returns undefined if only
+ * this process can read the blob. It implements `Storage.sourceOf`.
+ */
 export function describeBlobSource(pool: StorageState, location: Location, bytes: number): BlobSource | undefined {
   const { keys, poolId, diskSet } = pool.options;
   if (location.digests === undefined || isEncryptedBlob(location) !== (keys !== undefined)) return undefined;

@@ -6,7 +6,10 @@ import type { ClassLayout } from '../api/storage.js';
 import { shardsThatFit } from './placement.js';
 import type { StorageState } from './pool.js';
 
-/** See `Storage.protectionOf`. */
+/**
+ * Returns the losses that a stored blob survives. It implements `Storage.protectionOf`.
+ * @param bad the shards that are recorded as missing or damaged
+ */
 export function blobProtection(pool: StorageState, location: Location, bad: readonly number[]): BlobSurvival {
   const { k, m, shards } = location;
   const { diskSet } = pool.options;
@@ -39,7 +42,10 @@ function countZoneExcess(pool: StorageState, location: Location, holders: Readon
   return zoned.length - shardsThatFit(zoned, limit);
 }
 
-/** See `Storage.protectionOfNewBlob`. */
+/**
+ * Returns the losses that a blob of this class would survive if it were stored now. It implements
+ * `Storage.protectionOfNewBlob`.
+ */
 export function newBlobProtection(pool: StorageState, layout: ClassLayout): BlobSurvival {
   const shards = pool.placeableShards(layout);
   const spare = shards - layout.k;

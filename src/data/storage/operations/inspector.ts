@@ -4,7 +4,8 @@
  * reported as failing.
  *
  * `StripeIo` verifies frames and headers off the main thread (I6). A record that seems damaged is checked a second
- * time, because it may have been freed or moved during the read: I5 protects readers of blobs, but not scans.
+ * time, because it may have been freed or moved during the read: freeing waits for the readers of a blob (I5), but not
+ * for scans.
  */
 import { DecodeError } from '../../../base/data/bytes.js';
 import { allSettled, asOperatingError, crashOnBug, OperatingError, type ErrnoName } from '../../../base/errors.js';

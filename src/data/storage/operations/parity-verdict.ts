@@ -21,7 +21,10 @@ import type { ParityVerdict } from '../api/storage.js';
 /** Compares the blob's shards with the stripe that the first k good ones in this order define. */
 type Compare = (order: readonly number[]) => Promise<ShardComparison | undefined>;
 
-/** @param expected the shards that must be read for the verdict to be complete */
+/**
+ * Compares a blob's parity with its data, and identifies the wrong shards if that is possible.
+ * @param expected the shards that must be read for the verdict to be complete
+ */
 export async function judgeParity(
   location: Location,
   expected: readonly number[],

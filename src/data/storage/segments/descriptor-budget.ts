@@ -37,7 +37,10 @@ export function descriptorBudget(limit: number, disks: number): DescriptorBudget
   return { cachedPerDisk, inUse: inUse >= UNCOUNTED_DESCRIPTORS_MIN ? Infinity : inUse };
 }
 
-/** @throws OperatingError EMFILE if the limit does not allow one cached file and one file in use on each disk */
+/**
+ * Checks that the limit of open files is high enough for a pool with this many disks.
+ * @throws OperatingError EMFILE if the limit does not allow one cached file and one file in use on each disk
+ */
 export function checkDescriptorLimit(limit: number, disks: number): void {
   const needed = fixedDescriptors(disks) + 2 * disks;
   if (limit >= needed) return;

@@ -24,6 +24,7 @@ export interface SuspectShard extends UnsyncedShard {
   readonly disk: DiskNumber;
 }
 
+/** The result of syncing a disk's segments: the records that must be rewritten, and the error. */
 export interface SyncOutcome {
   readonly suspects: SuspectShard[];
   /** The disk's first error, if any. */

@@ -50,6 +50,7 @@ export interface StrayBytes {
   readonly code: ErrnoName;
 }
 
+/** The part of a segment file that a walk covers. */
 export interface WalkBounds {
   /** The offset at which to begin. It must not lie inside a record. */
   readonly from?: number;

@@ -5,7 +5,10 @@
 import type { BlobId } from '../../../base/data/ids.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
-/** With an `error`, something is unreachable, unreadable or at risk. With a `warning`, only bookkeeping is wrong. */
+/**
+ * How serious a finding is. With an `error`, something is unreachable, unreadable or at risk. With a `warning`, only
+ * bookkeeping is wrong.
+ */
 export type FindingSeverity = 'error' | 'warning';
 
 /**
@@ -21,6 +24,7 @@ interface Rule {
 
 const rule = (severity: FindingSeverity, stage: Stage): Rule => ({ severity, stage });
 
+/** The severity and the repair stage of each kind of finding, by its code. */
 export const RULES = {
   'row-damaged': rule('error', 1),
   'row-unknown': rule('warning', 1),

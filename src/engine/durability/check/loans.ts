@@ -43,7 +43,11 @@ export async function checkLoans(reading: Reading, findings: FindingCollector): 
   }
 }
 
-/** Without an answer from a lender, it reports the blobs that are marked as lost. @param index the current index */
+/**
+ * Asks the lenders whether they can read the borrowed blobs, and reports those that are lost. Without an answer from a
+ * lender, it reports the blobs that are marked as lost.
+ * @param index the current index
+ */
 export async function checkBorrowedData(
   reading: Reading,
   findings: FindingCollector,

@@ -26,6 +26,10 @@ export interface LostPlacesOptions extends Reading {
 /** The scan yields to other work after this many records. */
 const RECORDS_BETWEEN_PAUSES = 64;
 
+/**
+ * Searches the disks for the shards of blobs whose rows are damaged. It reports each blob, with a repair if at least k
+ * shards were found.
+ */
 export async function findPlaces(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>): Promise<void> {
   const { findings } = options;
   const found = await recordsOf(options, blobs);

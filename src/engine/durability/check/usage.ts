@@ -32,7 +32,10 @@ import { dropRow, restoreRow } from './repairs.js';
 
 const COUNTED_AGAIN = 'the pool counts its space again when it is next opened';
 
-/** @param epoch the epoch of the last entry in the view */
+/**
+ * Checks the usage rows against the extents and against each other.
+ * @param epoch the epoch of the last entry in the view
+ */
 export async function checkUsage(reading: Reading, findings: FindingCollector, epoch: number): Promise<void> {
   // No release changes these rows without the others, so they agree with each other even if they are out of date.
   await checkDerivedRows(reading, findings);

@@ -7,8 +7,8 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { Priority } from './priority.js';
 
 /**
- * An `idle` job has never run. A `waiting` job is queued behind another job, or is about to resume. A `paused` job was
- * paused by the operator. The last three states tell how the last run ended.
+ * The state of a job. An `idle` job has never run. A `waiting` job is queued behind another job, or is about to resume.
+ * A `paused` job was paused by the operator. The last three states tell how the last run ended.
  */
 export type JobState = 'idle' | 'waiting' | 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
 

@@ -13,6 +13,7 @@ import { ignoreInCleanup } from '../../../base/expected-errors.js';
 /** A position in the index's log, with its epoch. */
 export type IndexPosition = Pick<ExportAbout, 'epoch' | 'position'>;
 
+/** An index backup on one disk, with its header. */
 export interface BackupCopy extends BackupFile {
   readonly disk: Disk;
   /** Undefined if the header cannot be read. */

@@ -197,7 +197,11 @@ function append(pieces: SalvagedPiece[], next: SalvagedPiece): void {
   };
 }
 
-/** After a recovery, any disk may hold a shard that the index expects elsewhere. @throws OperatingError EBUSY */
+/**
+ * Checks that every data disk that has not failed is online. After a recovery, any disk may hold a shard that the index
+ * expects elsewhere.
+ * @throws OperatingError EBUSY
+ */
 export function checkDisks(diskSet: DiskSet): void {
   const away = diskSet
     .members()

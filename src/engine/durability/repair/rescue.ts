@@ -38,6 +38,7 @@ async function* findRescuable({
   }
 }
 
+/** Resolves with true if some blob that cannot be rebuilt still has readable extents. */
 export async function canRescue(options: RescueOptions): Promise<boolean> {
   const first = await findRescuable(options).next();
   return first.done !== true;

@@ -22,6 +22,7 @@ const LAG_SHARE_MIN = 0.05;
 
 /** The option `deadline` of a scrub, in seconds since 1970. */
 const deadlineSchema = v.object({ from: v.number(), at: v.number() });
+/** The time within which a scrub must run: its start (`from`) and its end (`at`), in seconds since 1970. */
 export type Deadline = v.InferOutput<typeof deadlineSchema>;
 
 type Amounts = Pick<JobStatus, 'doneBytes' | 'totalBytes'>;

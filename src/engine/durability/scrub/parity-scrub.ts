@@ -24,7 +24,7 @@ export interface ParityScrubOptions extends Pick<ServiceDependencies, 'storage' 
   readonly pathsOfBlobs: (blobs: ReadonlySet<BlobId>, most: number) => Promise<string[]>;
 }
 
-/** The field names appear in `--json`. */
+/** The counts of the comparison of parity with data. The field names appear in `--json`. */
 export interface ParityCounts {
   /** Blobs without digests whose parity was compared with their data. */
   comparedBlobs: number;

@@ -21,7 +21,10 @@ export interface OldCopyOptions {
   readonly diskSet: Pick<DiskSet, 'disk' | 'members'>;
 }
 
-/** `unneeded` also covers a record whose blob has no row. */
+/**
+ * What happens to an old copy. The caller frees an `unneeded` one, which includes a record whose blob has no row. The
+ * blob's row points to a `reused` one again, and a `kept` one stays for a later decision.
+ */
 export type OldCopyVerdict = 'unneeded' | 'reused' | 'kept';
 
 /** Judges by the index alone whether the blob has a sound copy of this shard, and enough others to be read. */

@@ -21,6 +21,7 @@ import { judgeOldCopy, type OldCopyOptions } from './old-copies.js';
 import { keptEpoch, protectedEpoch } from './older-index.js';
 import { tryDecodeLocation } from '../survey/rows.js';
 
+/** The counts of a search for stranded records. */
 export interface StrandedReport {
   records: number;
   strandedRecords: number;

@@ -90,6 +90,7 @@ export interface Order extends OrderRow {
   readonly cookie: number;
 }
 
+/** An extent, with the inode and the generation of the content that it belongs to. */
 export interface ContentExtent {
   readonly ino: number;
   readonly generation: number;
@@ -109,30 +110,36 @@ export interface BlobRow {
 
 const all = (table: TableTag): IndexRange => tableRange(table, PAGE_ROWS_MAX);
 
+/** Yields the directory entries, by directory and name. */
 export const dirents = (reading: Reading, range = all(TABLES.dirent)): AsyncGenerator<Dirent> =>
   decoded(reading, range, parseDirent);
 
+/** Yields the rows that order the entries of each directory for listing. */
 export const orders = (reading: Reading): AsyncGenerator<Order> =>
   decoded(reading, all(TABLES.order), ({ key, value }) => ({ ...parseOrderKey(key), ...decodeOrder(value) }));
 
+/** Yields the inodes. One whose row is damaged is yielded without a row. */
 export const inodes = (reading: Reading, range = all(TABLES.inode)): AsyncGenerator<FoundInode> =>
   decoded(reading, range, ({ key, value }) => {
     const ino = parseNumberKey(key);
     return { ino, row: tryDecode(() => decodeInode(ino, value)) };
   });
 
+/** Yields the extents of all inodes from `firstIno` on. */
 export const extents = (reading: Reading, firstIno = 0): AsyncGenerator<ContentExtent> =>
   decoded(reading, { ...all(TABLES.extent), start: extentKey(firstIno, 0, 0) }, ({ key, value }) => {
     const { ino, generation, offset } = parseExtentKey(key);
     return { ino, generation, extent: decodeExtent(offset, value) };
   });
 
+/** Yields the blobs. One whose row is damaged is yielded without a location. */
 export const blobs = (reading: Reading, range = all(TABLES.blob)): AsyncGenerator<BlobRow> =>
   decoded(reading, range, ({ key, value }) => ({
     blob: parseBlobKey(key),
     location: tryDecodeLocation(value),
   }));
 
+/** Yields the blobs that this partition borrows, and either uses or is returning. */
 export const borrowedBlobs = (reading: Reading, part: 'used' | 'returning'): AsyncGenerator<BlobRow> =>
   decoded(reading, borrowedRange(part, PAGE_ROWS_MAX), ({ key, value }) => {
     const [, blob] = parseLoanKey(key);

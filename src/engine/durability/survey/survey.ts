@@ -147,6 +147,7 @@ export async function countEndangered(index: IndexStore, clock: Yielding): Promi
   return count;
 }
 
+/** A row of the table of endangered blobs: the blob, and the numbers of its missing or damaged shards. */
 export interface EndangeredRow {
   readonly blob: BlobId;
   readonly bad: readonly number[];
@@ -286,6 +287,7 @@ export interface BlobTotals {
   compressedBlobs: number;
 }
 
+/** The result of `measureDisks`: the sizes of all blobs, and of the shards on each disk. */
 export interface Measured {
   readonly totals: BlobTotals;
   readonly contents: ReadonlyMap<DiskNumber, DiskContent>;

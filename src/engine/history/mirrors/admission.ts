@@ -84,7 +84,10 @@ export async function checkPlace(
   }
 }
 
-/** @param top undefined if the directory does not exist */
+/**
+ * Decides whether a directory may receive a transfer, and how it gets into the transfer's base state.
+ * @param top undefined if the directory does not exist
+ */
 export async function admit(
   metadataStore: MetadataStore,
   options: ReceiveOptions,
@@ -173,7 +176,10 @@ function admitToMirror(
   );
 }
 
-/** @throws OperatingError ESTALE unless a directory is still as a snapshot has it */
+/**
+ * Checks that a directory has not changed since the snapshot `base`.
+ * @throws OperatingError ESTALE unless a directory is still as a snapshot has it
+ */
 export async function checkMirrorUnchanged(
   { metadataStore, clock }: ReceiverDependencies,
   shown: string,

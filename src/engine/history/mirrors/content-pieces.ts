@@ -18,7 +18,7 @@ export interface SentFile {
 /** A range of a file to send: an extent that must be read, or a range that the receiver keeps from the base. */
 export type ContentPiece = Extent | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number };
 
-/** Pieces in order. The list is complete up to `end`. */
+/** The pieces of a file's content, in order. The list is complete up to `end`. */
 export interface Pieces {
   readonly pieces: readonly ContentPiece[];
   readonly end: number;

@@ -7,7 +7,10 @@ import { asReceiver, putMirror, type ReceiverDependencies, requireReceivingMirro
 import { dropPlan } from './stored-plan.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
-/** A directory that holds no state becomes an ordinary one again. It is removed if it was made for the transfer. */
+/**
+ * Ends the transfer into a directory, frees its spool and removes its receipt. A directory that holds no state becomes
+ * an ordinary one again, and is removed if it was made for the transfer.
+ */
 export async function discardReceipt(
   dependencies: ReceiverDependencies,
   directory: Ino,

@@ -25,7 +25,10 @@ export interface ReadDependencies {
   readonly readSlots: Semaphore;
 }
 
-/** `ExtentReads.run` sets `result` to the bytes of the extent, or to the reason why they cannot be read. */
+/**
+ * A request to read one extent. `ExtentReads.run` sets `result` to the bytes of the extent, or to the reason why they
+ * cannot be read.
+ */
 export interface ExtentRead {
   readonly extent: Extent;
   result?: Buffer | OperatingError;

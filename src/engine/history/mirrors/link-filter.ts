@@ -23,7 +23,10 @@ interface Directory {
   readonly isCache: boolean;
 }
 
-/** The directories that it is asked about must be the top, or lie below it. */
+/**
+ * Decides which names and versions the exclusions of a transfer let through. The directories that it is asked about
+ * must be `top`, or lie below it.
+ */
 export class LinkFilter {
   readonly #matcher: PathMatcher;
   readonly #directories = new LRUCache<Ino, Directory>({ max: PATH_DIRECTORIES_MAX });

@@ -201,6 +201,7 @@ export class MirrorLinks {
   }
 }
 
+/** Returns the name of the holding directory, where an inode waits between losing one link and getting the next. */
 export const holdingName = (ino: Ino): string => `.ostraka-receiving-${ino}`;
 /** The name in the holding directory of a directory that gets no new link. */
 export const goneName = (ino: Ino): string => `${ino}-removed`;

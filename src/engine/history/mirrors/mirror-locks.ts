@@ -9,6 +9,7 @@ import {
 import { LockError, explainProtection, type TrustedMs } from '../../namespace/api/locks.js';
 
 /**
+ * Which locks of a mirror's files hold against the changes that are applied.
  * - `compliance`: a sender may have lifted any lock, except a retention in compliance mode.
  * - `all`: the changes discard what was written in this pool.
  * - `others`: like `all`, but `retained-files.ts` decides later about the files that are retained in compliance mode.
@@ -23,13 +24,19 @@ export type KeptLocks = 'all' | 'compliance' | 'others' | 'none';
 const isSoft = ({ flags }: InodeRow): boolean =>
   (flags & (INODE_SOFT_RETENTION | INODE_HIDDEN)) === INODE_SOFT_RETENTION;
 
+/** Returns true if the file is under a retention in compliance mode that has not ended. */
 export const isRetained = (file: InodeRow, nowMs: TrustedMs): boolean =>
   (file.flags & INODE_COMPLIANCE) !== 0 && file.lockedUntilMs > nowMs;
 
+/** Works like `isRetained`, but ignores a soft retention, which lets the mount change the current file. */
 export const isRetainedStrictly = (file: InodeRow, nowMs: TrustedMs): boolean =>
   isRetained(file, nowMs) && !isSoft(file);
 
-/** @param next the changed row, or undefined if the inode is destroyed @throws LockError */
+/**
+ * Checks that a received change neither removes nor weakens a lock that must be kept.
+ * @param next the changed row, or undefined if the inode is destroyed
+ * @throws LockError
+ */
 export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | undefined, nowMs: TrustedMs): void {
   if (kept === 'none' || (kept === 'others' && isRetainedStrictly(row, nowMs))) return;
   if (

@@ -41,6 +41,7 @@ const NOTES_MAX = 100;
 /** The records of a revert that are applied at a time. Each can hold a list of parts. */
 const REVERT_RECORDS = 64;
 
+/** Returns a cursor at the start of a stage of applying changes. */
 export function newCursor(stage: ApplyCursor['stage']): ApplyCursor {
   return { stage, record: 0, within: 0, data: 0, node: 0, base: 0, offset: 0, xattrBytes: 0, holding: 0 };
 }

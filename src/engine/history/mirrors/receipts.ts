@@ -78,7 +78,9 @@ export function requireReceivingMirror(
   return { ...row, receipt: must(row.receipt, 'a receipt stays while it is used') };
 }
 
-/** A transaction may call this only once. */
+/**
+ * Updates the receipt, which records the progress of a transfer into a mirror. A transaction may call this only once.
+ */
 export function changeReceipt(
   change: MetadataTransaction,
   metadataStore: MetadataStore,

@@ -27,7 +27,10 @@ import { findLinkedInode, SavedTree } from './saved-tree.js';
 
 const COMPARED_BYTES = 2 * MiB;
 
-/** @throws LockError */
+/**
+ * Checks that the live tree still has every file that the snapshot `before` retains in compliance mode.
+ * @throws LockError
+ */
 export async function checkRetainedFiles(
   dependencies: ReceiverDependencies,
   directory: Ino,

@@ -16,12 +16,12 @@ interface FileRange {
   readonly bytes: number;
 }
 
-/** With a source, the receiver has these bytes already. */
+/** A part of a file's range. With a `source`, the receiver already has these bytes in that node. */
 export type RangePart = FileRange & { readonly source?: { readonly node: NodeId; readonly from: number } };
 
 /**
- * A table that is more than half full takes ever larger ranges, so that many small files do not use up the room for the
- * large ones.
+ * Returns true if a range of this size belongs in a table whose `fullness` is given from 0 to 1. A table that is more
+ * than half full takes ever larger ranges, so that many small files do not use up the room for the large ones.
  */
 export function isWorthRemembering(bytes: number, fullness: number): boolean {
   return (

@@ -23,6 +23,7 @@ const SEARCH_ROWS = 64;
 
 type BlobExtent = BlobUser['extent'];
 
+/** The base of an incremental transfer, in which the sender looks for bytes that the receiver already has. */
 export interface SharingBase {
   readonly tree: SavedTree;
   /** The files that the receiver does not have whole. */

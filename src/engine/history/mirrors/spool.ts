@@ -357,6 +357,10 @@ function appendExtent(change: MetadataTransaction, row: InodeRow, data: Buffer, 
   change.putInode(changedInode(row, { size: row.size + data.length, allocatedBytes: row.size + data.length }));
 }
 
+/**
+ * Resolves with the inode of a spool.
+ * @throws OperatingError EIO if it is missing
+ */
 export async function spoolRow(from: Pick<MetadataTransaction, 'inode'>, ino: Ino): Promise<InodeRow> {
   return (await from.inode(ino)) ?? refuse('EIO', 'the received data is missing from the index');
 }

@@ -34,6 +34,7 @@ const LINKS: Record<TablesWith<'sent', 'link'>, number> = { dirent: TABLES.diren
  */
 const COMPARED_BYTES_MIN = 16 * 1024;
 
+/** Receives the changes of a tree as a diff finds them. */
 export interface ChangeSink {
   add(change: StructureChange): Awaitable<void>;
   /** Follows the `node` and the extended attributes of a file that has data. */

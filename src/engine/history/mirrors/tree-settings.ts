@@ -34,7 +34,10 @@ export async function listPathDirectories(
   return rows;
 }
 
-/** @param depth the number of directories that are left out, from the root down */
+/**
+ * Resolves with the identities of the directories above a path that keep some users out.
+ * @param depth the number of directories that are left out, from the root down
+ */
 export async function listPrivateAncestors(state: SavedState, path: readonly string[], depth = 0): Promise<string[]> {
   const found: string[] = [];
   for (const row of (await listPathDirectories(state, path)).slice(depth, path.length)) {

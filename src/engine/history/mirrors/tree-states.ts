@@ -24,6 +24,7 @@ import { toText } from '../../objects/keys.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { SnapshotSet } from '../../namespace/transactions/snapshot-set.js';
 
+/** Formats a list of names as an absolute path, for messages. */
 export const pathText = (path: readonly string[]): string => `/${toText(path.join('/'))}`;
 
 /** Returns undefined if the path does not exist. It follows no symbolic link. @throws OperatingError ENOTDIR */
@@ -63,7 +64,10 @@ function afterPurges(snapshots: SnapshotSet, { id }: Snapshot, ino: Ino, state: 
   return purges.length === 0 ? state : { ...state, id: idOf([state.id, ...purges.map((purge) => purge.id)]) };
 }
 
-/** A state that was received keeps the id that its sender gave it. */
+/**
+ * Resolves with the id, name and time of the state that a directory has in a snapshot. A state that was received keeps
+ * the id that its sender gave it.
+ */
 export async function describeTreeState(
   { index, snapshots }: MetadataStore,
   pool: Uuid,

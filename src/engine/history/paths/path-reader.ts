@@ -41,13 +41,19 @@ export interface PathReaderOptions extends OpenObjectOptions {
   readonly snapshots: Pick<SnapshotStore, 'tree'>;
 }
 
-/** @throws OperatingError EINVAL, ENAMETOOLONG */
+/**
+ * Checks that each name of a path is valid, and that the path does not enter the control directory.
+ * @throws OperatingError EINVAL, ENAMETOOLONG
+ */
 export function checkPath(path: PoolPath): void {
   for (const name of path) checkFileName(name);
   if (path[0] === CONTROL_NAME) refuse('EINVAL', `the name /${CONTROL_NAME} is reserved`);
 }
 
-/** @throws OperatingError ENOENT, ENOTDIR */
+/**
+ * Resolves with the inode number and the type of the file at a path.
+ * @throws OperatingError ENOENT, ENOTDIR
+ */
 export async function resolvePoolPath(
   tree: Pick<TreeReader, 'dirent'>,
   path: PoolPath,

@@ -1,4 +1,7 @@
-/** Changes the value that a row has in some snapshots, and in no other state. This is the one exception to I12. */
+/**
+ * Changes the value that a row has in some snapshots, and in no other state. This is the one exception to the rule that
+ * history is read-only (I12).
+ */
 import type { Buffer } from 'node:buffer';
 import { changeKey, encodeSavedRow, savedRowKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';

@@ -17,6 +17,7 @@ import { hintedName } from '../snapshots/moves.js';
 import { PRESENT, SavedState, type RowSource, type StateChoice } from '../snapshots/saved-state.js';
 import { nameInKey, StatePaths, type Name } from '../snapshots/state-paths.js';
 
+/** Stands for all names of a directory, or all keys of a bucket. */
 export const ALL = 'all';
 
 /** Names by their directories, or keys by their buckets. */
@@ -75,6 +76,7 @@ async function differs(old: Seen, now: Seen): Promise<boolean> {
   return a.lockedUntilMs !== b.lockedUntilMs || ((a.flags ^ b.flags) & INODE_LOCK_FLAGS) !== 0 || hasChanged(old, now);
 }
 
+/** What is needed to read the changes that were made since a snapshot. */
 export interface ChangeSource {
   readonly view: RowSource;
   readonly clock: Pick<Clock, 'yield'>;

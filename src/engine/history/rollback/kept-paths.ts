@@ -19,6 +19,7 @@ export interface KeptPathsDependencies {
   readonly snapshots: { readonly exclusions: Pick<SnapshotExclusions, 'list' | 'of'> };
 }
 
+/** The message for a bucket that a rollback leaves alone because of an excluded or purged path. */
 export const BUCKET_IS_KEPT =
   'the bucket is not rolled back, because it has an excluded or purged path, and other settings than in the snapshot; "ostraka snapshot restore" brings its files back';
 

@@ -47,6 +47,7 @@ export interface Versioned {
   readonly path: RestorePath;
 }
 
+/** A key in a bucket with versioning. */
 export interface Key extends Versioned {
   readonly key: string;
 }

@@ -23,6 +23,7 @@ import { BUCKET_IS_KEPT } from './kept-paths.js';
 import type { KeyHistories } from './key-histories.js';
 import type { RollbackRun } from './rollback-run.js';
 
+/** The parts of a rollback that make inodes, buckets and the versions of keys match the snapshot. */
 export interface Matchers {
   readonly inodes: InodeMatcher;
   readonly buckets: BucketMatcher;
@@ -36,11 +37,13 @@ export interface Pair {
   readonly path: RestorePath;
 }
 
+/** The message for a bucket that a rollback leaves alone because of keys in another partition. */
 export const NOT_ROLLED_BACK =
   'the bucket is not rolled back, because its keys are or were in another partition; "ostraka snapshot restore" brings them back';
 
 const EXCLUDED = 'the directory is excluded from snapshots, so its files stay as they are';
 
+/** The context of a directory that is in no bucket. */
 export const OUTSIDE_BUCKETS: DirectoryContext = { hadKeys: false, versions: 'none', bucket: undefined };
 
 /** Returns what holds for the entries of a directory. */

@@ -41,7 +41,10 @@ async function isSameVersion(a: SentFile, b: SentFile): Promise<boolean> {
 /** The versions that a file is compared with. A restore brings back an older one than the last. */
 const COMPARED_VERSIONS_MAX = 64;
 
-/** @param tree its source must not change meanwhile */
+/**
+ * Resolves with the distinct contents that a path has in the snapshots and in the live tree.
+ * @param tree its source must not change meanwhile
+ */
 export async function fileVersions(
   tree: TreeHistory,
   path: RestorePath,

@@ -29,7 +29,8 @@ interface Changed {
 }
 
 /**
- * A directory that either state excludes counts as empty in both.
+ * Yields the differences between two states of the tree. A directory that either state excludes counts as empty in
+ * both.
  * @param to the later snapshot, or the live tree; `view` must not change meanwhile
  */
 export function differences(

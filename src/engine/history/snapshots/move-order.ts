@@ -15,6 +15,7 @@ import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import type { RenamedEntry, RenamedEntries } from './moves.js';
 import type { Name, StatePaths } from './state-paths.js';
 
+/** The lines of a diff, as a stream. */
 export type Lines = AsyncGenerator<Difference, void, undefined>;
 
 /** The moves that may wait for each other, as in a rotation of logs. A longer chain is cut with a temporary name. */
@@ -26,6 +27,7 @@ interface Remains {
   readonly directories: Ino[];
 }
 
+/** Throws the error for a directory whose path cannot be found. */
 export function lostPath(directory: Ino): never {
   return refuse('EIO', `the path of directory ${Math.abs(directory)} cannot be found; run "ostraka check"`);
 }

@@ -21,6 +21,7 @@ export interface RenamedEntry {
 
 const isSameName = (a: Name, b: Name): boolean => a.parent === b.parent && a.name === b.name;
 
+/** Resolves with the name to which an inode's own row leads, or with undefined if it leads to none. */
 export async function hintedName({ state }: StatePaths, row: InodeRow): Promise<Name | undefined> {
   const name = await findEntryName(state, row);
   return name === undefined ? undefined : { parent: row.parent, name };

@@ -55,6 +55,7 @@ export const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
   'EDQUOT',
   'EIO',
 ]);
+/** The message for a file whose data in the snapshot cannot all be read. */
 export const LACKS_DATA = "some of the snapshot's data of this file cannot be read";
 /** The steps between two yields. */
 const YIELD_STEPS = 8;

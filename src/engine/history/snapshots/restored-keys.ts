@@ -27,8 +27,9 @@ export interface RestoreEntry extends Name {
 }
 
 /**
- * A file goes into `.s3-keys`, as a PUT would, if other keys have made a directory at its path. One that has left
- * `.s3-keys` is restored where it is now. Every other file keeps its place.
+ * Resolves with the place at which a file is restored. A file goes into `.s3-keys`, as a PUT would, if other keys have
+ * made a directory at its path. One that has left `.s3-keys` is restored where it is now. Every other file keeps its
+ * place.
  */
 export async function placeOfKey(run: RestoreRun, source: InodeRow, place: RestoreEntry): Promise<RestoreEntry> {
   const { bucket: { live: bucket, depth = 0 } = {}, path } = place;
@@ -84,7 +85,10 @@ export async function moveKeyBack(
   );
 }
 
-/** A second file in `.s3-keys` would be hidden by the one at the key's path, and appear when the key is removed. */
+/**
+ * Refuses to restore a file into `.s3-keys` if its key now has a file at an ordinary path. A second file in `.s3-keys`
+ * would be hidden by the one at the key's path, and appear when the key is removed.
+ */
 export async function refuseMovedKey(change: MetadataTransaction, { bucket, path }: RestoreEntry): Promise<void> {
   if (bucket?.live === undefined || path[bucket.depth] !== ESCAPED_KEYS_DIRECTORY) return;
   const key = pathToObjectKey({ bucket: bucket.live, names: path.slice(bucket.depth) });

@@ -30,6 +30,7 @@ const READ_TRIES_MAX = 8;
 /** A random reader looks up the extents of an aligned range of this size, which has eight if they are full blobs. */
 const WINDOW_BYTES = 64 * MiB;
 
+/** What a `SavedFile` needs from the reader of its snapshot. */
 export interface SavedFileSource {
   readonly pieces: PieceFetcher;
   readonly clock: Pick<Clock, 'yield'>;

@@ -3,7 +3,10 @@ import { refuse } from '../../../base/errors.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
-/** @throws OperatingError ESTALE if the snapshot is deleted, so that some of its saved rows may be gone */
+/**
+ * Checks that a snapshot still exists.
+ * @throws OperatingError ESTALE if the snapshot is deleted, so that some of its saved rows may be gone
+ */
 export function checkLive({ snapshots }: MetadataStore, { id, name }: Snapshot): void {
   if (snapshots.upTo(id) !== id) refuse('ESTALE', `the snapshot "${name}" has been deleted`);
 }

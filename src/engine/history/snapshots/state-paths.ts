@@ -23,6 +23,7 @@ export interface Name {
 /** A directory entry with its name and its directory. */
 export type NamedDirent = Name & DirentRow;
 
+/** Decodes the directory and the name from the key of a directory entry's row. */
 export function nameInKey(key: Uint8Array): Name {
   const reader = new KeyReader(key);
   return { parent: reader.number(), name: reader.restText() };

@@ -13,7 +13,10 @@ export interface UnreadableFilesDependencies {
   readonly clock: Pick<Clock, 'yield'>;
 }
 
-/** An instance serves one operation, because it asks only once whether the pool has any such data. */
+/**
+ * Finds out whether files have data that is known to be unreadable. An instance serves one operation, because it asks
+ * only once whether the pool has any such data.
+ */
 export class UnreadableFiles {
   #mayExist: Promise<boolean> | undefined;
 

@@ -1,6 +1,7 @@
 /** The settings of a bucket that concern access. Both the S3 API and `ostraka bucket` use them. */
 import type { BucketRow } from '../../../metadata/index/schema/bucket-rows.js';
 
+/** The names under which a bucket stores its access settings. */
 export const ACCESS_SETTINGS = {
   /** The document as it was given. */
   policy: 'policy',
@@ -30,8 +31,8 @@ export const WEBSITE_SETTING = 'website';
 export const PRIVATE_FILES_SETTING = 'private-files';
 
 /**
- * An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published
- * again.
+ * Returns the id by which ACLs name their bucket. An ACL names its bucket, so that it grants nothing once its file was
+ * moved to another, or its directory was published again.
  */
 export function bucketAclId({ name, directory, createdSeconds, settings }: BucketRow): string {
   const stored = settings.get(ACCESS_SETTINGS.objectAcls) ?? '';

@@ -43,12 +43,15 @@ export const BUILT_IN_POLICY_NAMES: readonly string[] = [
 ];
 
 /**
- * An access key can be the name of a user, as in MinIO. Signatures have no room for a comma, an equals sign, a colon or
- * a slash.
+ * Matches a valid access key id. An access key can be the name of a user, as in MinIO. Signatures have no room for a
+ * comma, an equals sign, a colon or a slash.
  */
 export const KEY_ID = /^[\w+.@-]{3,128}$/;
 
-/** Lists are in no particular order. After damage to the index, a name in a row may refer to nothing. */
+/**
+ * Reads the accounts. Lists are in no particular order. After damage to the index, a name in a row may refer to
+ * nothing.
+ */
 export interface AccountView {
   user(name: string): User | undefined;
   users(): User[];

@@ -7,6 +7,7 @@ import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js
 import { refuse } from '../../../base/errors.js';
 import { PERMISSION_BITS } from './modes.js';
 
+/** The extended attribute that holds a file's capabilities, as described in capabilities(7). */
 export const CAPABILITY = 'security.capability';
 export const ACCESS_ACL = 'system.posix_acl_access';
 export const DEFAULT_ACL = 'system.posix_acl_default';

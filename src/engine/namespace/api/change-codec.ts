@@ -99,6 +99,7 @@ function getTime(reader: ByteReader): Time {
   return { seconds: zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2, nanoseconds: upTo(reader, 999_999_999, 'time') };
 }
 
+/** Encodes the attributes of a node. */
 export function putAttributes(to: ByteWriter, attributes: NodeAttributes): void {
   const { mode, uid, gid, rdev, size, flags, atime, mtime, ctime, btime } = attributes;
   to.varint(mode)
@@ -115,7 +116,10 @@ export function putAttributes(to: ByteWriter, attributes: NodeAttributes): void 
   to.sized(attributes.target).sized(attributes.object).sized(attributes.parts);
 }
 
-/** The buffers of the result are views into the source. @throws DecodeError */
+/**
+ * Decodes the attributes of a node. The buffers of the result are views into the source.
+ * @throws DecodeError
+ */
 export function getAttributes(reader: ByteReader): NodeAttributes {
   const mode = upTo(reader, 0xffff, 'mode');
   const uid = upTo(reader, U32_MAX, 'owner');
@@ -198,11 +202,15 @@ function getLink(reader: ByteReader): NamePlace | VersionPlace {
   return place;
 }
 
+/** Encodes a bucket's name and settings. */
 export function putBucket(to: ByteWriter, bucket: CarriedBucket): void {
   to.text(bucket.name).sized(encodeBucket({ ...bucket, directory: 0 }));
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes a bucket's name and settings.
+ * @throws DecodeError
+ */
 export function getBucket(reader: ByteReader): CarriedBucket {
   const name = getName(reader, 63, 'bucket name');
   const bucket = decodeBucket({ key: bucketKey(name), value: getBytes(reader, BUCKET_SETTINGS_BYTES_MAX, 'bucket') });
@@ -243,6 +251,7 @@ function getShare(reader: ByteReader, offset: number, bytes: number): ShareChang
 /** Tells from the first byte of a record whether it is a `share`. */
 export const isShareRecord = (record: Buffer): boolean => KINDS[record[0] ?? 0] === 'share';
 
+/** Encodes the record of one change. */
 export function putChange(to: ByteWriter, change: ChangeRecord): void {
   to.u8(KINDS.indexOf(change.kind));
   if ('id' in change) to.varint(change.id);
@@ -267,7 +276,10 @@ export function putChange(to: ByteWriter, change: ChangeRecord): void {
   }
 }
 
-/** The buffers of the result are views into the source. @throws DecodeError */
+/**
+ * Decodes the record of one change. The buffers of the result are views into the source.
+ * @throws DecodeError
+ */
 export function getChange(reader: ByteReader, dataBytesMax = CHANGE_DATA_BYTES_MAX): ChangeRecord {
   const kind = KINDS[reader.u8()];
   switch (kind) {

@@ -6,7 +6,10 @@ import { refuse } from '../../../base/errors.js';
 import { nameFromStored } from '../../../base/printable.js';
 import type { PoolPath } from './path-store.js';
 
-/** The patterns are the lines of a .gitignore file at the root of the pool, from which `top` leads to the tree. */
+/**
+ * What a transfer leaves out. The patterns are the lines of a .gitignore file at the root of the pool, from which `top`
+ * leads to the tree.
+ */
 export const exclusionsSchema = v.object({ top: texts, patterns: texts, caches: flag });
 export type BackupExclusions = Infer<typeof exclusionsSchema>;
 
@@ -15,6 +18,7 @@ export type BackupExclusions = Infer<typeof exclusionsSchema>;
  * Specification.
  */
 export const CACHE_TAG = 'CACHEDIR.TAG';
+/** The text with which the tag file of a cache directory begins. */
 export const CACHE_SIGNATURE = 'Signature: 8a477f597d28d172789f06886806bc55';
 
 /** A backup's row holds its patterns, and those of its snapshots. */
@@ -27,7 +31,10 @@ const REMEMBERED_CHARACTERS_MAX = 2_000_000;
 /** Whether a pattern depends on the directories above a name. */
 export const isAnchored = (pattern: string): boolean => pattern.trimEnd().slice(0, -1).includes('/');
 
-/** @throws OperatingError EINVAL, E2BIG */
+/**
+ * Checks the syntax and the total length of exclusion patterns.
+ * @throws OperatingError EINVAL, E2BIG
+ */
 export function checkPatterns(patterns: readonly string[]): void {
   if (patterns.join('\n').length > PATTERN_CHARACTERS_MAX) {
     refuse('E2BIG', `the patterns have more than ${PATTERN_CHARACTERS_MAX} characters`);

@@ -12,6 +12,7 @@ export const INCLUDED_PATHS_MAX = 256;
 /** Paths from the top of a tree, none of which lies inside another. Undefined stands for the whole tree. */
 export type Included = readonly PoolPath[] | undefined;
 
+/** The top of a transfer's tree, and the paths below it to which the transfer is limited. */
 export interface PathChoice {
   /** The lowest path that holds all that was chosen. */
   readonly path: PoolPath;
@@ -20,7 +21,10 @@ export interface PathChoice {
 
 const beginsWith = (path: PoolPath, start: PoolPath): boolean => start.every((name, depth) => path[depth] === name);
 
-/** The result does not depend on the order of the paths. */
+/**
+ * Returns the lowest path that holds all the given ones, and those relative to it. The result does not depend on the
+ * order of the paths.
+ */
 export function choosePaths(paths: readonly PoolPath[]): PathChoice {
   const byText = new Map(paths.map((path) => [path.join('/'), path]));
   const sorted = [...byText].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, path]) => path);
@@ -48,7 +52,10 @@ export function isIncluded(included: Included, path: PoolPath): boolean {
   return included?.some((each) => beginsWith(path, each) || beginsWith(each, path)) ?? true;
 }
 
-/** A tree with some of the paths is another state than the whole tree, so neither is a base for the other. */
+/**
+ * Returns the state of a tree that is limited by included paths or exclusions. A tree with some of the paths is another
+ * state than the whole tree, so neither is a base for the other.
+ */
 export function includedState(state: TreeState, included: Included, exclusions?: BackupExclusions): TreeState {
   if (included === undefined && exclusions === undefined) return state;
   const origin: unknown[] = [state.id, included];

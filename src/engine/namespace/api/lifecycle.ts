@@ -19,6 +19,7 @@ const HELD = 'held:';
 
 type Settings = ReadonlyMap<string, string>;
 
+/** Returns true if the bucket's lifecycle rules are suspended until the operator decides about them. */
 export const isLifecycleHeld = (settings: Settings): boolean =>
   settings.get(LIFECYCLE_SETTING)?.startsWith(HELD) === true;
 
@@ -32,7 +33,10 @@ export function changedLifecycle(settings: Settings, rules: object): string {
   return (isLifecycleHeld(settings) ? HELD : '') + JSON.stringify(rules);
 }
 
-/** Rules that come back from an earlier state may be what deleted the files, so they wait for the operator (I17). */
+/**
+ * Returns a bucket's settings with its lifecycle rules suspended. Rules that come back from an earlier state may be
+ * what deleted the files, so they wait for the operator (I17).
+ */
 export function withHeldLifecycle(settings: Settings): Map<string, string> {
   const rules = storedLifecycleJson(settings);
   return rules === undefined ? new Map(settings) : new Map(settings).set(LIFECYCLE_SETTING, HELD + rules);

@@ -12,7 +12,10 @@ export interface HeldBlobs {
   close(): Promise<void>;
 }
 
-/** Until `close`, the caller may write extents with the local ids. */
+/**
+ * Blobs that were just borrowed, with their ids in this partition. Until `close`, the caller may write extents with the
+ * local ids.
+ */
 export interface Borrowed extends HeldBlobs {
   readonly local: ReadonlyMap<BlobId, BlobId>;
   /** The other partitions that store the blobs. */
@@ -35,6 +38,7 @@ export interface Claim {
   readonly hint: Uint8Array;
 }
 
+/** The partition from which a blob must be borrowed, with the blob's id there and its storage class. */
 export interface BlobOrigin extends Claim {
   readonly lender: number;
   readonly className: string;
@@ -62,15 +66,17 @@ export interface LoanStatement extends LoanRequest {
   readonly last: BlobId | undefined;
 }
 
+/** Bytes of a blob that its lender has read for a borrower. */
 export interface LentData {
   readonly data: Uint8Array;
   /** The present location. */
   readonly hint: Uint8Array;
 }
 
-/** After a `partial` loss, too few shards are intact, but some ranges may be readable. */
+/** How much of a blob is lost. After a `partial` loss, too few shards are intact, but some ranges may be readable. */
 export type BlobLoss = 'none' | 'partial' | 'total';
 
+/** The number of a partition's extents in a blob, the bytes that they cover, and the blob's borrowers. */
 export interface BlobUses {
   readonly extents: number;
   /** An earlier release does not send it. */
@@ -105,6 +111,7 @@ export interface LoanService {
   reclaim(nothing: undefined): Promise<boolean>;
 }
 
+/** Calls a method of another partition's `LoanService`. */
 export type LoanCall = <Name extends keyof LoanService>(
   partition: number,
   name: Name,

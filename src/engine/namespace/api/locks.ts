@@ -60,6 +60,7 @@ export class LockError extends OperatingError {
  */
 export type TrustedMs = 0 | (number & { readonly isTrusted: true });
 
+/** Converts a time to milliseconds since 1970. */
 export const toMs = ({ seconds, nanoseconds }: Time): number => seconds * 1000 + Math.floor(nanoseconds / 1e6);
 
 /** Returns the end of the retention that locks the file itself, or 0. See INODE_SOFT_RETENTION. */
@@ -114,13 +115,19 @@ export function isSealed(row: InodeRow, nowMs: TrustedMs): boolean {
 export const onlyLosesSetIds = (old: number, mode: number): boolean =>
   (mode & ~old) === 0 && ((old ^ mode) & ~(S_ISUID | S_ISGID)) === 0;
 
-/** @throws LockError unless the inode may be removed or replaced */
+/**
+ * Checks that no lock protects a file.
+ * @throws LockError unless the inode may be removed or replaced
+ */
 export function checkRemovable(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): void {
   const protection = explainProtection(row, nowMs, bypassGovernance);
   if (protection !== undefined) throw new LockError(`the file ${protection}`);
 }
 
-/** @throws LockError unless S3's rules allow `next` to replace `old` */
+/**
+ * Checks a change of a file's retention.
+ * @throws LockError unless S3's rules allow `next` to replace `old`
+ */
 export function checkRetention(
   old: Retention | undefined,
   next: Retention | undefined,

@@ -33,13 +33,14 @@ type Content = Pick<ObjectInfo, 'key' | 'modified' | 'etag'>;
 
 const contentDigest = ({ key, modified, etag }: Content): string => shortDigest(`${toMs(modified)} ${etag} ${key}`);
 
+/** Encodes a version's mark, with a digest of the content that it applies to. */
 export function markText(content: Content, { id, tags, lock, isSuspect }: MigrationMark): string {
   return `${id} ${contentDigest(content)} ${tags} ${lock}${isSuspect ? ' suspect' : ''}`;
 }
 
 /**
- * A file that was written to, copied or renamed through the mount keeps its attributes, but the mark then does not
- * count.
+ * Returns the mark in an object's metadata, or undefined if no mark matches the object's content. A file that was
+ * written to, copied or renamed through the mount keeps its attributes, but the mark then does not count.
  */
 export function readMigrationMark(info: Content & Pick<ObjectInfo, 'metadata'>): MigrationMark | undefined {
   const [id = '', content, tags = '', lock = '', note] = info.metadata.get(MARK_ENTRY)?.split(' ') ?? [];

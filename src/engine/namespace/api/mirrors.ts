@@ -145,10 +145,11 @@ export interface KeptState {
 }
 
 /**
- * The methods throw an OperatingError that names the cause. They refuse a transfer with EXDEV if it comes from another
- * pool than the mirror, ESTALE if it does not follow the present state, EALREADY if the mirror has its target,
- * ENOTEMPTY if the directory holds other files, EBUSY if another transfer is running, and EBADMSG if its changes
- * contradict each other. None of these changes what readers see.
+ * Sends trees, receives them into mirrors, and manages the mirrors of a pool. The methods throw an OperatingError that
+ * names the cause. They refuse a transfer with EXDEV if it comes from another pool than the mirror, ESTALE if it does
+ * not follow the present state, EALREADY if the mirror has its target, ENOTEMPTY if the directory holds other files,
+ * EBUSY if another transfer is running, and EBADMSG if its changes contradict each other. None of these changes what
+ * readers see.
  */
 export interface MirrorStore {
   outgoing(options: SendOptions): Promise<PoolOutgoing>;

@@ -17,7 +17,7 @@ export const missingFileSchema = v.object({
 });
 export type MissingFile = Infer<typeof missingFileSchema>;
 
-/** `count` includes the files for which the list has no room. */
+/** A bounded list of the files that a copy lacks. `count` includes the files for which the list has no room. */
 export const missingFilesSchema = v.object({
   files: v.pipe(
     v.array(missingFileSchema),

@@ -455,7 +455,7 @@ export interface NewBucket {
   readonly versioning?: VersioningChange | undefined;
 }
 
-/** A part that is undefined stays as it is. */
+/** A change of a bucket's versioning and Object Lock settings. A part that is undefined stays as it is. */
 export interface VersioningChange {
   /** A bucket with Object Lock cannot be suspended. */
   readonly state?: 'enabled' | 'suspended' | undefined;

@@ -24,6 +24,7 @@ export interface SpaceSums {
   versionBytes: number;
 }
 
+/** The space that one entry of a directory takes in the live tree and in history. */
 export interface EntrySpace extends SpaceSums {
   readonly name: string;
   /** True if the name is or was that of a directory. */
@@ -33,6 +34,7 @@ export interface EntrySpace extends SpaceSums {
   isExcluded: boolean;
 }
 
+/** The space that a path takes, in total and for its largest entries. */
 export interface PathSpace {
   readonly total: SpaceSums;
   /** The largest first. */

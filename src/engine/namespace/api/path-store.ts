@@ -54,7 +54,7 @@ export interface FileContentReader extends Pick<ObjectReader, 'read' | 'close'> 
   readonly size: number;
 }
 
-/** The methods that take a snapshot read the live tree without one. */
+/** Reads and changes files by their paths. A method with an optional snapshot reads the live tree if it gets none. */
 export interface PathStore {
   /** @throws OperatingError ENOENT, ENOTDIR */
   list(path: PoolPath, options: PathListOptions, snapshot?: Snapshot): Promise<PathListing>;

@@ -5,7 +5,10 @@
 import type { Time } from '../../../base/async/clock.js';
 import type { Snapshot } from './snapshots.js';
 
-/** The name of that state. Its sender cannot continue from it, because no snapshot holds it. */
+/**
+ * The name of the state that consists of the present files. Its sender cannot continue from it, because no snapshot
+ * holds it.
+ */
 export const PRESENT_FILES = 'present-files';
 
 /** Returns what stands for the live rows in `SendOptions`. */
@@ -22,4 +25,5 @@ export function presentFiles(created: Time): Snapshot {
   };
 }
 
+/** Returns true if the value stands for the present files, and not for a real snapshot. */
 export const isPresentState = ({ id }: Pick<Snapshot, 'id'>): boolean => id === Infinity;

@@ -12,18 +12,25 @@ import type { NodeAttributes } from './tree-changes.js';
 export const privateAncestorsSchema = v.pipe(v.array(text), v.maxLength(DIRECTORY_DEPTH_MAX));
 export type PrivateAncestors = readonly string[];
 
-/** The creation time identifies an inode in every pool that has received it. The text is empty if there is none. */
+/**
+ * Returns an inode's creation time as text, which identifies the inode in every pool that has received it. The text is
+ * empty if there is no such time.
+ */
 export const inodeIdentity = ({ btime }: { readonly btime: Time | undefined }): string =>
   btime === undefined ? '' : `${btime.seconds}.${btime.nanoseconds}`;
 
-/** Two directories can have the same creation time, so one stands for the other only with the same permissions. */
+/**
+ * Returns a text that identifies a directory by its creation time, owner, group and mode. Two directories can have the
+ * same creation time, so one stands for the other only with the same permissions.
+ */
 export const ancestorIdentity = (row: Pick<NodeAttributes, 'btime' | 'uid' | 'gid' | 'mode'>): string =>
   [inodeIdentity(row), row.uid, row.gid, row.mode].join(' ');
 
+/** Returns the uid in a result of `ancestorIdentity`. */
 export const ownerOfAncestor = (ancestor: string): number => Number(ancestor.split(' ')[1]);
 
 const limit = v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1));
-/** Each has its holder, and the limits of the bytes and of the inodes. */
+/** A list of quotas. Each has its holder, and the limits of the bytes and of the inodes. */
 export const quotasSchema = v.pipe(v.array(v.tuple([text, limit, limit])), v.maxLength(QUOTAS_MAX));
 
 /**

@@ -67,6 +67,7 @@ export interface VersionPlace {
 /** One link to a node. */
 export type NodeLink = { readonly kind: 'top' } | NamePlace | VersionPlace;
 
+/** A bucket's row as a transfer sends it, without the number of its directory. */
 export type CarriedBucket = Omit<BucketRow, 'directory'>;
 
 /** The names from the top of a tree to a file, or to the bucket of an older version. */
@@ -76,8 +77,8 @@ export interface TreePath {
 }
 
 /**
- * The range is as in `node` from the offset `from` on, where it has no hole. Only a receiver that is known to take this
- * change gets it.
+ * A change that fills a range of a file with bytes that the receiver already has. The range is as in `node` from the
+ * offset `from` on, where it has no hole. Only a receiver that is known to take this change gets it.
  */
 export interface ShareChange {
   readonly kind: 'share';
@@ -155,12 +156,14 @@ export interface ChangePosition {
   readonly hash: number;
 }
 
+/** The position before the first change. */
 export const START: ChangePosition = { count: 0, offset: 0, hash: 0 };
 
 export function isSamePosition(a: ChangePosition, b: ChangePosition): boolean {
   return a.count === b.count && a.offset === b.offset && a.hash === b.hash;
 }
 
+/** Returns the position in a list of changes that follows one more change. */
 export function positionAfter({ count, hash }: ChangePosition, change: Change): ChangePosition {
   if (isContent(change)) return { count, offset: change.offset + change.bytes, hash };
   const mixed = (hash ^ ('id' in change ? change.id % 2 ** 32 : 0)) + change.kind.charCodeAt(2);

@@ -13,7 +13,10 @@ export interface ContentId {
   readonly generation: number;
 }
 
-/** The caller must first delete an extent that begins at the same offset, unless that is inline. */
+/**
+ * Writes an extent's row, and counts its references. The caller must first delete an extent that begins at the same
+ * offset, unless that is inline.
+ */
 export function putExtentRow(change: MetadataTransaction, content: ContentId, extent: Extent): void {
   change.put(extentKey(content.ino, content.generation, extent.offset), encodeExtent(extent));
   count(change, content, extent, 1);

@@ -29,9 +29,12 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import { type ContentId, deleteExtentRow } from './extent-rows.js';
 import { mayMoveData } from './replacement-rule.js';
 
-/** The ids of real write-backs contain an epoch, and are never 0. */
+/**
+ * The write-back id under which kept blobs are staged. The ids of real write-backs contain an epoch, and are never 0.
+ */
 export const KEPT_WRITE_BACK = 0;
 
+/** Returns the key of the row that keeps a blob. */
 export const keptKey = (blob: BlobId): Buffer => stagedBlobKey(KEPT_WRITE_BACK, blob);
 
 /** Returns the number of references to a blob, without the one that keeps it for a backup. @throws DecodeError */

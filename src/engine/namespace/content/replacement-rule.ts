@@ -1,6 +1,7 @@
 /**
- * Applies I21 to the index. Data gets a new place in two ways: an extent is pointed to another blob, or a blob's row to
- * another record. `KeptBlobs.leave` and `PoolNamespace.moved` are the only ways to do either, and both ask here.
+ * Enforces that an old copy of data goes only when the new one survives at least the same losses (I21). Data gets a new
+ * place in two ways: an extent is pointed to another blob, or a blob's row to another record. `KeptBlobs.leave` and
+ * `PoolNamespace.moved` are the only ways to do either, and both ask here.
  */
 import { tryDecode } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -19,7 +20,7 @@ export interface RuleDependencies {
   readonly storage: Pick<Storage, 'protectionOf'>;
 }
 
-/** The rule has refused a move. */
+/** Refuses a move after which the data would survive fewer losses than before (I21). */
 export class WeakerCopy extends OperatingError {
   constructor() {
     super('EIO', 'a disk is offline, so the data would survive fewer losses in its new place');

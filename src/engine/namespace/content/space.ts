@@ -25,6 +25,7 @@ import { blobDiskBytes } from '../transactions/blob-usage.js';
 import type { ClassSet } from '../transactions/class-set.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
+/** The pool's capacity, with the space that repacking can gain. */
 export interface SpaceFigures extends PoolCapacity {
   /**
    * The user data that fits once the repacker has done its work. A write waits for that, so users see this as the free

@@ -20,7 +20,10 @@ interface Dependencies {
   readonly reader: FileDataReader;
 }
 
-/** See `Namespace.staleFile`. */
+/**
+ * Describes a file whose size the kernel may have wrong after a failed write, or returns undefined for any other file.
+ * It implements `Namespace.staleFile`.
+ */
 export function describeStaleFile(
   ino: Ino,
   { index, clock, activeInodes, writeBack, reader }: Dependencies,

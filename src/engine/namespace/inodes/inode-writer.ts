@@ -58,6 +58,7 @@ export function allocateInode(change: MetadataTransaction, mode: number, size: n
   return row;
 }
 
+/** Returns true for an inline extent that is large enough to be moved into a pack. */
 export const isPackable = ({ kind, bytes }: Extent): boolean => kind === 'inline' && bytes > PACK_EXTENT_BYTES_MIN;
 
 /** Adds extents where the file has none. The packer learns of the packable bytes at the commit. */

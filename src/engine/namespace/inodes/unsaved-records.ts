@@ -22,6 +22,7 @@ import type { Ino } from '../api/namespace.js';
  */
 export type UnsavedState = 'dirty' | 'restoring' | 'stale-size' | 'fsync-error';
 
+/** What shared memory records about the unsaved changes of one file. */
 export interface UnsavedRecord {
   readonly ino: Ino;
   readonly state: UnsavedState;

@@ -42,6 +42,7 @@ export interface PackerOptions extends RewriterOptions {
   readonly repacker: Repacker;
 }
 
+/** What a pass has defragmented and repacked. */
 export interface Repacked extends Defragmented {
   /** The sparse blobs that were rewritten. */
   readonly sparsePacks: number;

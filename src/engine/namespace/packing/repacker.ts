@@ -43,7 +43,7 @@ interface Gain {
   readonly gainBytes: number;
 }
 
-/** Is called after each rewrite. It may wait or throw. */
+/** A callback that runs after each group of blobs is rewritten. It may wait or throw. */
 export type AfterGroup = (gain: Gain) => Promise<void>;
 
 /** One run over some classes. */

@@ -36,7 +36,7 @@ export interface RepackGroup {
   readonly isCompressed: boolean;
 }
 
-/** Limits the choice. */
+/** The conditions under which sparse blobs are chosen for one new blob. */
 export interface Choice {
   readonly storageClass: number;
   /** Only blobs of lower ranks are chosen. */

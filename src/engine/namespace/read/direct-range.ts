@@ -12,6 +12,7 @@ import { sliceExtent, type Extent } from '../../../metadata/index/schema/extent-
 import type { ObjectRange } from '../api/object-store.js';
 import { DIRECT_READS_MAX } from '../limits.js';
 
+/** Finds, pins and reads the extents of an object. */
 export interface RangeSource {
   readonly pins: Pins;
   /**

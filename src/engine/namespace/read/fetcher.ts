@@ -46,7 +46,10 @@ interface BlobRange {
   readonly bytes: number;
 }
 
-/** `sequential`: the whole extent will be read. `stray`: an out-of-order read of a sequential reader. */
+/**
+ * How a read relates to the reader's earlier ones. `sequential`: the whole extent will be read. `stray`: an
+ * out-of-order read of a sequential reader.
+ */
 export type ReadAccessKind = 'sequential' | 'stray' | 'random';
 
 /** What a reader knows about its next reads. */

@@ -6,6 +6,7 @@ import type { BlobSource, PinnedRange, DirectSpan } from '../../../data/storage/
 import { LOCATED_BYTES_MIN } from '../limits.js';
 import { DirectRange, type RangeSource } from './direct-range.js';
 
+/** A `RangeSource` that can also tell another node where the shards of a blob are. */
 export interface LocatingSource extends RangeSource {
   /** Returns undefined if only this process can read the blob. */
   sourceOf(extent: Extent & { kind: 'blob' }, bytes: number): Promise<BlobSource | undefined>;

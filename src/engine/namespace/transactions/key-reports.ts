@@ -3,7 +3,7 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Bucket, Deleted, DeleteOptions, VersionId } from '../api/object-store.js';
 import type { Cause, EventName } from '../api/outbox.js';
 
-/** The key has one character for each byte. */
+/** One version of a key in a bucket. The key has one character for each byte. */
 export interface KeyVersion {
   readonly bucket: Bucket;
   readonly key: string;

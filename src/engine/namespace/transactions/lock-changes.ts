@@ -10,6 +10,7 @@ import { withLock, type LockChange, explainProtection } from '../api/locks.js';
 import type { MetadataTransaction } from './metadata-transaction.js';
 
 /**
+ * One thing that a transaction may do to an inode although its lock forbids it.
  * - `governance`: a retention in governance mode does not count, so the transaction may shorten it or remove the file.
  * - `tags`: the S3 tags of a file under retention or a legal hold may change.
  * - `versioning`: a file under retention or a legal hold may lose its name by becoming an older version (INODE_HIDDEN),
@@ -39,10 +40,12 @@ export function exemptFromLocks(change: MetadataTransaction, exemption: LockExem
   exceptions.set(change, (exceptions.get(change) ?? new Set<string>()).add(exemption));
 }
 
+/** Returns true if `exemptFromLocks` has granted the transaction this exemption. */
 export function isExempt(change: MetadataTransaction, exemption: LockExemption): boolean {
   return exceptions.get(change)?.has(exemption) === true;
 }
 
+/** Returns true if `allowDespiteLock` has granted the transaction this exception for the inode. */
 export function isAllowed(change: MetadataTransaction, ino: number, exception: LockException): boolean {
   return exceptions.get(change)?.has(`${exception} ${ino}`) === true;
 }

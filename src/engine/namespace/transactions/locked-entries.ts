@@ -35,7 +35,10 @@ export function lockedBelowUntilMs(from: Scanner, directory: number): Awaitable<
   );
 }
 
-/** @throws LockError if a lock below the directory is in force */
+/**
+ * Checks that a directory's tree holds no locked file.
+ * @throws LockError if a lock below the directory is in force
+ */
 export function checkNothingLockedBelow(from: Scanner, directory: number, nowMs: TrustedMs): Awaitable<void> {
   return when(lockedBelowUntilMs(from, directory), (untilMs) => {
     if (untilMs > nowMs) throw new LockError('the directory holds locked files');

@@ -30,7 +30,10 @@ const LOCAL_FLAGS = INODE_CLASS_MASK | INODE_HAD_NAMES;
 
 type Trees = ReadOnlyTrees<unknown>;
 
-/** @throws MirrorError */
+/**
+ * Checks that a transaction has made no forbidden change in a mirror or in a split bucket.
+ * @throws MirrorError
+ */
 export function guardMirrors(
   change: MetadataTransaction,
   committed: MirrorRows & { readonly splitBuckets: Trees },

@@ -31,6 +31,7 @@ export const SPOOL_SESSION = 0;
 export const isChanging = (row: MirrorRow | undefined): boolean =>
   row?.receipt?.phase === 'applying' || row?.receipt?.phase === 'undoing';
 
+/** Returns true if the directory is still receiving its first state, and becomes an ordinary one afterwards. */
 export const isStagedRestore = ({ holds, receipt }: MirrorRow): boolean =>
   holds === undefined && receipt?.phase === 'staging' && receipt.promotes;
 

@@ -41,6 +41,7 @@ export function charged(quota: OwnerQuotaRow, row: InodeRow, sign: 1 | -1): Owne
   return { ...quota, usedInodes, usedBytes: Math.max(0, quota.usedBytes + sign * row.allocatedBytes) };
 }
 
+/** Returns true while the owner's existing inodes are still being counted. */
 export const isCounting = ({ countFrom, countEnd }: OwnerQuotaRow): boolean => countFrom < countEnd;
 
 /** Returns false while the count of the existing inodes has yet to reach this one. */

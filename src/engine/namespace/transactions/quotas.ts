@@ -18,6 +18,7 @@ import type { FileSystemStatus } from '../api/namespace.js';
 import { QuotaError } from '../api/quota-error.js';
 import { QUOTAS_MAX } from '../limits.js';
 
+/** An amount that counts in a quota. */
 export interface QuotaCount {
   readonly bytes: number;
   readonly inodes: number;
@@ -29,6 +30,7 @@ export interface Quota extends QuotaRow {
 }
 
 const NO_ROWS: ReadonlyMap<number, Quota | undefined> = new Map();
+/** A count of no bytes and no inodes. */
 export const NOTHING: QuotaCount = { bytes: 0, inodes: 0 };
 
 type Lookup = (quota: number) => Quota | undefined;
@@ -38,7 +40,10 @@ export function countedUsage({ usedBytes, usedInodes, exempt = NOTHING }: Quota)
   return { bytes: Math.max(0, usedBytes - exempt.bytes), inodes: Math.max(0, usedInodes - exempt.inodes) };
 }
 
-/** The other hidden inodes are older versions, which remember their last directory. */
+/**
+ * Returns true if the inode is a part of a multipart upload. The other hidden inodes are older versions, which remember
+ * their last directory.
+ */
 export function isPart({ flags, parent, links }: InodeRow): boolean {
   return (flags & INODE_HIDDEN) !== 0 && parent === 0 && links > 0;
 }

@@ -20,9 +20,13 @@ import { ReadOnlyTrees } from './mirror-set.js';
  * Each stage also forbids what the earlier ones do: first copies to replication targets, then changes, and last reads.
  */
 const STAGES = ['copy', 'change', 'read'] as const;
+/** A use of a key that a move can forbid: a copy to a replication target, a change, or a read. */
 export type KeyUse = (typeof STAGES)[number];
 
-/** As a set of trees, it has the buckets that are split now. Those change only by key. */
+/**
+ * The layouts of buckets that are split or have moved, and the state of their moves. As a `ReadOnlyTrees`, it holds the
+ * buckets that are split now, which may be changed only by key.
+ */
 export class SplitBuckets extends ReadOnlyTrees<BucketLayout> {
   /** The keys that are being copied to a replication target. The windows of the deliveries bound them. */
   readonly copying = new Set<{ readonly directory: number; readonly key: string }>();
@@ -90,5 +94,6 @@ export class SplitBuckets extends ReadOnlyTrees<BucketLayout> {
   }
 }
 
+/** Returns true for the error of a key that has moved to another partition, or is moving. */
 export const isKeyAway = (thrown: unknown): boolean =>
   thrown instanceof ObjectError && ['KeyMoved', 'KeyMoving'].includes(thrown.reason);

@@ -39,13 +39,19 @@ export async function bucketWithin(
   return undefined;
 }
 
-/** @throws OperatingError EBUSY, as for a mount point */
+/**
+ * Checks that a directory is not that of a bucket.
+ * @throws OperatingError EBUSY, as for a mount point
+ */
 export function checkNotBucket(buckets: BucketDirectories, ino: Ino): void {
   const bucket = buckets.get(ino);
   if (bucket !== undefined) throw new OperatingError('EBUSY', `the directory is the bucket "${bucket.name}"`);
 }
 
-/** @throws OperatingError EBUSY if moving the directory to `parent` would put one bucket inside another */
+/**
+ * Checks that a directory may move to `parent` without nesting buckets.
+ * @throws OperatingError EBUSY if moving the directory to `parent` would put one bucket inside another
+ */
 export async function checkNoNesting(
   change: MetadataTransaction,
   buckets: BucketDirectories,

@@ -62,7 +62,10 @@ const COOKIE_SELF = 1;
 const COOKIE_PARENT = 2;
 const DAMAGED = 'damaged';
 
-/** @throws OperatingError ENAMETOOLONG, EINVAL */
+/**
+ * Checks that a string is a valid name for a directory entry.
+ * @throws OperatingError ENAMETOOLONG, EINVAL
+ */
 export function checkFileName(name: string): void {
   if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
   if (name === '' || name === '.' || name === '..' || name.includes('/') || name.includes('\0')) {
@@ -89,7 +92,10 @@ function checkType(row: InodeRow): InodeRow {
   return row;
 }
 
-/** @throws OperatingError ENOENT */
+/**
+ * Returns the directory entry with this name, which must exist.
+ * @throws OperatingError ENOENT
+ */
 export function entry(change: MetadataTransaction, parent: Ino, name: string): Awaitable<DirentRow> {
   return when(change.dirent(parent, name), (dirent) => dirent ?? refuse('ENOENT', 'no such entry'));
 }
@@ -109,7 +115,10 @@ export function target(change: MetadataTransaction, { ino }: DirentRow): Awaitab
   );
 }
 
-/** @throws OperatingError ENOTEMPTY */
+/**
+ * Checks that a directory has no entries.
+ * @throws OperatingError ENOTEMPTY
+ */
 export function checkEmpty(change: MetadataTransaction, ino: Ino): Awaitable<void> {
   return when(change.scan(direntRange(ino, 1)), (entries) => {
     if (entries.length > 0) refuse('ENOTEMPTY', 'directory is not empty');

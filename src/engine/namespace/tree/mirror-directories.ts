@@ -39,14 +39,20 @@ export async function leadsIntoMirror(
   return metadataStore.mirrors.size > 0 && (await followDirectories(metadataStore, from, names)).mirror !== undefined;
 }
 
-/** @throws MirrorError if the inode lies in a split bucket */
+/**
+ * Checks that an inode lies outside all buckets whose keys are in several partitions or are moving.
+ * @throws MirrorError if the inode lies in a split bucket
+ */
 export async function checkNotSplit(metadataStore: MetadataStore, ino: Ino): Promise<void> {
   const { splitBuckets } = metadataStore;
   const row = await metadataStore.inode(ino);
   if (row !== undefined && (await splitBuckets.of(row)) !== undefined) throw splitBuckets.refusal();
 }
 
-/** @throws MirrorError if a path from the root leads into a mirror or a split bucket */
+/**
+ * Checks that a path lies outside all read-only trees.
+ * @throws MirrorError if a path from the root leads into a mirror or a split bucket
+ */
 export async function checkWritablePath(metadataStore: MetadataStore, names: readonly string[]): Promise<void> {
   if (!metadataStore.hasReadOnlyTrees) return;
   const { directory, mirror } = await followDirectories(metadataStore, ROOT_INO, names);

@@ -29,7 +29,10 @@ export async function admitsEveryone(from: Rows, row: InodeRow): Promise<boolean
   return isOpenMode(row.mode) && (await readStoredXattr(from, row, ACCESS_ACL)) === undefined;
 }
 
-/** Two inodes with the same text admit the same users. */
+/**
+ * Resolves with a text made of an inode's owner, group, mode and ACL. Two inodes with the same text admit the same
+ * users.
+ */
 export async function accessFingerprint(from: Rows, row: InodeRow): Promise<string> {
   return [row.uid, row.gid, row.mode, (await readStoredXattr(from, row, ACCESS_ACL))?.toString('hex')].join(' ');
 }

@@ -31,6 +31,7 @@ const STICKY = 0o1000;
 /** The extended attributes that grant access. They are written together with the mode. */
 export const ACCESS_XATTRS: readonly string[] = [ACCESS_ACL, DEFAULT_ACL, CAPABILITY, S3_ACL_XATTR];
 
+/** Something that a restore has left out of a file's access, and why. */
 export type Reduction = Omit<Omission, 'path'>;
 
 interface Access {
@@ -40,6 +41,7 @@ interface Access {
   readonly xattrs: Map<string, Buffer | undefined>;
 }
 
+/** The facts about the live tree that limit the access that a restored file gets. */
 export interface RestoreAccessLimits {
   /** The inodes that stand for the file in the live tree. */
   readonly present: readonly InodeRow[];

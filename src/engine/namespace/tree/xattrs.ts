@@ -23,7 +23,10 @@ import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX, XATTR_TOTALS_M
 
 const CLASSES = ['user.', 'trusted.', 'security.'];
 
-/** @throws OperatingError unless the name is valid */
+/**
+ * Checks the name of an extended attribute.
+ * @throws OperatingError unless the name is valid
+ */
 export function checkXattr(name: string): void {
   if (isAcl(name)) return;
   if (name.length > NAME_BYTES_MAX) refuse('ERANGE', `an attribute name of ${name.length} bytes is too long`);

@@ -35,6 +35,7 @@ export async function readBackReferences(
   return found.slice(0, CONVERT_EXTENTS_MAX);
 }
 
+/** Returns the range of its blob that an extent covers. */
 export function coveredBlobRange({ extent: { blobOffset, bytes } }: BackReference): WeightedRange {
   return { blobOffset, bytes, weight: 1 };
 }

@@ -12,6 +12,7 @@ import {
 
 export type AccountKind = 'user' | 'group' | 'role' | 'policy';
 
+/** Throws ENOENT for an account that does not exist. */
 export function noSuch(kind: AccountKind, name: string): never {
   throw new OperatingError('ENOENT', `there is no ${kind} "${name}"`, {
     hint: `"ostraka ${kind} list" shows the names.`,

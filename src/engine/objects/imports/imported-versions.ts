@@ -49,6 +49,7 @@ export interface ImportedVersion {
   readonly nullVersion: VersionState | undefined;
 }
 
+/** The options and the parts with which an imported version is stored. */
 export type ImportedContent = Omit<PutOptions, 'precondition' | 'encryption'> & {
   readonly parts: readonly ObjectPart[];
 };

@@ -30,9 +30,13 @@ export interface Listener {
   readonly hear: (event: EventRow) => void;
 }
 
+/** The replication row of a version that is no replica and has no copies. */
 export const NOT_REPLICATED: ReplicationRow = { isReplica: false, copies: [] };
 
-/** A damaged row must not keep a version from being changed. At worst, the version is copied again. */
+/**
+ * Reads a version's replication row. A damaged row counts as absent, because it must not keep the version from being
+ * changed. At worst, the version is copied again.
+ */
 export async function readReplication(from: Pick<MetadataTransaction, 'get'>, key: Buffer): Promise<ReplicationRow> {
   const value = await from.get(key);
   return (value && tryDecode(() => decodeReplication({ value }))) ?? NOT_REPLICATED;

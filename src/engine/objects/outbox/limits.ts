@@ -1,11 +1,14 @@
 /** The limits of the outbox. */
 
-/** Each change costs a row for every target that takes it. */
+/** The most targets of a pool. Each change costs a row for every target that takes it. */
 export const TARGETS_MAX = 64;
-/** Every change is matched against all rules of its bucket. This is the limit of Amazon S3 for notifications. */
+/**
+ * The most notification rules of a bucket, and likewise its replication rules. Every change is matched against all
+ * rules of its bucket. This is the limit of Amazon S3 for notifications.
+ */
 export const RULES_MAX = 100;
 export const RULE_ID_CHARS_MAX = 255;
-/** Each listener holds a connection and a buffer. */
+/** The most listeners for the events of a pool. Each listener holds a connection and a buffer. */
 export const LISTENERS_MAX = 256;
 /** A closed file gets its event within this time. Files that are closed meanwhile share one transaction. */
 export const SWEEP_MS = 50;
@@ -16,7 +19,7 @@ export const QUIET_MS = 60_000;
  * 5 KiB.
  */
 export const STEP_EVENTS = 100;
-/** S3 allows 2 KiB of user metadata. Only the mount can write more. */
+/** The most metadata that an event carries. S3 allows 2 KiB of user metadata. Only the mount can write more. */
 export const EVENT_METADATA_BYTES_MAX = 3072;
 /** During a rolling upgrade, a partition asks this often whether all nodes know the feature `event-metadata`. */
 export const UPGRADE_POLL_MS = 60_000;

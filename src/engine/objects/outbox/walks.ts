@@ -37,6 +37,7 @@ export interface WalksOptions {
   readonly onAdded: () => void;
 }
 
+/** Returns true if S3 shows the inode as an object: a regular file, or a directory that has an ETag. */
 export const isObject = (row: InodeRow): boolean => isRegular(row.mode) || (isDirectory(row.mode) && row.etag !== '');
 
 const below = (place: BucketPath | undefined, names: readonly string[]): BucketPath | undefined =>

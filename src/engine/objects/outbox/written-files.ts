@@ -36,6 +36,7 @@ export interface WrittenFilesOptions extends WalksOptions {
   readonly walks: Walks;
 }
 
+/** Returns true for an empty file without an ETag whose content has no recorded change. */
 export const isBlank = ({ size, changes, etag }: InodeRow): boolean => size === 0 && changes === 0 && etag === '';
 
 export class WrittenFiles {
@@ -166,6 +167,7 @@ export class WrittenFiles {
   }
 }
 
+/** Raises the event ObjectCreated:Put for a file, if its path is a key. */
 export async function raiseCreated(
   emitter: Emitter,
   place: BucketPath | undefined,

@@ -18,7 +18,10 @@ export interface LoanDependencies extends Pick<
   readonly checkWritable: () => void;
 }
 
-/** Must precede the first row of a loan. @throws OperatingError EROFS */
+/**
+ * Adds the feature `loans` to the pool if it lacks it. This must precede the first row of a loan.
+ * @throws OperatingError EROFS
+ */
 export async function requireLoans({ metadataStore, changes, checkWritable }: LoanDependencies): Promise<void> {
   checkWritable();
   if (!metadataStore.features.has('loans')) await changes.first('loans', () => Promise.resolve());

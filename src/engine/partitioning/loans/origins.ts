@@ -10,7 +10,8 @@ import { LOAN_STEP_BLOBS } from '../limits.js';
 import type { LoanDependencies } from './dependencies.js';
 
 /**
- * A blob whose row is damaged or missing has an origin too, without a hint.
+ * Resolves with the partition that stores a blob, and with the blob's id and location there. A blob whose row is
+ * damaged or missing has an origin too, without a hint.
  * @param self the number of this partition
  */
 export async function describeBlobOrigin(

@@ -9,6 +9,7 @@ import { findPathRow } from '../../history/mirrors/tree-states.js';
 import type { RangeDependencies } from './dependencies.js';
 import { SpanRows } from './span-rows.js';
 
+/** What a move needs to know about a backup, such as the path that it copies. */
 export interface BackupScope {
   readonly name: string;
   readonly path: readonly string[];

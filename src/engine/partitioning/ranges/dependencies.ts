@@ -29,8 +29,8 @@ export interface RangeDependencies extends Pick<
 }
 
 /**
- * A move changes nothing that a client sees. Its transactions keep no version and raise no event, and no lock or quota
- * refuses them.
+ * Runs one transaction of a move between partitions. A move changes nothing that a client sees. Its transactions keep
+ * no version and raise no event, and no lock or quota refuses them.
  */
 export function moveStep<T>(
   { objects }: RangeDependencies,
@@ -45,7 +45,10 @@ export function moveStep<T>(
   });
 }
 
-/** @throws OperatingError EINVAL */
+/**
+ * Returns the number of the storage class with this name. An empty name stands for class 0.
+ * @throws OperatingError EINVAL
+ */
 export function classNamed(classes: ClassNames, name: string): number {
   const hint = 'Define it there with "ostraka class define".';
   return name === ''

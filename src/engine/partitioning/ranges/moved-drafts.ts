@@ -12,6 +12,7 @@ import { listExtentBlobs, classNamed, localExtent, type RangeDependencies } from
 import { movedRecordBytes } from './records.js';
 import { ExtentReader } from './span-reader.js';
 
+/** Describes uploaded content that one partition has stored, for the partition that now has its key. */
 export interface MovedDraft {
   readonly size: number;
   readonly extents: readonly Extent[];
@@ -20,7 +21,10 @@ export interface MovedDraft {
   readonly owner: FileOwner | undefined;
 }
 
-/** Keeps the draft's blobs while `send` runs. @throws OperatingError EAGAIN if its extents do not fit in one message */
+/**
+ * Describes a draft as a `MovedDraft`, and passes that to `send`. The draft's blobs are kept while `send` runs.
+ * @throws OperatingError EAGAIN if its extents do not fit in one message
+ */
 export async function sendDraft<T>(
   dependencies: RangeDependencies,
   draft: Draft,
@@ -50,7 +54,10 @@ export async function sendDraft<T>(
   return send({ ...described, extents: [...extents, ...tail] }).finally(() => held.close());
 }
 
-/** @param publish also gets the partitions that store the blobs */
+/**
+ * Borrows the blobs of a draft from the partition `from`, and passes a local draft of them to `publish`.
+ * @param publish also gets the partitions that store the blobs
+ */
 export async function receiveDraft<T>(
   dependencies: RangeDependencies,
   from: number,

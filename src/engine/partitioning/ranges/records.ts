@@ -11,6 +11,7 @@ import type { VersionRow } from '../../../metadata/index/schema/version-rows.js'
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { NodeAttributes } from '../../namespace/api/tree-changes.js';
 
+/** The limits of a quota, as a move sends them. */
 export type MovedQuotaLimits = Pick<QuotaRow, 'bytesMax' | 'inodesMax'>;
 
 /** What every partition of a split bucket has a copy of. */
@@ -19,6 +20,7 @@ export interface SharedBucket extends Record<TablesWith<'moved', 'setting'>, unk
   readonly quota: MovedQuotaLimits | undefined;
 }
 
+/** The attributes of an inode, as a move sends them. */
 export interface MovedInode extends NodeAttributes {
   readonly writer: string;
 }
@@ -29,8 +31,8 @@ export interface MovedInode extends NodeAttributes {
 export const PRESENT_GENERATION = 'present';
 
 /**
- * A file is `file`, its `xattr` and `extent` records, and then one of `name`, `version` and `part`, which gives it a
- * link.
+ * One of the records in which a move sends a bucket's contents. A file is `file`, its `xattr` and `extent` records, and
+ * then one of `name`, `version` and `part`, which gives it a link.
  */
 export type MovedRecord = Carrying<
   TablesWith<'moved', 'record'>,

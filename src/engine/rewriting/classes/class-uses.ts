@@ -66,7 +66,10 @@ export interface Awaiting {
   readonly bytes: number;
 }
 
-/** @param enough ends the count early when it returns true */
+/**
+ * Counts the files and bytes that wait for conversion.
+ * @param enough ends the count early when it returns true
+ */
 export async function countAwaiting(
   metadataStore: MetadataStore,
   clock: Clock,

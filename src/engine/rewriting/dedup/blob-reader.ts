@@ -10,6 +10,7 @@ import { readBlob, usersLeft, type DedupDependencies } from './dependencies.js';
 import type { DedupScope } from './scope.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
+/** The result of reading and hashing one blob. */
 export interface ReadBlob {
   readonly location: Location;
   /**

@@ -16,6 +16,7 @@ import type { BlobUser } from '../../namespace/packing/blob-users.js';
 import type { ChunkPart } from './hash-table.js';
 import { readBlob, type DedupDependencies } from './dependencies.js';
 
+/** An extent that this run may deduplicate. */
 export interface EligibleUser {
   readonly user: BlobUser;
   /** The file is known to have no data after this extent. */

@@ -45,6 +45,7 @@ export const storedSpan = ({ start, end, blobOffset }: DuplicateRange): OffsetSp
   end: blobOffset + end - start,
 });
 
+/** Returns the copies sorted by their start. */
 export const inOrder = (copies: readonly DuplicateRange[]): DuplicateRange[] =>
   copies.toSorted((a, b) => a.start - b.start);
 

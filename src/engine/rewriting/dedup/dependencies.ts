@@ -22,6 +22,7 @@ export interface DedupTotals {
   readonly leftBytes: Record<DedupObstacle, number>;
 }
 
+/** The scope, the totals and the callbacks of one run of deduplication. */
 export interface DedupRun {
   /** A positive number that differs from that of the previous run. Only a dry run keeps it when it resumes. */
   readonly number: number;

@@ -87,7 +87,10 @@ export class Originals {
   }
 }
 
-/** @param stored the content of the copy's blob */
+/**
+ * Returns true if a range of `data` equals the stored bytes that the copy refers to.
+ * @param stored the content of the copy's blob
+ */
 export function hasSameBytes(copy: DuplicateRange, stored: Buffer, data: Buffer): boolean {
   return stored.subarray(copy.blobOffset, storedSpan(copy).end).equals(data.subarray(copy.start, copy.end));
 }

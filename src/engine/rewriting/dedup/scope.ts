@@ -18,8 +18,8 @@ import { IdSet } from '../../../base/data/id-set.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
 /**
- * An extent is `later` if it lies outside the directory, has no name yet, or waits for another class. That of an SSE-C
- * object is `never`.
+ * When an extent may be deduplicated. An extent is `later` if it lies outside the directory, has no name yet, or waits
+ * for another class. That of an SSE-C object is `never`.
  */
 export type Eligibility = { readonly when: 'now'; readonly endsFile: boolean } | { readonly when: 'later' | 'never' };
 

@@ -33,7 +33,10 @@ export function encodeReferences(count: number): Buffer {
   return writer.reset().u8(VERSION).varint(count).copy();
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes the number of references to a blob.
+ * @throws DecodeError
+ */
 export function decodeReferences(value: Uint8Array): number {
   const count = decodeRow(value, 'references', (reader) => reader.varint());
   if (count < 2) throw new DecodeError(`reference count ${count} has a row`);
@@ -48,14 +51,20 @@ export function referenceCount(row: Buffer | undefined): number {
   return row === undefined ? 1 : decodeReferences(row);
 }
 
-/** @param missing the numbers of the missing shards, in ascending order */
+/**
+ * Encodes the row of an endangered blob.
+ * @param missing the numbers of the missing shards, in ascending order
+ */
 export function encodeEndangered(missing: readonly number[]): Buffer {
   writer.reset().u8(VERSION).varint(missing.length);
   for (const shard of missing) writer.u8(shard);
   return writer.copy();
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes the row of an endangered blob into the numbers of its missing shards.
+ * @throws DecodeError
+ */
 export function decodeEndangered(value: Uint8Array): number[] {
   return decodeRow(value, 'endangered', (reader) => [...reader.bytes(reader.varint())]);
 }
@@ -77,14 +86,17 @@ export function pointedLocation(key: Uint8Array, value: Uint8Array): Buffer | un
 export const BORROWED = { used: 0, returning: 1, lost: 2 } as const;
 type BorrowedPart = keyof typeof BORROWED;
 
+/** The key of a borrowed blob's row, by its id in this partition. */
 export const borrowedKey = (part: BorrowedPart, local: BlobId): Buffer =>
   startKey(TABLES.borrowed).number(BORROWED[part]).number(local).end();
 export const borrowedRange = (part: BorrowedPart, limit: number): IndexRange =>
   startKey(TABLES.borrowed).number(BORROWED[part]).range(limit);
+/** The key of the row that leads from a lender's id of a blob to its id in this partition. */
 export const borrowedIdKey = (lender: number, blob: BlobId): Buffer =>
   startKey(TABLES.borrowedId).number(lender).number(blob).end();
 export const borrowedIdRange = (lender: number, limit: number): IndexRange =>
   startKey(TABLES.borrowedId).number(lender).range(limit);
+/** The key of the row that records the loan of a blob to a borrower. */
 export const lentKey = (blob: BlobId, borrower: number): Buffer =>
   startKey(TABLES.lent).number(blob).number(borrower).end();
 export const lentRange = (blob: BlobId, limit: number): IndexRange => startKey(TABLES.lent).number(blob).range(limit);

@@ -38,12 +38,14 @@ export interface BucketRow {
 
 export const bucketKey = (name: string): Buffer => startKey(TABLES.bucket).restText(name).end();
 
+/** Encodes a map of strings. */
 export function putMap(to: ByteWriter, map: ReadonlyMap<string, string>): ByteWriter {
   to.varint(map.size);
   for (const [name, value] of map) to.text(name).text(value);
   return to;
 }
 
+/** Decodes a map of strings. */
 export function getMap(reader: ByteReader): Map<string, string> {
   const map = new Map<string, string>();
   for (let left = reader.varint(); left > 0; left--) map.set(reader.text(), reader.text());

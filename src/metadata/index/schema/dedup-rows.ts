@@ -13,6 +13,7 @@ const VERSION = 1;
 const HASH_BYTES = 8;
 const writer = new ByteWriter(64);
 
+/** The key of the row that says where the bytes of a chunk with this hash are stored. */
 export const chunkHashKey = (storageClass: number, hash: Uint8Array): Buffer =>
   startKey(TABLES.chunkHash).number(storageClass).rest(hash.subarray(0, HASH_BYTES)).end();
 
@@ -24,7 +25,10 @@ export interface DuplicateRange {
   readonly blobOffset: number;
 }
 
-/** @param copies ranges of the chunk, in order and without overlaps */
+/**
+ * Encodes the row that says where the bytes of a chunk are stored.
+ * @param copies ranges of the chunk, in order and without overlaps
+ */
 export function encodeCopies(copies: readonly DuplicateRange[]): Buffer {
   writer.reset().u8(VERSION);
   for (const { start, end, blob, blobOffset } of copies) {
@@ -33,7 +37,10 @@ export function encodeCopies(copies: readonly DuplicateRange[]): Buffer {
   return writer.copy();
 }
 
-/** @throws DecodeError */
+/**
+ * Reverses `encodeCopies`.
+ * @throws DecodeError
+ */
 export function decodeCopies(value: Uint8Array): DuplicateRange[] {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'chunk hash');
@@ -48,10 +55,12 @@ export function decodeCopies(value: Uint8Array): DuplicateRange[] {
   return copies;
 }
 
+/** The key of the row that records that deduplication has examined a blob. */
 export const examinedKey = (blob: BlobId): Buffer => startKey(TABLES.examined).number(blob).end();
 /** The value of a blob that no later run examines. */
 export const FINISHED = 0;
 
+/** The key of the marker that holds a `Saving`. */
 export const savingKey = (): Buffer => settingRowKey('.dedup-saving');
 
 export const savingSchema = v.object({
@@ -62,4 +71,5 @@ export const savingSchema = v.object({
   /** Seconds since 1970. */
   countedAt: integer(0),
 });
+/** The space that shared data saves, as it was last counted. */
 export type Saving = Infer<typeof savingSchema>;

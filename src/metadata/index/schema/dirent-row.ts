@@ -57,7 +57,10 @@ export function encodeOrder(row: OrderRow): Buffer {
     .copy();
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes an `OrderRow`.
+ * @throws DecodeError
+ */
 export function decodeOrder(value: Uint8Array): OrderRow {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'order');

@@ -62,6 +62,7 @@ export const INODE_ORDINARY_PATH = 512;
 /** The position of the eight bits of the flags that hold the number of the inode's storage class. */
 export const INODE_CLASS_SHIFT = 12;
 export const INODE_CLASS_MASK = 0xff << INODE_CLASS_SHIFT;
+/** All flags that belong to a file's lock. */
 export const INODE_LOCK_FLAGS = INODE_COMPLIANCE | INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY;
 /**
  * The `writer` of an inode without a link that counts in no owner's quota, such as an upload in progress. No user has

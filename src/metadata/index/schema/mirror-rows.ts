@@ -100,6 +100,7 @@ const mirrorSchema = v.object({
   adopted: flag,
   receipt: v.optional(receiptSchema),
 });
+/** The row of a mirror: the state that it holds, and the transfer that it is receiving. */
 export type MirrorRow = Infer<typeof mirrorSchema> & { readonly directory: number };
 
 /** Says that a directory in a snapshot is a state that was received. */
@@ -121,6 +122,7 @@ export function decodeMirror({ key, value }: Row): MirrorRow {
   return { ...decodeJson(value, 'replica', mirrorSchema), directory: parseNumberKey(key) };
 }
 
+/** The key of a `ReceivedRow`. */
 export const receivedKey = (directory: number, snapshot: number): Buffer =>
   startKey(TABLES.received).number(directory).number(snapshot).end();
 export const receivedRange = (directory: number, limit: number): IndexRange =>
@@ -136,13 +138,19 @@ export function parseReceivedKey(key: Uint8Array): Omit<ReceivedRow, 'state'> {
   return { directory, snapshot };
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes a `ReceivedRow`.
+ * @throws DecodeError
+ */
 export function decodeReceived({ key, value }: Row): ReceivedRow {
   const { definitions, ...state } = decodeJson(value, 'received state', receivedSchema);
   return { ...parseReceivedKey(key), state, ...(definitions !== undefined && { definitions }) };
 }
 
-/** While changes are applied, this row holds the inode that a sender's id has in the base, or has been given since. */
+/**
+ * The key of the row that maps a sender's id to an inode while changes are applied: the inode that the id has in the
+ * base, or the one that it has been given since.
+ */
 export const bindingKey = (id: number, when: 'base' | 'now'): Buffer =>
   startKey(TABLES.binding)
     .number(id)

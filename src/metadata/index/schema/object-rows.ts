@@ -23,6 +23,7 @@ export interface Checksum {
   readonly value: string;
 }
 
+/** What S3 knows about an object besides its inode and its metadata. */
 export interface ObjectRow {
   readonly checksum: Checksum | undefined;
   /** The multipart upload that made the content, or 0. */
@@ -62,6 +63,7 @@ export interface UploadRow {
   readonly partsId?: number | undefined;
 }
 
+/** Returns the number under which the parts of an upload are stored. */
 export const uploadPartsId = ({ id, partsId = id }: Pick<UploadRow, 'id' | 'partsId'>): number => partsId;
 
 interface UploadLock {
@@ -85,7 +87,10 @@ export interface CustomerEncryption {
   readonly size: number;
 }
 
-/** The description is stored with the ETag, because that stays with the content in every copy, version and snapshot. */
+/**
+ * Returns the ETag as the inode stores it, followed by the description of any SSE-C encryption. The description is
+ * stored there because the ETag stays with the content in every copy, version and snapshot.
+ */
 export function storedEtag(etag: string, encryption: CustomerEncryption | undefined): string {
   return encryption === undefined ? etag : `${etag} ${encryption.size} ${encryption.check}`;
 }

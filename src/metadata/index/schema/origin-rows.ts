@@ -9,6 +9,7 @@ import { decodeRow } from './values.js';
 const VERSION = 1;
 const writer = new ByteWriter(32);
 
+/** Records that a migration has copied one version from its source. */
 export interface OriginRow {
   /** The digest of the version's id at the source. */
   readonly origin: string;
@@ -18,6 +19,7 @@ export interface OriginRow {
   readonly modifiedMs: number;
 }
 
+/** Returns the short digest that an origin row stores in place of a key or an id. */
 export const originDigest = (text: string): string => sha256Of(text).toString('base64url').slice(0, 20);
 
 export function originKey(bucket: number, key: string, origin: string): Buffer {
@@ -27,7 +29,7 @@ export const originRange = (bucket: number, key: string, limit: number): IndexRa
   startKey(TABLES.origin).number(bucket).text(originDigest(key)).range(limit);
 export const bucketOriginRange = (bucket: number, limit: number): IndexRange =>
   startKey(TABLES.origin).number(bucket).range(limit);
-/** The bucket's first row. Its time is the start of the last run that has recorded every key. */
+/** The key of a bucket's first origin row, whose time is the start of the last run that has recorded every key. */
 export const recordedKey = (bucket: number): Buffer => startKey(TABLES.origin).number(bucket).text('').text('').end();
 
 export function encodeOrigin({ version, modifiedMs }: Omit<OriginRow, 'origin'>): Buffer {

@@ -89,6 +89,7 @@ export interface EventRow {
   readonly metadata?: readonly (readonly [string, string])[] | undefined;
 }
 
+/** The key of an event in a target's queue. */
 export const queuedKey = (target: string, number: number): Buffer =>
   startKey(TABLES.queued).text(target).number(number).end();
 export const queuedRange = (target: string, limit: number, reverse = false): IndexRange =>
@@ -147,6 +148,7 @@ const copySchema = v.object({
   lacks: v.optional(lacksSchema),
 });
 const replicationSchema = v.object({ isReplica: flag, copies: v.array(copySchema) });
+/** The state of a version's copy at one replication target. */
 export type CopyState = Infer<typeof copySchema>;
 /** Where a version has come from, and where it goes. */
 export type ReplicationRow = Infer<typeof replicationSchema>;
@@ -154,7 +156,10 @@ export type ReplicationRow = Infer<typeof replicationSchema>;
 /** Stands for a version in the row of a key that has lost its current version, and has no new delete marker to send. */
 export const REMOVAL = Number.MAX_SAFE_INTEGER - 1;
 
-/** @param key has one character for each byte */
+/**
+ * Returns the key of a version's `ReplicationRow`.
+ * @param key has one character for each byte
+ */
 export const replicationKey = (bucket: number, key: string, version: number): Buffer =>
   startKey(TABLES.replication).number(bucket).text(key).number(version).end();
 export const replicationRange = (bucket: number, limit: number): IndexRange =>

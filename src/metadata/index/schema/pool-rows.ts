@@ -77,6 +77,7 @@ const lastSearchSchema = v.object({
   /** The segments that have missed a deletion. */
   segments: v.array(integer(0)),
 });
+/** What a partition remembers of its last search for stranded records. */
 export type LastSearch = Infer<typeof lastSearchSchema>;
 
 /** Returns undefined if the marker is absent or damaged. */
@@ -90,6 +91,7 @@ export async function jsonSetting<T>(
   return parsed.success ? parsed.output : undefined;
 }
 
+/** Reads the marker of the last search for stranded records. */
 export const lastSearch = (index: Pick<IndexStore, 'get'>): Promise<LastSearch | undefined> =>
   jsonSetting(index, lastSearchKey(), lastSearchSchema);
 
@@ -161,7 +163,10 @@ export const managedEntriesKey = (row: number): Buffer => settingRowKey(`.manage
  */
 export const appliedFactsKey = (): Buffer => settingRowKey('applied-facts');
 
-/** Each backup has a row among the operator's settings, so a recovery of the index keeps the present definitions. */
+/**
+ * The prefix of the settings that define backups. Each backup has a row among the operator's settings, so a recovery of
+ * the index keeps the present definitions.
+ */
 export const BACKUP_PREFIX = 'backup/';
 export const backupKey = (name: string): Buffer => settingRowKey(BACKUP_PREFIX + name);
 export const backupRange = (limit: number): IndexRange => startKey(TABLES.setting).restText(BACKUP_PREFIX).range(limit);
@@ -231,6 +236,7 @@ export const diskOutKey = (disk: DiskNumber): Buffer => startKey(TABLES.diskOut)
 export const diskOutRange = (limit: number): IndexRange => tableRange(TABLES.diskOut, limit);
 export const parseDiskOutKey = (key: Uint8Array): DiskNumber => parseNumberKey(key);
 
+/** Records that a disk is offline. */
 export interface DiskOutRow {
   /** The epoch of the daemon that recorded the disk as offline. */
   readonly epoch: number;
@@ -242,7 +248,10 @@ export function encodeDiskOut(row: DiskOutRow): Buffer {
   return writer.reset().u8(VERSION).varint(row.epoch).varint(row.seconds).copy();
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes a `DiskOutRow`.
+ * @throws DecodeError
+ */
 export function decodeDiskOut(value: Uint8Array): DiskOutRow {
   return decodeRow(value, 'offline disk', (reader) => ({ epoch: reader.varint(), seconds: reader.varint() }));
 }

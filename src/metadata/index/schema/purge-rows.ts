@@ -33,7 +33,10 @@ export function putNumbers(to: ByteWriter, numbers: readonly number[]): void {
   for (const number of numbers) to.varint(number);
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes a list of numbers that `putNumbers` has written.
+ * @throws DecodeError
+ */
 export function getNumbers(reader: ByteReader): number[] {
   const numbers: number[] = [];
   for (let left = reader.varint(); left > 0; left--) numbers.push(reader.varint());

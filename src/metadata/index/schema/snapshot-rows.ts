@@ -22,8 +22,8 @@ const EXCLUDES = 16;
 const writer = new ByteWriter(256);
 
 /**
- * Slots are the numbers from 1 to one less than this. A front end can fit a slot and an inode number in one number of
- * 52 bits.
+ * The bound on slots, which are the small numbers that snapshots have besides their ids. Slots go from 1 to one less
+ * than this, so a front end can fit a slot and an inode number in one number of 52 bits.
  */
 export const SNAPSHOT_SLOTS = 2 ** 14;
 
@@ -155,6 +155,7 @@ export function savedRowRange(key: Uint8Array, id: number, limit: number): Index
   return { ...startKey(TABLES.savedRow).bytes(key).range(limit), start: savedRowKey(key, id) };
 }
 
+/** The value that a row had when the snapshot `id` was the newest. */
 export interface SavedRow {
   readonly key: Buffer;
   readonly id: number;
@@ -207,8 +208,8 @@ export function parseChangeKey(key: Uint8Array): { id: number; key: Buffer } {
 }
 
 /**
- * The data of an inode's saved ranges is in the extent table, in this generation plus the snapshot's id. No file
- * reaches it.
+ * The first generation of saved data. The data of an inode's saved ranges is in the extent table, in this generation
+ * plus the snapshot's id. No file's own generation reaches it.
  */
 export const SAVED_GENERATION = 2 ** 52;
 /**
@@ -229,6 +230,7 @@ export interface SavedRange {
   readonly end: number;
 }
 
+/** The prefix of the keys of one content's saved ranges. */
 export const savedRangesPrefix = (ino: number, generation: number): Buffer =>
   startKey(TABLES.savedRange).number(ino).number(generation).end();
 

@@ -8,7 +8,10 @@ import { type Decoded, tableDecoder, type TableName } from './traits.js';
 
 type Source = Parameters<typeof pages>[0];
 
-/** @throws DecodeError */
+/**
+ * Yields the decoded rows of a table.
+ * @throws DecodeError
+ */
 export async function* tableRows<Name extends TableName>(
   from: Source,
   table: Name,

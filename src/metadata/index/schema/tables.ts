@@ -95,6 +95,7 @@ export const direntKey = (parent: number, name: string): Buffer =>
 export const direntRange = (parent: number, limit: number): IndexRange =>
   startKey(TABLES.dirent).number(parent).range(limit);
 
+/** The key of the row that gives a directory entry its position (cookie) in listings. */
 export const orderKey = (parent: number, cookie: number): Buffer =>
   startKey(TABLES.order).number(parent).number(cookie).end();
 /** Entries of a directory with cookies greater than `after`. */
@@ -144,14 +145,15 @@ export const parseExtentKey = (key: Uint8Array): { ino: number; generation: numb
 };
 
 export const blobKey = (blob: BlobId): Buffer => startKey(TABLES.blob).number(blob).end();
+/** The key of the row that counts the references to a blob that has more than one. */
 export const referencesKey = (blob: BlobId): Buffer => startKey(TABLES.references).number(blob).end();
 export const endangeredKey = (blob: BlobId): Buffer => startKey(TABLES.endangered).number(blob).end();
 /** Returns the blob id in a key of the blob, references or endangered table. */
 export const parseBlobKey: (key: Uint8Array) => BlobId = parseNumberKey;
 
 /**
- * `serial` distinguishes the dropped locations of one blob: 0 is the entire blob, and 1 and up are places that a
- * rebuild replaced.
+ * The key of a dropped location whose space is still to be freed. `serial` distinguishes the dropped locations of one
+ * blob: 0 is the entire blob, and 1 and up are places that a rebuild replaced.
  */
 export const freeKey = (blob: BlobId, serial: number): Buffer =>
   startKey(TABLES.free).number(blob).number(serial).end();
@@ -161,6 +163,7 @@ export const parseFreeKey = (key: Uint8Array): { blob: BlobId; serial: number } 
   parseKey(key, (reader) => ({ blob: reader.number(), serial: reader.number() }));
 
 export const writeBackKey = (writeBackId: number): Buffer => startKey(TABLES.writeBack).number(writeBackId).end();
+/** The key of the row that holds a reference to a blob of a write-back that is not committed yet. */
 export const stagedBlobKey = (writeBackId: number, blob: BlobId): Buffer =>
   startKey(TABLES.stagedBlob).number(writeBackId).number(blob).end();
 export const stagedBlobRange = (writeBackId: number, limit: number): IndexRange =>
@@ -168,8 +171,11 @@ export const stagedBlobRange = (writeBackId: number, limit: number): IndexRange 
 export const parseStagedBlobKey = (key: Uint8Array): { writeBackId: number; blob: BlobId } =>
   parseKey(key, (reader) => ({ writeBackId: reader.number(), blob: reader.number() }));
 
+/** The key of the row that marks an inode without links, such as a deleted file that is still open. */
 export const orphanKey = (ino: number): Buffer => startKey(TABLES.orphan).number(ino).end();
+/** The key of the row that marks a file whose inline extents are worth packing. */
 export const packableKey = (ino: number): Buffer => startKey(TABLES.packable).number(ino).end();
+/** The key of the row that marks a content whose extents are still to be dropped, wholly or from an offset on. */
 export const garbageKey = (ino: number, generation: number): Buffer =>
   startKey(TABLES.garbage).number(ino).number(generation).end();
 export const parseGarbageKey = (key: Uint8Array): { ino: number; generation: number } =>

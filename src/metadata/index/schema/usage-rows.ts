@@ -69,6 +69,7 @@ export interface SpaceTotals {
   readonly keptDiskBytes: number;
 }
 
+/** The usage row of a blob: its sizes, and how much of it files, history and other partitions cover. */
 export interface BlobUsage extends SpaceTotals {
   readonly state: UsageState;
   readonly storageClass: number;
@@ -138,7 +139,10 @@ export function decodeUsage(value: Uint8Array): BlobUsage {
 
 export const NO_SPACE: SpaceTotals = { liveDiskBytes: 0, historyDiskBytes: 0, sparseDiskBytes: 0, keptDiskBytes: 0 };
 
-/** @param sign -1 subtracts `more` */
+/**
+ * Returns the sum of two totals.
+ * @param sign -1 subtracts `more`
+ */
 export function addTotals(sum: SpaceTotals, more: SpaceTotals, sign: 1 | -1 = 1): SpaceTotals {
   return {
     liveDiskBytes: sum.liveDiskBytes + sign * more.liveDiskBytes,
@@ -153,7 +157,7 @@ export const sameTotals = (a: SpaceTotals, b: SpaceTotals): boolean =>
 
 export const spaceTotalsKey = (storageClass: number): Buffer => startKey(TABLES.spaceTotals).number(storageClass).end();
 
-/** A negative total is written as 0. It is for `check` to repair. */
+/** Encodes the row of the pool's totals. A negative total is written as 0, and left for `check` to repair. */
 export function encodeSpaceTotals(totals: SpaceTotals): Buffer {
   writer.reset().u8(VERSION);
   for (const field of TOTALS_FIELDS) writer.varint(Math.max(0, totals[field]));
@@ -192,7 +196,9 @@ export function parseSparseBlobKey(key: Uint8Array): SparseBlob {
   return parseKey(key, (reader) => ({ storageClass: reader.number(), rank: reader.number(), blob: reader.number() }));
 }
 
+/** The key of the row that queues a blob to have its usage measured. */
 export const unmeasuredBlobKey = (blob: BlobId): Buffer => startKey(TABLES.unmeasuredBlob).number(blob).end();
+/** The key of the row that marks an inode whose blobs are still to be queued for measuring. */
 export const unmeasuredInodeKey = (ino: number): Buffer => startKey(TABLES.unmeasuredInode).number(ino).end();
 
 /** An aligned range of one blob's size in a file, in which a small extent was written. */
@@ -217,4 +223,5 @@ export const usageSurveySchema = v.object({
    */
   next: v.nullable(v.string()),
 });
+/** The progress of the pass that makes the usage rows agree with the extents. */
 export type UsageSurvey = Infer<typeof usageSurveySchema>;

@@ -29,7 +29,10 @@ export function encodeNumber(value: number): Buffer {
   return writer.reset().u8(VERSION).varint(value).copy();
 }
 
-/** @throws DecodeError */
+/**
+ * Reverses `encodeNumber`.
+ * @throws DecodeError
+ */
 export function decodeNumber(value: Uint8Array): number {
   return decodeRow(value, 'number', (reader) => reader.varint());
 }

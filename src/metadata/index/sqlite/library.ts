@@ -30,7 +30,7 @@ export const binding = getEnvironmentData(KEY) as Binding | undefined;
 
 type Open = (path: string, options?: Database.Options) => Pick<Database.Database, 'pragma' | 'close'>;
 
-/** An SQLite without a cipher ignores a key, and would write plain text (I13). */
+/** Returns true if this SQLite can encrypt. One without a cipher ignores a key, and would write plain text (I13). */
 export function hasCipher(open: Open): boolean {
   const db = open(':memory:');
   const cipher = db.pragma('cipher', { simple: true });
@@ -50,7 +50,10 @@ function hidesReadErrors(open: Open): boolean {
   }
 }
 
-/** @throws OperatingError ENOENT unless this SQLite has the cipher and reports failed reads (I8) */
+/**
+ * Checks that the loaded SQLite is Ostraka's own build.
+ * @throws OperatingError ENOENT unless this SQLite has the cipher and reports failed reads (I8)
+ */
 export function verifyLibrary(open: Open): void {
   let fault: string | undefined;
   if (!hasCipher(open)) fault = 'has no cipher';

@@ -42,6 +42,7 @@ const SUM_MODULUS = 2 ** 48;
 /** Only our own threads lock the file, and only briefly. */
 const BUSY_TIMEOUT_MS = 10_000;
 
+/** What a file is opened for: to write a working or a durable replica, or only to read. */
 export type FileUse = 'working' | 'durable' | 'reading';
 
 /** The number of rows and the sum of their checksums. A full scan must find the same totals. */

@@ -13,6 +13,7 @@ import type { VerificationTally, VerifyStep } from './worker-jobs.js';
 /** Runs a call when no other call on the file is running. */
 type Exclusive = <T>(call: () => Promise<T>) => Promise<T>;
 
+/** Returns the tally of a verification that has seen no rows. */
 export const emptyTally = (): VerificationTally => ({ through: new Uint8Array(), rows: 0, sum: 0 });
 
 export class Verifications {

@@ -103,6 +103,7 @@ export type ReplicaJob =
       readonly tallies: readonly VerificationTally[];
     };
 
+/** The result of each kind of job. */
 export interface JobAnswers {
   open: LogPoint | undefined;
   apply: { readonly tallies: readonly VerificationTally[] };

@@ -12,10 +12,13 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
  */
 const SYNCED_NAME = 'working-synced.sqlite';
 
+/** Returns the path of a working replica that is synced, and may therefore be used after a reboot. */
 export const syncedPath = (directory: string): string => join(directory, SYNCED_NAME);
 
+/** Returns true if the path is one that `syncedPath` returns. */
 export const isSynced = (path: string): boolean => basename(path) === SYNCED_NAME;
 
+/** Returns the path of a working replica that is not synced, and may be used only during this boot. */
 export function unsyncedPath(directory: string, bootId: string): string {
   assert(/^[0-9a-zA-Z-]+$/.test(bootId), `not a boot id: ${bootId}`);
   return join(directory, `working-${bootId}.sqlite`);

@@ -20,6 +20,7 @@ export interface AuditOptions {
  */
 export type AuditState = 'verified' | 'repaired' | 'damaged' | 'unverified';
 
+/** The result of auditing one replica, or one voter's log. */
 export interface AuditedPart {
   /** `log` stands for a voter's log files, mark and promise. */
   readonly part: 'replica' | 'working-replica' | 'log';

@@ -19,6 +19,7 @@ import { closeQuietly } from './voter-reader.js';
 /** The file's name in a disk's directory. */
 export const LINEAGE_FILE = 'ostraka.lineage';
 
+/** What was found in a disk's lineage file. */
 export interface StoredLineage {
   readonly exists: boolean;
   /** The newer of the intact slots. */
@@ -33,7 +34,10 @@ async function readSlot(file: DiskFile, index: number, identity: VoterIdentity):
   return slot !== undefined && slot.sequence % 2 === index ? slot : undefined;
 }
 
-/** @throws OperatingError if the disk fails. A read error in one slot counts as damage of that slot. */
+/**
+ * Reads both slots of a disk's lineage file.
+ * @throws OperatingError if the disk fails. A read error in one slot counts as damage of that slot.
+ */
 export async function readLineage(directory: Pick<Disk, 'open'>, identity: VoterIdentity): Promise<StoredLineage> {
   let file: DiskFile;
   try {

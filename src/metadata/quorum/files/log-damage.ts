@@ -25,6 +25,7 @@ import type { VoterWriter } from './voter-writer.js';
  */
 const READS_MAX = 6;
 
+/** What is needed to find and verify the files of an online voter. */
 export interface VoterFiles {
   readonly disk: Disk;
   readonly identity: VoterIdentity;

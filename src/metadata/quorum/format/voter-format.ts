@@ -57,6 +57,7 @@ export function compareFiles(a: VoterFileId, b: VoterFileId): number {
   return a.epoch - b.epoch || a.sequence - b.sequence;
 }
 
+/** Returns the name of the file with which a voter promises to reject epochs below this one. */
 export const promiseName = (epoch: number): string => `promise-${pad(epoch, 7)}`;
 export const markName = (id: VoterFileId): string => `mark-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
 export const logName = (id: VoterFileId): string => `log-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
@@ -100,7 +101,10 @@ export function encodePromise(identity: VoterIdentity, epoch: number): Buffer {
   return sealStructure(startStructure('OSTRAPRO', identity).u32(epoch).u32(0), 512);
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes a voter's promise to reject lower epochs.
+ * @throws DecodeError
+ */
 export function decodePromise(bytes: Buffer, identity: VoterIdentity): number {
   const reader = openStructure(bytes, 'OSTRAPRO', identity, 512);
   const epoch = reader.u32();
@@ -115,7 +119,10 @@ export function encodeMark(identity: VoterIdentity, mark: SyncMark): Buffer {
   return sealStructure(putPoint(writer, mark.point), BLOCK_BYTES);
 }
 
-/** @throws DecodeError */
+/**
+ * Decodes one slot of a mark file.
+ * @throws DecodeError
+ */
 export function decodeMark(bytes: Buffer, identity: VoterIdentity): SyncMark {
   const reader = openStructure(bytes, 'OSTRAMRK', identity, BLOCK_BYTES);
   const id = { epoch: reader.u32(), sequence: reader.u32() };

@@ -38,6 +38,7 @@ export interface RecoveredHistory {
 const VERIFY_AT_ONCE = 16;
 
 /**
+ * Chooses the history that the voters' logs and the journal hold.
  * @param voters the voters whose logs count. Their tables are cut to the part that agrees with the history.
  * @param replicas the points of the durable replicas. A barrier has covered everything that they hold.
  */

@@ -7,6 +7,7 @@ import type { LogHistory } from './history.js';
 import type { ReplicaHolder } from './replica-holder.js';
 import type { LogPoint, ReplicaSource, WorkingReplica } from '../api/state-machine.js';
 
+/** What a durable replica can be repaired from. */
 export interface RepairSources {
   readonly history: LogHistory;
   readonly working: WorkingReplica;

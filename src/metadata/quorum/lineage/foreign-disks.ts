@@ -1,7 +1,7 @@
 /**
  * Decides which disks belong to another history of the pool, that is, to a copy that was opened separately. It does no
- * I/O. ../README.md ("Disks from another history") gives the main rules and why they keep I4. These are the special
- * cases:
+ * I/O. ../README.md ("Disks from another history") gives the main rules and why they lose nothing that is durable (I4).
+ * These are the special cases:
  *
  * - A majority is counted both in the judged disk's own membership and in the newest membership of the disks that
  *   contradict it, because a copy may have changed its voters. A disk whose record is lost contradicts no other disk.

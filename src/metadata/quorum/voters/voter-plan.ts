@@ -10,6 +10,7 @@ import type { VoterImage } from '../files/voter-reader.js';
 import { VoterWriter } from '../files/voter-writer.js';
 import type { VoterIdentity } from '../format/voter-format.js';
 
+/** A voter's disk, with the log files and the replica that were read from it. */
 export interface ReadFiles {
   readonly disk: Disk;
   readonly image: VoterImage;
