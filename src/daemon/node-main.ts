@@ -9,6 +9,7 @@ import { onStopSignal } from '../pool/process/stop-signals.js';
 import { execNextDaemon } from '../pool/process/takeover.js';
 import { ignoreReportedElsewhere } from '../base/expected-errors.js';
 
+/** The node's links to what started it: the service manager, and the launching command. */
 export interface NodeProcess {
   readonly manager: ServiceManager | undefined;
   readonly notifyLauncher: (message: LaunchMessage) => Promise<void>;

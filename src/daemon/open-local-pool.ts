@@ -74,7 +74,10 @@ async function openLocalPool(
   }
 }
 
-/** @param staysOpen the pool is mounted or served */
+/**
+ * Opens the pool with the options of the daemon and its mount.
+ * @param staysOpen the pool is mounted or served
+ */
 export function openDaemonPool(
   { folders, definition, mountpoint, mountOptions, log, progress, workingFailed, forServer = false }: DaemonOptions,
   session: MountSession,

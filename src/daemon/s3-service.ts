@@ -26,7 +26,10 @@ const SHARED_SETTINGS_MS = 500;
 /** The daemon's own threads need about half of the processors. It can keep about this many workers busy. */
 const DEFAULT_WORKERS_MAX = 8;
 
-/** @param daemons the number of daemons that share the processors and the memory */
+/**
+ * Returns the default number of S3 workers: one for two processors, as far as the memory allows.
+ * @param daemons the number of daemons that share the processors and the memory
+ */
 export function defaultWorkers(
   daemons = 1,
   processors = availableParallelism(),

@@ -14,6 +14,7 @@ import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
 import { MigrationService, type MigrationOptions } from '../copies/migration/migration-service.js';
 import { TargetService } from '../copies/targets/target-service.js';
 
+/** The daemon's timed services, such as lifecycle rules, snapshots, backups and scrubs. */
 export type Schedules = Pick<OperationContext, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & {
   readonly scrubs: Task;
 };

@@ -34,6 +34,7 @@ function typeOf(schema: Schema, indent: string): string {
 const requestOf = (fields: v.ObjectEntries, indent: string): string =>
   typeOf(toApiJsonSchema(v.strictObject(fields)), indent);
 
+/** Returns the Markdown blocks of the reference page of the admin API. */
 export function apiPage(): string[] {
   return [
     '# The admin API',
@@ -57,7 +58,8 @@ export function apiPage(): string[] {
 }
 
 /**
- * The result imports nothing, so that a program can use it without this package's sources and development dependencies.
+ * Returns the TypeScript declarations of the admin client. The result imports nothing, so that a program can use it
+ * without this package's sources and development dependencies.
  */
 export function clientDeclarations(): string {
   const entries = operations.all.filter(isOverHttp).map(({ name, summary, request, answer, closesServers }) => {

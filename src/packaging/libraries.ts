@@ -23,6 +23,7 @@ const MOVABLE: Readonly<Record<string, string>> = {
   'libzstd.so.1': 'libzstd1',
 };
 
+/** What the binaries still need of the system, and the licence notices of the libraries that were added. */
 export interface Libraries {
   /** The oldest glibc that can load the binaries, such as 2.36. */
   readonly glibc: string;
@@ -46,7 +47,10 @@ function findLibrary(name: string, { systemRoot, triplet }: BuildTarget): string
 export const copyrightPath = (debianPackage: string, { systemRoot }: BuildTarget): string =>
   join(systemRoot, 'usr/share/doc', debianPackage, 'copyright');
 
-/** @param binaries their paths in the tree */
+/**
+ * Copies the shared libraries that the binaries need into the tree.
+ * @param binaries their paths in the tree
+ */
 export async function addLibraries(
   tree: PackageTree,
   binaries: readonly string[],

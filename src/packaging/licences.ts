@@ -9,6 +9,7 @@ import { packageRoot } from '../base/package-root.js';
 /** The notices of the npm packages in the bundles and in the console. */
 export const BUNDLE_NOTICES: string = join(BUNDLE_FOLDER, 'licences.txt');
 
+/** The fields of an npm package's package.json that a notice needs. */
 export interface PackageManifest {
   readonly name: string;
   readonly version: string;
@@ -23,7 +24,10 @@ function notice(subject: string, text: string): string {
   return `\n${subject}\n${'='.repeat(subject.length)}\n\n${text.trim()}\n`;
 }
 
-/** @throws OperatingError ENOENT if none of the files exists */
+/**
+ * Returns a notice with the text of the first candidate file that exists.
+ * @throws OperatingError ENOENT if none of the files exists
+ */
 export async function readLicenceNotice(subject: string, candidates: readonly string[]): Promise<string> {
   const path = candidates.find((each) => existsSync(each));
   if (path === undefined) {
@@ -34,6 +38,7 @@ export async function readLicenceNotice(subject: string, candidates: readonly st
   return notice(subject, await readFile(path, 'utf8'));
 }
 
+/** Returns the licence notice of the npm package in a folder. */
 export async function npmNotice(folder: string): Promise<string> {
   const { name, version, license = 'not stated' } = await readPackageManifest(folder);
   const files = await readdir(folder);
@@ -45,7 +50,10 @@ export async function npmNotice(folder: string): Promise<string> {
   return notice(`${name} ${version}`, `${text}\n${thirdPartyText}`);
 }
 
-/** The npm package of SQLite3 Multiple Ciphers states its copyrights and licences only in comments. */
+/**
+ * Returns the licence notices of SQLite and its ciphers, from their source. The npm package of SQLite3 Multiple Ciphers
+ * states its copyrights and licences only in comments.
+ */
 export async function sqliteNotices(): Promise<string> {
   const path = join(packageRoot, 'node_modules/better-sqlite3-multiple-ciphers/deps/sqlite3/sqlite3.c');
   const source = await readFile(path, 'latin1');

@@ -241,7 +241,10 @@ function helperPage(program: Command, title: string): ManPage {
   };
 }
 
-/** @param date the date in the pages' footer */
+/**
+ * Returns all man pages.
+ * @param date the date in the pages' footer
+ */
 export function manPages(program: Command, date: Date): ManPage[] {
   const title = `${date.toISOString().slice(0, 10)} "Ostraka ${roff(program.version() ?? '')}" "Ostraka Manual"`;
   return [

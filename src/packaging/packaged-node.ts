@@ -54,7 +54,10 @@ async function readHeaders(file: string): Promise<PackagedNode> {
   return { path, version, lts: macro('VERSION_IS_LTS') === '1', isForeign: true };
 }
 
-/** @throws OperatingError if the file is not a Node that can run Ostraka */
+/**
+ * Returns the version and other properties of a Node executable.
+ * @throws OperatingError if the file is not a Node that can run Ostraka
+ */
 export async function identifyNode(file: string): Promise<PackagedNode> {
   // If the file cannot be read, the attempt to run it reports the cause.
   const isForeign = process.arch !== 'arm64' && (await isForArm64(file).catch(orElse(false)));

@@ -54,7 +54,10 @@ async function addScripts(tree: PackageTree): Promise<void> {
   await tree.write('daemon', launcher([HEAP_AT_START, ...fixedOptions, '$root/dist/bundle/daemon.js']), 0o755);
 }
 
-/** @param work the temporary folder of the build */
+/**
+ * Assembles the program's folder around this Node.
+ * @param work the temporary folder of the build
+ */
 export async function collectProgramFiles(node: PackagedNode, work: string): Promise<ProgramFiles> {
   const target = await describeBuildTarget(node);
   const nodeLicences = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) =>

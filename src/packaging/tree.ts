@@ -5,7 +5,7 @@ import { dirname, join, relative } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { OperatingError } from '../base/errors.js';
 
-/** Paths are those of the installed package. */
+/** A folder in which the files of a package are assembled. Paths are those of the installed package. */
 export class PackageTree {
   constructor(readonly root: string) {}
 

@@ -21,6 +21,7 @@ export function notEncrypted({ name, encryption }: Pick<PoolDefinition, 'name' |
 }
 
 /**
+ * Checks that the keys, or their absence, match the pool's disks and its definition.
  * @param superblocks those of the pool's disks that were found
  * @throws OperatingError EACCES if the master key is missing or wrong; or the error of `notEncrypted`
  */

@@ -46,7 +46,7 @@ export const BACKUP_FIRST_MS = 10_000;
  */
 export const BACKUP_STOP_MS = 60_000;
 
-/** How often it checks whether moves of data call for an earlier one. */
+/** How often the daemon checks whether moves of data call for an early index backup. */
 export const RENEWAL_POLL_MS = 5000;
 
 /**
@@ -120,7 +120,7 @@ export const REWRITE_SHARE = 0.5;
 export const REWRITE_WINDOWS_SECONDS = [0, DAY_SECONDS, 7 * DAY_SECONDS] as const;
 /** Rewrites with a longer pause between them are separate events. */
 export const REWRITE_PAUSE_SECONDS = 3 * DAY_SECONDS;
-/** The state before it stays for this long, because ransomware may be noticed only after days. */
+/** The snapshot from before a sudden rewrite stays for this long, because ransomware may be noticed only after days. */
 export const REWRITE_GUARD_SECONDS = 14 * DAY_SECONDS;
 /** The size of the excluded directories is counted this often at most, because that walks them. */
 export const EXCLUDED_SIZE_AGE_MS = 1000 * DAY_SECONDS;
@@ -138,9 +138,9 @@ export const LIFETIME_YIELD_STEPS = 32;
 export const LIFETIME_REST_FACTOR = 20;
 export const LIFETIME_REST_MS_MIN = 1000;
 
-/** Each backup is a row of the table of settings, which may have SETTING_ROWS_MAX. */
+/** The most backups of a pool. Each backup is a row of the table of settings, which may have SETTING_ROWS_MAX. */
 export const BACKUPS_MAX = 64;
-/** A file of key shares. A pool gets a further key only after it has lost one, and 48 shares fit. */
+/** The largest file of key shares. A pool gets a further key only after it has lost one, and 48 shares fit. */
 export const SHARE_FILE_BYTES_MAX = 4096;
 /** How often a pool retries what remains to be done for its secrets. */
 export const SECRETS_POLL_MS = 30_000;
@@ -162,7 +162,8 @@ export const DEDUP_PAUSE_MS = 30_000;
 /** How often the daemon looks at the disks that are out of use. */
 export const OUTAGE_POLL_MS = 5000;
 /**
- * How often it records how long they have been. That matters only on a machine whose date does not survive a restart.
+ * How often the daemon records how long disks have been out of use. That matters only on a machine whose date does not
+ * survive a restart.
  */
 export const OUTAGE_SAVE_MS = 300_000;
 /**

@@ -17,6 +17,7 @@ import type { CreationEnvironment } from './environment.js';
 import type { PoolDefinition } from './config/pool-definition.js';
 import { checkKeys } from './key-check.js';
 
+/** The open disks of a pool. */
 export interface PoolDisks {
   readonly diskSet: DiskSet;
   /** The gate of the disk set. The log records its leadership through it. */

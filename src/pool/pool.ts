@@ -80,6 +80,7 @@ export interface Pool {
   close(): Promise<void>;
 }
 
+/** Makes a `Pool` of its opened parts. `closing` lists how to close them, in the order of opening. */
 export function assemblePool(
   parts: Omit<Pool, 'secrets' | 'managed' | 'changeSettings' | 'close' | 'readOnlyReason'>,
   closing: readonly Closing[],

@@ -18,6 +18,7 @@ import type { PoolEnvironment } from './environment.js';
 /** A placeholder epoch for a storage instance that writes nothing. */
 const READING_EPOCH = 1;
 
+/** Tells the recovery of the log whether the data of each entry has reached the disks. */
 export interface RecoveredData {
   /**
    * Returns the unverified shards of the blobs that are kept. They were not synced before the power cut, and are

@@ -1,6 +1,6 @@
 /**
  * The sizes and bounds of backups, each with the reason for its value. A repository's reader depends on none of the
- * writer's choices.
+ * writer's choices. The README.md of repository/ explains packs, frames, chunks, tables and sweeps.
  */
 import { DAY_SECONDS, KiB, MiB } from '../../base/limits.js';
 
@@ -24,14 +24,18 @@ export const TREE_FRAME_BYTES = 16 * KiB;
 /** The content of one call to the codec's threads, and the calls at a time for one pack. */
 export const ENCODE_BYTES = 1 * MiB;
 export const ENCODES_MAX = 4;
-/** zstd's own default. */
+/** The zstd level of packs, which is zstd's own default. */
 export const COMPRESSION_LEVEL = 3;
 /** The first read of a pack, which nearly always holds its index. */
 export const INDEX_READ_BYTES = 4 * KiB;
-/** No record or index is larger. The size is read before it can be authenticated. */
+/**
+ * The largest log record or index of a pack. A limit is needed because the size is read before it can be authenticated.
+ */
 export const BLOCK_BYTES_MAX = 32 * MiB;
 
-/** A changed file rewrites a leaf and its ancestors, so they are small. */
+/**
+ * The intended size of a node of a point's B-tree. A changed file rewrites a leaf and its ancestors, so they are small.
+ */
 export const TREE_NODE_BYTES = 2 * KiB;
 /** The children of one branch that are updated at a time. */
 export const MERGE_WIDTH = 8;
@@ -60,7 +64,7 @@ export const CHUNK_WINDOW_BYTES = 4 * MiB;
 export const REWRITTEN_SHARE = 1 / 64;
 /** A base that is older than the index is read once, when a transfer brings this share of its size as new chunks. */
 export const SCAN_SHARE = 0.01;
-/** The index leaves out a chunk in more pieces. */
+/** The most extents that a chunk may have and still be entered in the index of chunks. */
 export const CHUNK_EXTENTS_MAX = 1024;
 /** The new entries that gather before they become a table, which are about 13,000. */
 export const RECENT_ENTRY_BYTES = 512 * KiB;
@@ -78,7 +82,7 @@ export const TABLE_CACHE_BYTES = 64 * MiB;
 /** A table is merged with the newer ones once they have this multiple of its entries, or at once if it is tiny. */
 export const TABLE_GROWTH = 3;
 export const TABLE_CHUNKS_MIN = 32;
-/** Fewer entries than these are not worth reading all trees. */
+/** The fewest index entries for which garbage is searched. Fewer are not worth reading all trees. */
 export const GARBAGE_CHUNKS_MIN = 1024;
 /** The bounds of the usable ranges that a transfer remembers, which is enough for 30,000 packs. */
 export const USABLE_CACHE_BOUNDS = 1_000_000;
@@ -109,8 +113,9 @@ export const PACK_MARKS = 8;
 export const VISITED_MAX = 400_000;
 /** A pack is rewritten once this share of it is dead. Freeing a byte then uploads little more than two. */
 export const DEAD_SHARE = 0.3;
+/** Takes the place of DEAD_SHARE in a thorough sweep. */
 export const THOROUGH_DEAD_SHARE = 0.02;
-/** Less than this is not worth three requests. */
+/** The fewest dead bytes for which a pack is rewritten. Less is not worth three requests. */
 export const DEAD_BYTES_MIN = 32 * KiB;
 /** A sweep reads every tree. Above this many nodes and MiB of content, it runs only once in the interval. */
 export const QUICK_SWEEP_ITEMS = 5000;
@@ -137,13 +142,14 @@ export const METADATA_COPIES = 2;
 /** The packs that are read whole at a time, and the memory for the damaged ones that a reader keeps. */
 export const INSPECTIONS_MAX = 3;
 export const DAMAGED_CACHE_BYTES = 48 * MiB;
-/** No pack is larger, so the rest of a larger object is not read. */
+/** The largest stored pack. The rest of a larger object is not read. */
 export const PACK_OBJECT_BYTES_MAX = 128 * MiB;
 /** The ranges of files that a repair collects in one scan of the trees, about 20 MiB. */
 export const REPAIR_PIECES_MAX = 100_000;
 
-/** A transfer outlasts the restart of a router or a server. Its pauses double from the first value to the second. */
+/** How long a transfer retries an unreachable destination, which outlasts the restart of a router or a server. */
 export const OUTAGE_MS_MAX = 600_000;
+/** The pauses between those attempts double from the first value to the second. */
 export const OUTAGE_BACKOFF = { firstMs: 500, maxMs: 15_000 };
 /**
  * An object counts as unreadable once the store has failed on it this often in a row, while it has served others in
@@ -151,7 +157,10 @@ export const OUTAGE_BACKOFF = { firstMs: 500, maxMs: 15_000 };
  */
 export const UNREADABLE_ROUNDS = 5;
 
-/** Each of a mirror's points takes a round trip to examine. These reach back over a day of hourly runs. */
+/**
+ * How many of a mirror's newest points a listing examines, if a sound one is among them. Each takes a round trip, and
+ * these reach back over a day of hourly runs.
+ */
 export const MIRROR_POINTS_EXAMINED = 32;
 
 /**

@@ -51,6 +51,7 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
   };
 }
 
+/** Converts the outcome of a check to the result of `ostraka backup check`. */
 export function checkResult(
   { name, path, vanishedPoints }: Backup,
   { points, readBytes, problems, damaged, repaired, risks }: VerificationVerdict,

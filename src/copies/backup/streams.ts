@@ -101,7 +101,10 @@ interface Sending {
   readonly state?: TreeState['id'];
 }
 
-/** @throws OperatingError EINVAL, ENOENT */
+/**
+ * Returns what to send in order to continue the transfer that a token of `resumeToken` describes.
+ * @throws OperatingError EINVAL, ENOENT
+ */
 export async function resumed(backupContext: BackupContext, token: string): Promise<Sending> {
   const parsed = v.safeParse(tokenSchema, Buffer.from(token.trim(), 'base64url').toString());
   if (!parsed.success) {
@@ -186,6 +189,7 @@ export async function sendStream(
   };
 }
 
+/** The options of `ostraka receive`. */
 export interface Receiving {
   readonly into: readonly string[];
   readonly force: boolean;
@@ -194,6 +198,7 @@ export interface Receiving {
   readonly bytes?: number | undefined;
 }
 
+/** Reads a stream from `input`, and applies it to the mirror `into`. */
 export async function receive(
   backupContext: BackupContext,
   { into, force, accounts, bytes }: Receiving,

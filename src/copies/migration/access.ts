@@ -5,10 +5,12 @@ import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
 import { CREDENTIALS_MARGIN_MS, CREDENTIALS_REREAD_MS } from '../../data/disk/s3/limits.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/** Matches a valid name of an AWS profile. */
 export const PROFILE_NAME = /^[\w.@+-]{1,128}$/;
 
 type Keys = StoreCredentials & { readonly expiresSeconds?: number | undefined };
 
+/** The URL of the S3 server from which buckets are migrated, and what is needed to connect to it. */
 export interface SourceAccess {
   readonly from: string;
   readonly region?: string | undefined;

@@ -8,6 +8,7 @@ import { parseSourceId } from '../../engine/namespace/api/migration-marks.js';
 import { isCopied, type VersionComparison, type OwnVersion } from './history.js';
 import { NULL_ID, type SourceVersion } from './listings.js';
 
+/** The reason that is reported for a key that a client has written. The next two are for other conflicts. */
 export const WRITTEN = 'a client has written this key in this pool, and its content stays';
 export const HIDDEN = 'a client or a lifecycle rule has deleted this key in this pool, and that delete marker hides it';
 export const RESTORED =
@@ -15,13 +16,13 @@ export const RESTORED =
 const DELETED =
   'a client or a lifecycle rule has deleted the newest copy of this key in this pool; --recopy brings the key back';
 
-/** Returns the rows whose versions are gone. */
+/** Returns the origin rows whose versions this pool no longer has. */
 export function findLostOrigins(rows: readonly OriginRow[], own: readonly OwnVersion[]): OriginRow[] {
   const present = new Set(own.map(({ listed }) => listed.version));
   return rows.filter(({ version }) => !present.has(version));
 }
 
-/** Returns the rows that copied versions lack. */
+/** Returns new origin rows for the copied versions that have none. */
 export function unrecorded(
   rows: readonly OriginRow[],
   own: readonly OwnVersion[],
@@ -42,8 +43,8 @@ export function unrecorded(
 }
 
 /**
- * A version that a client has restored has the mark of its original. This takes the mark from each copy that no row
- * names.
+ * Returns the versions, without the migration mark on those that a client has restored. Such a version has the mark of
+ * its original, but no origin row names it.
  */
 export function withoutRestored(own: readonly OwnVersion[], rows: readonly OriginRow[]): OwnVersion[] {
   const copies = new Map(rows.map(({ origin, version }) => [origin, version]));

@@ -20,13 +20,14 @@ import { NULL_ID, childText, type SourceBucket, type SourceVersion } from './lis
 import { responseEtag, responseHeader, Refusal, type SourceRequest } from './source.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
-/** No later run can carry the item either. */
+/** The error for an item that cannot be migrated, by this run or any later one. */
 export class LeftOut extends OperatingError {
   constructor(reason: string) {
     super('ENOTSUP', reason);
   }
 }
 
+/** Returns the error for a version that is encrypted with SSE-C. */
 export const customerKeyNeeded = (): LeftOut =>
   new LeftOut('it is encrypted with a key that only its client has (SSE-C)');
 
@@ -58,6 +59,7 @@ export function explained(thrown: unknown): OperatingError {
   return error.status === 412 ? changed() : error;
 }
 
+/** What is known of a version once its content has been read from the source. */
 export interface Downloaded extends Mutable {
   readonly metadata: Map<string, string>;
   readonly checksum: Checksum | undefined;
@@ -69,6 +71,7 @@ export interface Downloaded extends Mutable {
   readonly mismatch: string | undefined;
 }
 
+/** Returns the retention and the legal hold that the headers of a response describe. */
 export function lockOfHeaders(header: (name: string) => string | undefined): ObjectLock {
   const mode = header('x-amz-object-lock-mode')?.toLowerCase();
   const untilMs = parseTimestamp(header('x-amz-object-lock-retain-until-date') ?? '');

@@ -17,6 +17,7 @@ export interface Mutable {
   readonly lock: ObjectLock;
 }
 
+/** A version or a delete marker in this pool, with its migration mark if it was copied from the source. */
 export interface OwnVersion {
   readonly listed: ListedVersion;
   readonly info?: ObjectInfo | undefined;
@@ -25,12 +26,14 @@ export interface OwnVersion {
 
 export const msToTime = (ms: number): Time => ({ seconds: Math.floor(ms / 1000), nanoseconds: (ms % 1000) * 1e6 });
 
+/** Encodes tags like the query of a URL, in sorted order. */
 export const storedTags = (tags: readonly (readonly string[])[]): string =>
   tags
     .map((tag) => tag.map(percentEncode).join('='))
     .sort()
     .join('&');
 
+/** Returns the digests of a version's tags and lock, as a migration mark stores them. */
 export function digestMutableParts({
   tags,
   lock: { retention, legalHold },
@@ -39,15 +42,17 @@ export function digestMutableParts({
   return { tags: shortDigest(storedTags(decodeTags(tags))), lock: shortDigest(lock) };
 }
 
+/** Returns the tags and the lock of a version. */
 export const mutableParts = ({ metadata, lock }: ObjectInfo): Mutable => ({ tags: metadata.get(TAGS) ?? '', lock });
 
 /**
- * A delete marker has no metadata. One from the source has a time in whole milliseconds, and no other has
- * (`markerTime`).
+ * Whether a version was copied from the source, and not written by a client. A delete marker has no metadata. One from
+ * the source has a time in whole milliseconds, and no other has (`markerTime`).
  */
 export const isCopied = ({ listed, mark }: OwnVersion): boolean =>
   listed.isMarker ? listed.modified.nanoseconds % 1e6 === 0 : mark !== undefined;
 
+/** The versions of one key, divided by which side has them. */
 export interface VersionComparison {
   readonly matched: readonly (readonly [SourceVersion, OwnVersion])[];
   /** The source's versions that are newer than every matched one. */

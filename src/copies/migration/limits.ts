@@ -1,7 +1,10 @@
 /** The bounds of a migration. */
 import { MiB } from '../../base/limits.js';
 
-/** With two, the small objects of one bucket and the large ones of another fill each other's pauses. */
+/**
+ * The buckets that are migrated concurrently. With two, the small objects of one bucket and the large ones of another
+ * fill each other's pauses.
+ */
 export const BUCKETS_AT_A_TIME = 2;
 /** The keys of one bucket that are in progress. They hide the latency of the source. */
 export const KEYS_AT_A_TIME = 32;
@@ -40,7 +43,10 @@ export const RUNS_MAX = 10_000;
 export const SILENCE_MS = 60_000;
 /** The pauses between the attempts of a request. Together they outlast a restart of the source. */
 export const RETRY_PAUSES_MS = [100, 500, 2000, 5000, 10_000, 20_000] as const;
-/** A command waits for the first requests, and a wrong address should fail soon. */
+/**
+ * The shorter pauses for the first requests to a source. A command waits for the first requests, and a wrong address
+ * should fail soon.
+ */
 export const FIRST_RETRY_PAUSES_MS = [200] as const;
-/** An object's metadata may be far larger than Node allows by default. */
+/** The limit on the headers of a response. An object's metadata may be far larger than Node allows by default. */
 export const HEADER_BYTES_MAX = 128 * 1024;

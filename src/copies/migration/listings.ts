@@ -14,6 +14,7 @@ import { KEY_VERSIONS_MAX, PAGE_ENTRIES, RUNS_MAX, SHORT_PAGE_ENTRIES } from './
 import { responseEtag, responseHeader, ifAbsent, Refusal, type SourceRequest, type MigrationSource } from './source.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
+/** The id that S3 gives a version that was written without versioning. */
 export const NULL_ID = 'null';
 const PROBES_AT_ONCE = 8;
 
@@ -42,6 +43,7 @@ export interface SourceBucket {
   readonly isVersioned: boolean;
 }
 
+/** A key with its history at the source (`there`) and in this pool (`here`). */
 export interface KeyOnBothSides {
   readonly key: string;
   readonly there: readonly SourceVersion[];
@@ -49,6 +51,7 @@ export interface KeyOnBothSides {
 }
 
 const compare = (a: string, b: string): number => (a === b ? 0 : Buffer.compare(Buffer.from(a), Buffer.from(b)));
+/** Returns the text of the first child element with this name. */
 export const childText = (parent: XmlElement | undefined, name: string): string | undefined =>
   parent?.all(name)[0]?.text;
 const invalid = (what: string): never => refuse('EBADMSG', `the listing of the source ${what}`);
@@ -168,7 +171,7 @@ async function readPage({ source, name, isVersioned }: SourceBucket, query: Sour
   return { entries, prefixes, next };
 }
 
-/** Returns false for a server that has versioning, but cannot list versions as S3 does. */
+/** Whether the source can list a bucket's versions. Some servers have versioning, but cannot list as S3 does. */
 export async function listsVersions({ source, name }: Omit<SourceBucket, 'isVersioned'>): Promise<boolean> {
   return (await source.setting({ path: `/${name}`, query: { versions: '', 'max-keys': '1' } })) !== undefined;
 }

@@ -18,7 +18,10 @@ const recordSchema = v.object({
 });
 type MigrationRecord = Infer<typeof recordSchema>;
 
-/** A record that cannot be read counts as absent, after which a run changes no setting that the bucket has. */
+/**
+ * Returns what a bucket has stored about its migration. A record that cannot be read counts as absent, after which a
+ * run changes no setting that the bucket has.
+ */
 export function readMigrationRecord(bucket: Bucket | undefined): MigrationRecord {
   const parsed = v.safeParse(
     v.pipe(v.string(), v.parseJson(), recordSchema),
@@ -32,6 +35,7 @@ export function finishedMs({ last, finished = 0 }: MigrationRecord): number {
   return last?.state === 'complete' || last?.state === 'incomplete' ? last.started_at : finished;
 }
 
+/** Changes some fields of a bucket's migration record. */
 export function updateRecord(store: ObjectStore, name: string, fields: Partial<MigrationRecord>): Promise<void> {
   const bucket = bucketNamed(store, name);
   const success = fields.last?.state === 'complete' && { completed: fields.last.ended_at ?? undefined };

@@ -4,6 +4,7 @@
  */
 import { isIP } from 'node:net';
 
+/** Where a response of the source says that a bucket is. */
 export interface Redirect {
   readonly bucket: string;
   readonly region: string | undefined;
@@ -13,7 +14,10 @@ export interface Redirect {
 
 const AWS_HOST = /^(s3(?:-fips)?(?:\.dualstack)?)(?:[.-][a-z\d-]+)?(\.amazonaws\.com(?:\.cn)?)$/;
 
-/** Returns undefined if the redirect must not be followed. The protocol never changes. */
+/**
+ * Returns the endpoint to which a redirect leads. Returns undefined if the redirect must not be followed. The protocol
+ * never changes.
+ */
 export function redirected(from: URL, { bucket, region, host }: Redirect, present = from): URL | undefined {
   // AWS may name an endpoint that serves the bucket only as a virtual host.
   const regional =

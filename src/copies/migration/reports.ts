@@ -14,7 +14,7 @@ export function faultOfSource(url: string): string | undefined {
   return /^\/*$/.test(new URL(url).pathname) ? undefined : 'must be the URL of a server, without a bucket or a path';
 }
 
-/** @throws OperatingError EINVAL */
+/** Checks the URL of a source, and returns its origin. @throws OperatingError EINVAL */
 export function normaliseSource(url: string): string {
   const fault = faultOfSource(url);
   const hint =
@@ -65,4 +65,5 @@ export const migrationSchema = v.object({
   left_out: count,
   failures: count,
 });
+/** The status of one run of one bucket, as `--json` prints it. */
 export type Migration = Infer<typeof migrationSchema>;

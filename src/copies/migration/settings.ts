@@ -21,6 +21,7 @@ import { childText } from './listings.js';
 import { Refusal, type MigrationSource } from './source.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
+/** What is needed to read and convert the settings of one bucket. */
 export interface SettingsContext {
   readonly source: MigrationSource;
   readonly name: string;
@@ -31,6 +32,7 @@ export interface SettingsContext {
   readonly leaveOut: (reason: string) => void;
 }
 
+/** The versioning and the Object Lock of a bucket at the source. */
 export interface SourceProtection {
   readonly state: 'enabled' | 'suspended' | undefined;
   readonly objectLock: true | undefined;
@@ -95,7 +97,9 @@ export async function readSourceProtection(at: At): Promise<SourceProtection> {
   };
 }
 
-/** MinIO has no ACLs, and other servers can switch them off. */
+/**
+ * Whether ACLs can be in force for a bucket at the source. MinIO has no ACLs, and other servers can switch them off.
+ */
 export async function mayHaveAcls(at: At): Promise<boolean> {
   if (at.source.isMinio) return false;
   const controls = await documentOf(at, 'ownershipControls', 'OwnershipControls').catch(ignoreAsUnknown);
@@ -184,6 +188,7 @@ function reported(
 
 const has = (name: RegExp) => (document: XmlElement) => document.children.some((child) => name.test(child.name));
 
+/** Whether an ACL document grants anything to someone other than the owner. */
 export function grantsToOthers(document: XmlElement): boolean {
   const grantees = document.all('AccessControlList')[0]?.children.map((grant) => grant.all('Grantee')[0]) ?? [];
   // Garage names no owner, and only the key that asks.
@@ -208,6 +213,7 @@ async function quota({ source, name }: SettingsContext): Promise<string | undefi
   return bytes && Number.isSafeInteger(bytes) && bytes > 0 ? String(bytes) : undefined;
 }
 
+/** One kind of bucket setting, and how to read it from the source. */
 export interface MigratedSetting {
   /** How a report names it. */
   readonly title: string;
@@ -224,6 +230,7 @@ export const QUOTA = 'quota';
 
 const NEEDS_TARGET = 'define a target with "ostraka target add", and set the rules again';
 
+/** The bucket settings that a migration copies or reports. */
 export const SETTINGS: readonly MigratedSetting[] = [
   {
     title: 'Block Public Access',

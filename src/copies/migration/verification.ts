@@ -30,6 +30,7 @@ async function differenceOf(
   return `the key has changed during the run, or the source has listed it wrongly: ${what}`;
 }
 
+/** Compares the current objects of a bucket on both sides, and records the differences in `tally`. */
 export async function verifyCurrent(
   from: SourceBucket,
   store: ObjectStore,

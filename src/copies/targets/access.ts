@@ -12,6 +12,7 @@ import { BATCH_MAX } from './limits.js';
 
 const short = v.pipe(text, v.nonEmpty(), v.maxLength(8192));
 
+/** The schemas of the fields of `TargetAccess`. */
 export const accessFields = {
   kind: v.picklist(['webhook', 'nats', 's3']),
   url: about('http(s)://HOST/PATH, nats://HOST:PORT, tls://HOST:PORT, or s3://BUCKET/PREFIX?endpoint=URL', short),
@@ -29,6 +30,7 @@ export const accessFields = {
   ),
 };
 const accessSchema = v.object(accessFields);
+/** The kind and the URL of a target, and all else that is needed to connect to it. */
 export type TargetAccess = Infer<typeof accessSchema>;
 
 const OPTIONS = {
@@ -37,7 +39,10 @@ const OPTIONS = {
   s3: ['credentials'],
 };
 
-/** The name becomes part of a key and of an ARN. @throws OperatingError EINVAL */
+/**
+ * Checks that a name is valid for a target. The name becomes part of a key and of an ARN.
+ * @throws OperatingError EINVAL
+ */
 export function checkTargetName(name: string): void {
   if (!/^[A-Za-z\d][\w.-]{0,63}$/.test(name)) {
     refuse(
@@ -100,7 +105,7 @@ export function describeAccess(access: TargetAccess): Pick<TargetRow, 'kind' | '
   return { kind, address: pathname + search === '/' ? origin : `${origin}/…` };
 }
 
-/** @throws OperatingError EIO */
+/** Parses the stored JSON of a target's access. @throws OperatingError EIO */
 export function parseAccess(json: string): TargetAccess {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), accessSchema), json);
   return parsed.success ? parsed.output : refuse('EIO', 'the definition of the target cannot be read');

@@ -13,8 +13,10 @@ import { objectTags } from '../../frontend/s3/protocol/tags.js';
 import type { Retention } from '../../engine/namespace/api/locks.js';
 import type { ObjectInfo } from '../../engine/namespace/api/object-store.js';
 
+/** The names of the retention modes in the S3 API. */
 export const MODES = { governance: 'GOVERNANCE', compliance: 'COMPLIANCE' } as const;
 
+/** The copy of a version at the target, with the function that sends requests there. */
 export interface ReplicatedObject {
   readonly key: string;
   readonly versionId: string | undefined;
@@ -27,7 +29,7 @@ export function isUnsupportedByTarget(error: OperatingError): boolean {
   return error.code === 'EIO' && !isTransient(error) && [400, 405, 501].includes(errorHttpStatus(error) ?? 0);
 }
 
-/** Some servers keep whole seconds, so the end is rounded up. */
+/** Returns a retention unless it has ended. Some servers keep whole seconds, so the end is rounded up. */
 export function inForce(retention: Retention | undefined, nowMs: number): Retention | undefined {
   return retention !== undefined && retention.untilMs > nowMs
     ? { ...retention, untilMs: 1000 * Math.ceil(retention.untilMs / 1000) }

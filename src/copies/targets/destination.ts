@@ -73,7 +73,10 @@ async function* copiesOf(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Buff
   for await (const piece of pieces) yield Buffer.from(piece);
 }
 
-/** Another attempt at this version would fail again, but other versions may succeed. */
+/**
+ * A failure that concerns only one version. Another attempt at this version would fail again, but other versions may
+ * succeed.
+ */
 export class VersionFailure extends OperatingError {}
 
 function unreadable(thrown: unknown): OperatingError {

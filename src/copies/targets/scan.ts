@@ -7,7 +7,10 @@ import type { TargetQueues, VersionName } from '../../engine/objects/outbox/targ
 import { SCAN_VERSIONS } from './limits.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
-/** `unmarked` means that the version lacks a copy, but that its row does not say so yet. */
+/**
+ * Returns whether a version still has to be copied to a target. `unmarked` means that the version lacks a copy, but
+ * that its row does not say so yet.
+ */
 export async function lacksCopy(
   { store, queues }: { readonly store: ObjectStore; readonly queues: TargetQueues },
   target: Pick<TargetRow, 'name' | 'generation' | 'refillBelow'>,
@@ -26,7 +29,7 @@ export async function lacksCopy(
   return findReplicationRule(rules, target.name, key, tags) !== undefined && 'unmarked';
 }
 
-/** Takes one step, unless the queue is long. */
+/** Examines the next versions of a target's scan, unless the target's queue is long. */
 export async function scanStep(store: ObjectStore, queues: TargetQueues, name: string): Promise<void> {
   const queue = queues.get(name);
   const scan = queue?.target.scan;

@@ -3,6 +3,7 @@ import { type Clock, limitWait } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import type { EventRow } from '../../engine/namespace/api/outbox.js';
 
+/** The connection to one target, which delivers its events. */
 export interface EventSender {
   /** The most events that one call of `send` takes. */
   readonly batch: number;

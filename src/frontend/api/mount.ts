@@ -16,6 +16,7 @@ export type Binding = (typeof BINDINGS)[number];
 /** Returns the value of a `user.ostraka.…` attribute, or undefined if the inode has no such attribute. */
 export type Describe = (ino: Ino, name: string) => Promise<string | undefined>;
 
+/** What to mount, where, and with which options. */
 export interface MountRequest {
   readonly mountpoint: string;
   readonly namespace: Namespace;

@@ -20,7 +20,7 @@ function isPlain(value: unknown, depth = 0): boolean {
   return depth < DEPTH_MAX && Object.values(value).every((each) => isPlain(each, depth + 1));
 }
 
-/** @throws OperatingError EINVAL, E2BIG */
+/** Reads a JSON body, and validates it against a schema. @throws OperatingError EINVAL, E2BIG */
 export async function readJsonBody<Schema extends v.GenericSchema>(
   request: ApplicationRequest,
   schema: Schema,

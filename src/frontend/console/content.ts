@@ -36,7 +36,11 @@ function contentHeaders(name: string, inline: boolean): Record<string, string> {
   };
 }
 
-/** @param range the Range header @throws S3Error InvalidRange */
+/**
+ * Returns the response that sends a file, or a range of it.
+ * @param range the Range header
+ * @throws S3Error InvalidRange
+ */
 export async function contentResponse(
   content: ServedFile,
   range: string | undefined,
@@ -64,6 +68,10 @@ export async function contentResponse(
   }
 }
 
+/**
+ * Returns an S3 response with only the headers that are safe to pass on, and those that keep a browser from running its
+ * content.
+ */
 export function harmlessS3Response(response: S3Response, key: string, inline: boolean): S3Response {
   const passed = Object.fromEntries(Object.entries(response.headers ?? {}).filter(([name]) => PASSED_ON.test(name)));
   const own =

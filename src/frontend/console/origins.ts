@@ -10,15 +10,18 @@ export function splitHostHeader({ headers }: ScreenedRequest): { name: string; p
 }
 
 /**
- * Another site can point a name of its own at this machine (DNS rebinding), so only known names and plain addresses are
- * accepted.
+ * Whether the Host header names this server. Another site can point a name of its own at this machine (DNS rebinding),
+ * so only known names and plain addresses are accepted.
  */
 export function hasKnownHost(request: ScreenedRequest, names: readonly string[]): boolean {
   const { name } = splitHostHeader(request);
   return isIP(name) !== 0 || name === 'localhost' || names.includes(name);
 }
 
-/** Another port of the same host is another site here. Programs other than browsers send neither header. */
+/**
+ * Whether Origin or Sec-Fetch-Site shows that another site has caused the request. Another port of the same host is
+ * another site here. Programs other than browsers send neither header.
+ */
 export function isFromOtherSite({ headers }: ScreenedRequest): boolean {
   const origin = headers.get('origin');
   const site = headers.get('sec-fetch-site') ?? 'none';
@@ -26,7 +29,10 @@ export function isFromOtherSite({ headers }: ScreenedRequest): boolean {
   return origin !== undefined && origin.replace(/^https?:\/\//, '') !== headers.get('host')?.toLowerCase();
 }
 
-/** A request that a local proxy has forwarded may come from anywhere. */
+/**
+ * Whether a request comes directly from the loopback address. A request that a local proxy has forwarded may come from
+ * anywhere.
+ */
 export function isFromThisMachine({ client, headers }: ScreenedRequest): boolean {
   const forwarded = ['forwarded', 'x-forwarded-for', 'x-forwarded-host', 'x-real-ip', 'via'].some((name) =>
     headers.has(name),

@@ -8,6 +8,7 @@ import type { ErrorAnswer } from './api/messages.js';
 
 type Headers = S3Response['headers'];
 
+/** The security headers that every response of the console gets. */
 export const COMMON_HEADERS = {
   'x-content-type-options': 'nosniff',
   'x-frame-options': 'DENY',
@@ -61,7 +62,7 @@ export function errorResponse(status: number, error: ErrorAnswer['error'], heade
   return jsonResponse({ error }, headers, status);
 }
 
-/** @throws `thrown` itself if it is a programmer error */
+/** Converts a thrown error to an error response. @throws `thrown` itself if it is a programmer error */
 export function failureResponse(thrown: unknown): S3Response {
   if (thrown instanceof S3Error) {
     return errorResponse(thrown.status, { code: thrown.s3Code, message: thrown.message }, thrown.headers);

@@ -13,7 +13,10 @@ import { ownRoutes } from './own-routes.js';
 import { Sessions } from './sessions.js';
 import { ConsoleApplication } from './application.js';
 
-/** @throws OperatingError if the certificate, the address or the bundled application cannot be used */
+/**
+ * Starts the console's HTTP server, and resolves when it listens.
+ * @throws OperatingError if the certificate, the address or the bundled application cannot be used
+ */
 export async function startConsole(options: ConsoleOptions): Promise<ConsoleServer> {
   const { namespace, clock, random, backend } = options;
   const store = namespace.objects;

@@ -14,6 +14,7 @@ import type { LocalUser, ConsoleSession } from './api/route.js';
 import { digestSecret, newSecret } from './api/secrets.js';
 import type { OperatorPassword } from './api/server.js';
 
+/** A session as the server keeps it, with its expiry and what verifies its secrets. */
 export interface OpenSession extends ConsoleSession {
   /** A person has only a name. */
   readonly operator: Partial<LocalUser> | undefined;

@@ -48,7 +48,10 @@ export const OPERATIONS = [
 ] as const;
 export type FuseNativeOperation = (typeof OPERATIONS)[number];
 
-/** `record` is the package's state for this call. The remaining arguments depend on the operation. */
+/**
+ * The callback that the native module calls for one operation. `record` is the package's state for this call. The
+ * remaining arguments depend on the operation.
+ */
 export type FuseNativeHandler = (record: Buffer, operation: number, ...args: never[]) => void;
 
 /** The exports of the native module, as defined in fuse-native.c. */
@@ -82,7 +85,10 @@ const HINT =
   'Install it with "npm install fuse-native@2.2.6" and, on Debian, "apt-get install libfuse2"; or mount without --binding, which needs neither.';
 const PACKAGED_HINT = 'Only an installation by npm has it. Mount without --binding.';
 
-/** @throws OperatingError ENOSYS if the package or libfuse 2 is not installed */
+/**
+ * Loads the native module of fuse-native.
+ * @throws OperatingError ENOSYS if the package or libfuse 2 is not installed
+ */
 export function loadLibrary(): Library {
   const require = createRequire(import.meta.url);
   try {

@@ -7,6 +7,7 @@ import type { OpenHandle, Ino } from '../../engine/namespace/api/namespace.js';
 
 const NUMBER_MAX = 2 ** 31 - 1;
 
+/** An open file: its inode, and the namespace's handle. */
 export interface FuseNativeFile {
   readonly ino: Ino;
   readonly handle: OpenHandle;

@@ -11,7 +11,10 @@ import { MOUNT_TYPE } from './stale-mount.js';
 const PROFILE = '/etc/apparmor.d/fusermount3';
 const LOCAL_RULES = '/etc/apparmor.d/local/fusermount3';
 
-/** Returns undefined if fusermount3 has no profile, or if the permissions of /dev/fuse explain the refusal. */
+/**
+ * Returns advice on allowing this mount point in AppArmor. Returns undefined if fusermount3 has no profile, or if the
+ * permissions of /dev/fuse explain the refusal.
+ */
 export async function appArmorHint(mountpoint: string, root = '/'): Promise<string | undefined> {
   const permits = (path: string, mode: number): Promise<boolean> =>
     access(join(root, path), mode).then(() => true, orElse(false));

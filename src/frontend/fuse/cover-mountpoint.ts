@@ -14,6 +14,7 @@ import { cleanStaleMount, isStaleMount, mayMount } from './stale-mount.js';
 import { hiddenFiles, holdsFiles, moveStrayFiles, type StrayFiles } from './stray-files.js';
 import { ignoreOptionalStep } from '../../base/expected-errors.js';
 
+/** Is told about the files that were found in the bare mount point. */
 export type StrayFilesHandler = (found: StrayFiles) => Promise<void>;
 
 export interface CoverOptions {
@@ -65,7 +66,10 @@ async function moveAsUser(mountpoint: string, directory: FileHandle, onStrayFile
   if (!found.areHidden && (await hasFiles())) await onStrayFiles(hiddenFiles(mountpoint, 'EBUSY'));
 }
 
-/** Returns false also for a process that cannot look below mounts. */
+/**
+ * Whether the directory below a mount holds files, which the mount hides. Returns false also for a process that cannot
+ * look below mounts.
+ */
 export function coversFiles(mountpoint: string): Promise<boolean> {
   return belowMounts(mountpoint, holdsFiles).catch(orElse(false));
 }

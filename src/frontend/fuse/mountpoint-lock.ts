@@ -69,7 +69,10 @@ export function lockUntilUnmounted(path: string): Promise<boolean> {
   return locking.then(() => true, orElse(false));
 }
 
-/** Does nothing while a mount, even a dead one, is there. A caller that may not remove the lock has not set it. */
+/**
+ * Removes the temporary lock of a mount point. Does nothing while a mount, even a dead one, is there. A caller that may
+ * not remove the lock has not set it.
+ */
 export async function endTemporaryLock(path: string): Promise<void> {
   const end = async (): Promise<void> => {
     if (!mayMount()) await changeMode(path, (mode) => ((mode & TEMPORARY_BIT) === 0 ? mode : unlocked(mode)));

@@ -14,6 +14,7 @@ const LINKS_MAX = 40;
 /** A mount that does not answer within this time is taken to hang. */
 const PROBE_LIMIT_MS = 5000;
 
+/** A path with its symbolic links resolved. */
 export interface PhysicalPath {
   readonly path: string;
   /** The symbolic links that were followed, each by its own physical path. */

@@ -30,7 +30,10 @@ async function listEmptyTree(path: string): Promise<string[] | undefined> {
   return directories;
 }
 
-/** Docker creates the directories of its volumes if they are missing. A mount hides nothing by covering those. */
+/**
+ * Whether a directory holds anything but empty directories. Docker creates the directories of its volumes if they are
+ * missing, and a mount hides nothing by covering those.
+ */
 export async function holdsFiles(path: string): Promise<boolean> {
   return (await listEmptyTree(path)) === undefined;
 }
@@ -80,7 +83,10 @@ function describeStrayFiles(mountpoint: string, outcome: string): string {
   return `Files were written to ${mountpoint} while the pool was not mounted. They are not in the pool. ${outcome}`;
 }
 
-/** @param code of the error that has kept them in place */
+/**
+ * Returns the report on stray files that could not be moved, and that the mount therefore hides.
+ * @param code of the error that has kept them in place
+ */
 export function hiddenFiles(mountpoint: string, code: string): StrayFiles {
   const outcome = `Not all could be moved aside (${code}), so the mount hides them. Unmount the pool to see them.`;
   return { message: describeStrayFiles(mountpoint, outcome), areHidden: true };

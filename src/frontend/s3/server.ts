@@ -14,6 +14,7 @@ function tellsOfState({ status, s3Code }: S3Error): boolean {
   return status === 409 || status === 412 || s3Code === 'NoSuchKey' || s3Code === 'NoSuchUpload';
 }
 
+/** Returns the function that runs the operation of an authenticated request. */
 export function s3Handler(options: S3ServerOptions, hashing: Hasher): S3Handler {
   const { store, region, clock, random, encrypted = false, others, audit } = options;
   const context = {
@@ -50,7 +51,10 @@ export function s3Handler(options: S3ServerOptions, hashing: Hasher): S3Handler 
   };
 }
 
-/** @throws OperatingError if the certificate or the address cannot be used */
+/**
+ * Starts an S3 server in this process, and resolves when it listens.
+ * @throws OperatingError if the certificate or the address cannot be used
+ */
 export function startS3Server(options: S3ServerOptions): Promise<S3Server> {
   const hashing = new Hasher(options.clock);
   return listen(options, hashing, s3Handler(options, hashing));

@@ -14,11 +14,14 @@ const FILES = [
 const OTHERS = ['AWS_PROFILE', 'AWS_EC2_METADATA_DISABLED'];
 export const PROXY_VARIABLES = ['HTTPS_PROXY', 'HTTP_PROXY', 'NO_PROXY', 'https_proxy', 'http_proxy', 'no_proxy'];
 
-/** Returns the names of those that hold the password of a proxy. */
+/** Returns the names of the proxy variables that hold a password. */
 export const secretVariables = (environment: NodeJS.ProcessEnv): string[] =>
   PROXY_VARIABLES.filter((name) => environment[name]?.includes('@'));
 
-/** Returns those that are set and hold no secret, with paths that do not depend on the working directory. */
+/**
+ * Returns the connection variables that are set and hold no secret, with paths that do not depend on the working
+ * directory.
+ */
 export function connectionVariables(environment: NodeJS.ProcessEnv): Record<string, string> {
   return Object.fromEntries(
     [...FILES, ...OTHERS, ...PROXY_VARIABLES].flatMap((name) => {

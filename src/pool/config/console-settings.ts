@@ -6,6 +6,7 @@ import * as v from 'valibot';
 import { s3SettingsSchema } from './s3-settings.js';
 
 export const DEFAULT_CONSOLE_LISTEN = '127.0.0.1:9001';
+/** Returns the console's default address, which OSTRAKA_CONSOLE overrides. */
 export const consoleListen = (): string => process.env.OSTRAKA_CONSOLE || DEFAULT_CONSOLE_LISTEN;
 
 const { host, port, tls, domain, trustedProxies } = s3SettingsSchema.entries;

@@ -30,7 +30,10 @@ function recordPath(folders: Folders, name: string): string {
   return join(folders.config, `${name}.destroying`);
 }
 
-/** @throws OperatingError if the file exists but cannot be used */
+/**
+ * Returns the record of a pool's unfinished `destroy`, if there is one.
+ * @throws OperatingError if the file exists but cannot be used
+ */
 export async function findDestroyRecord(folders: Folders, name: string): Promise<DestroyRecord | undefined> {
   const path = recordPath(folders, name);
   const text = await readFile(path, 'utf8').catch((thrown: unknown) => {
@@ -78,7 +81,7 @@ export async function isBeingDestroyed(folders: Folders, { name, poolId }: PoolI
   return (await findDestroyRecord(folders, name))?.poolId === poolId;
 }
 
-/** @throws OperatingError ENXIO if `destroy` has begun to remove the pool */
+/** Refuses a pool that is partly destroyed. @throws OperatingError ENXIO if `destroy` has begun to remove the pool */
 export async function refuseDestroyed(folders: Folders, pool: PoolIdentity): Promise<void> {
   if (!(await isBeingDestroyed(folders, pool))) return;
   throw new OperatingError('ENXIO', `pool "${pool.name}" is partly destroyed, and cannot be opened`, {

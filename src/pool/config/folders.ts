@@ -181,14 +181,18 @@ function socketLink({ state }: Folders, { name, poolId }: PoolIdentity): string 
   return join(state, `${name}-${poolId.slice(0, 8)}.sock`);
 }
 
-/** The daemon calls this once it listens. Without the link, only commands with the same run directory find it. */
+/**
+ * Creates a symbolic link through which any command finds the daemon's control socket. The daemon calls this once it
+ * listens. Without the link, only commands with the same run directory find it.
+ */
 export async function linkSocket(folders: Folders, pool: PoolIdentity): Promise<void> {
   await unlinkSocket(folders, pool);
   await symlink(poolPaths(folders, pool.name).socket, socketLink(folders, pool));
 }
 
 /**
- * The daemon calls this when it stops. A link that cannot be removed is harmless, because a dangling link is ignored.
+ * Removes the link of `linkSocket`. The daemon calls this when it stops. A link that cannot be removed is harmless,
+ * because a dangling link is ignored.
  */
 export async function unlinkSocket(folders: Folders, pool: PoolIdentity): Promise<void> {
   await rm(socketLink(folders, pool), { force: true }).catch(ignoreInCleanup);

@@ -20,13 +20,17 @@ const SPACE = /[ \t\r\n]*/y;
 const OPEN_STRING = /"(?:[^"\\\x00-\x1f]+|\\["\\/bfnrt]|\\u[\da-fA-F]{4}){0,10000}/y;
 const LITERAL = /true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 
+/** A parsed JSON file, which can tell where each of its values is. */
 export interface JsonFile {
   readonly value: unknown;
   /** Returns "line L, column C" for a path such as "members.0.id", or for its nearest parent that exists. */
   placeOf(path: string): string;
 }
 
-/** @throws OperatingError EINVAL with the cause alone as its message; and the errors of open(2) as Node throws them */
+/**
+ * Reads and parses a regular file.
+ * @throws OperatingError EINVAL with the cause alone as its message; and the errors of open(2) as Node throws them
+ */
 export async function readJsonFile(path: string): Promise<JsonFile> {
   // Without O_NONBLOCK, a FIFO would block the command.
   const handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
@@ -42,7 +46,7 @@ export async function readJsonFile(path: string): Promise<JsonFile> {
   }
 }
 
-/** @throws OperatingError EINVAL */
+/** Decodes and parses the content of a file. @throws OperatingError EINVAL */
 export function parseJsonFile(bytes: Buffer): JsonFile {
   const text = decode(bytes);
   const { offsets } = new Scanner(text);

@@ -26,8 +26,8 @@ export const AUDIT_BYTES_MAX = 1024 * GiB;
  */
 export const STATE_FREE_BYTES_MIN = 4 * MiB;
 /**
- * A disk that takes longer to write a small file does not get it either. One that has spun down needs about ten
- * seconds.
+ * A disk that takes longer than this to write a small file does not get the state directory of a server. One that has
+ * spun down needs about ten seconds.
  */
 export const STATE_PROBE_MS = 20_000;
 

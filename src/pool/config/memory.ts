@@ -110,8 +110,9 @@ export function heapOptions(memoryBytes: number): string[] {
 }
 
 /**
- * The caches' data lies outside the heap, but their bookkeeping is in it: under 1 KiB for each 256 KiB that is read,
- * and for each 4 KiB of scattered writes. At their largest they therefore take a quarter of the heap together.
+ * Returns the default and the largest sizes of the caches for this much memory. The caches' data lies outside the heap,
+ * but their bookkeeping is in it: under 1 KiB for each 256 KiB that is read, and for each 4 KiB of scattered writes. At
+ * their largest they therefore take a quarter of the heap together.
  * @param heapBytes the limit that this process really has, which an earlier release may have chosen
  */
 export function planCaches(memoryBytes: number, heapBytes: number): CachePlan {

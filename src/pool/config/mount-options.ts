@@ -60,6 +60,7 @@ const REFUSED: readonly (readonly [RegExp, string])[] = [
   [/^([ug]id|[udf]mask|mode)=/, 'A pool stores owners and permissions. Change them with chown and chmod.'],
 ];
 
+/** The supported options, as a text for the user. */
 export const mountOptionNames =
   'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, idmap, writethrough, salvage, binding=NAME, key-file=FILE';
 
@@ -95,7 +96,10 @@ function implied(name: string): string[] {
   return name === 'owner' || name === 'group' ? ['nosuid', 'nodev'] : [name];
 }
 
-/** @throws OperatingError EINVAL on an option that is not known. */
+/**
+ * Parses the values of `-o`. Of two opposite options, the later one wins.
+ * @throws OperatingError EINVAL on an option that is not known.
+ */
 export function parseMountOptions(lists: readonly string[]): MountOptions {
   const names = splitMountOptions(lists).flatMap(implied);
   for (const name of names) {

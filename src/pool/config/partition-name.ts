@@ -13,6 +13,7 @@ export function siblingAddress(other: string, partition: number): string {
   return other.replace(/partition-\d+(?=\?|$)/, `partition-${partition}`);
 }
 
+/** Reverses `partitionName`: returns the name of the cluster. */
 export function clusterOfPartition(pool: string, partition: number): string {
   return partition === 0 ? pool : pool.slice(0, -`.${partition}`.length);
 }

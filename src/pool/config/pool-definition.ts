@@ -125,7 +125,10 @@ function describeIssue(json: JsonFile, issue: v.BaseIssue<unknown>): string {
   return `${place}: "${field}" has a wrong value (${issue.message})`;
 }
 
-/** @throws OperatingError ENOENT when this machine knows no such pool. */
+/**
+ * Reads the definition of a pool that must exist.
+ * @throws OperatingError ENOENT when this machine knows no such pool.
+ */
 export async function readDefinition(folders: Folders, name: string): Promise<PoolDefinition> {
   const found = await findDefinition(folders, name);
   if (found !== undefined) return found;
@@ -135,6 +138,7 @@ export async function readDefinition(folders: Folders, name: string): Promise<Po
   });
 }
 
+/** Returns the error for a name that another pool has. */
 export function nameTaken(name: string): OperatingError {
   return new OperatingError('EEXIST', `a pool named "${name}" already exists`, {
     hint: 'Choose another name. "ostraka list" shows the names in use.',

@@ -14,11 +14,14 @@ import { LIMIT_NAMES, limitMax, type LimitName } from '../../frontend/s3/api/loa
 import { parseNetwork } from '../../frontend/s3/policy/scalars.js';
 
 export const DEFAULT_LISTEN = '127.0.0.1:9000';
-/** A container's image sets this variable, because nothing reaches its loopback address. */
+/**
+ * Returns the S3 server's default address, which OSTRAKA_LISTEN overrides. A container's image sets that variable,
+ * because nothing reaches its loopback address.
+ */
 export const s3Listen = (): string => process.env.OSTRAKA_LISTEN || DEFAULT_LISTEN;
 export const DEFAULT_REGION = 'us-east-1';
 
-/** Each worker takes about 50 MiB, and more than this many would wait for the daemon. */
+/** The most S3 workers. Each worker takes about 50 MiB, and more than this many would wait for the daemon. */
 export const WORKERS_MAX = 32;
 
 const PORT_MAX = 65_535;
@@ -27,7 +30,10 @@ const PEM_BYTES_MAX = 1 * MiB;
 const HOST_NAME = /^(?=.{1,253}$)[a-z\d]([a-z\d-]*[a-z\d])?(\.[a-z\d]([a-z\d-]*[a-z\d])?)*$/;
 const REGION = /^[\w-]{1,64}$/;
 
-/** The last label of a name is never a number, so a mistyped address is not taken for a name. */
+/**
+ * Whether a text is a DNS name. The last label of a name is never a number, so a mistyped address is not taken for a
+ * name.
+ */
 export const isHostName = (text: string): boolean => HOST_NAME.test(text) && !/(^|\.)\d+$/.test(text);
 const isHost = (text: string): boolean => isIP(text) !== 0 || isHostName(text);
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
@@ -64,7 +70,7 @@ export const DEFAULT_WEBSITE_LISTEN = '127.0.0.1:9002';
 export const websiteSettingsSchema = v.pick(s3SettingsSchema, ['host', 'port', 'tls', 'domain']);
 export type WebsiteSettings = v.InferOutput<typeof websiteSettingsSchema>;
 
-/** The settings that the console shares. */
+/** The address and the certificate of a server. The S3 server and the console both have these settings. */
 export type Listening = Pick<S3Settings, 'host' | 'port' | 'tls'>;
 
 /**
@@ -84,7 +90,7 @@ export function formatListen({ host, port }: Pick<S3Settings, 'host' | 'port'>):
   return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }
 
-/** @throws OperatingError EINVAL */
+/** Returns the value of `--domain` in lower case, without a final dot. @throws OperatingError EINVAL */
 export function parseDomain(text: string): string {
   const name = text.trim().toLowerCase().replace(/\.$/, '');
   if (isHostName(name)) return name;
@@ -93,7 +99,7 @@ export function parseDomain(text: string): string {
   });
 }
 
-/** @throws OperatingError EINVAL */
+/** Checks the value of `--region`, and returns it. @throws OperatingError EINVAL */
 export function parseRegion(text: string): string {
   if (REGION.test(text)) return text;
   throw new OperatingError('EINVAL', `"${text}" is not a valid value for --region`, {
@@ -119,7 +125,10 @@ async function readPem(file: string): Promise<Buffer> {
   throw new OperatingError('EINVAL', 'this is not a PEM file', { path: file });
 }
 
-/** @throws OperatingError if the certificate or its key cannot be read, or if they do not belong together */
+/**
+ * Checks that a server could use its TLS certificate, if it has one.
+ * @throws OperatingError if the certificate or its key cannot be read, or if they do not belong together
+ */
 export async function checkCertificate({ tls }: Listening): Promise<void> {
   if (tls === undefined) return;
   const cert = await readPem(tls.cert);

@@ -32,7 +32,10 @@ function patched<T extends object>(before: T, patch: object): T {
   return Object.fromEntries(merged.filter(([, value]) => value !== null && value !== undefined)) as T;
 }
 
-/** @param change it must name only settings that this kind of server has */
+/**
+ * Returns a server's settings after a change.
+ * @param change it must name only settings that this kind of server has
+ */
 export function withServerChange<T extends Listening & Pick<S3Settings, 'limits'>>(before: T, change: ServerChange): T {
   const limits = patched(before.limits ?? {}, change.limits ?? {});
   const hasLimits = Object.keys(limits).length > 0;

@@ -29,7 +29,7 @@ const BACKUP_KEEP_MAX = 1000;
 const REBUILD_AFTER_MS_MIN = 1000;
 const REBUILD_AFTER_MS_MAX = 365 * DAY_MS;
 const UPLOAD_EXPIRY_DAYS_MAX = 3650;
-/** A longer interval would raise the alert `scrub-overdue`. */
+/** The longest scrub interval. A longer one would raise the alert `scrub-overdue`. */
 export const SCRUB_DAYS_MAX = 35;
 /** The scrub interval of a new pool. */
 export const MONTHLY_SCRUB_MS = 30 * DAY_MS;
@@ -95,12 +95,16 @@ export function effectiveSettings(stored: StoredSettings): EffectiveSettings {
   return { ...defaultSettings, ...stored };
 }
 
+/** The settings whose defaults and limits depend on the machine's memory. */
 export const CACHE_FIELDS = ['readCacheBytes', 'uploadMemoryBytes'] as const;
 
 /** The default and the largest sizes of the caches on one machine. memory.ts chooses them. */
 export type CachePlan = Readonly<Record<'defaults' | 'most', Pick<EffectiveSettings, (typeof CACHE_FIELDS)[number]>>>;
 
-/** Settings travel with the disks, so one that is too large for this machine is lowered, and not refused. */
+/**
+ * Returns all settings with the defaults and limits of this machine. Settings travel with the disks, so one that is too
+ * large for this machine is lowered, and not refused.
+ */
 export function settingsInForce(stored: StoredSettings, caches: CachePlan | undefined): EffectiveSettings {
   const settings = { ...defaultSettings, ...caches?.defaults, ...stored };
   for (const field of CACHE_FIELDS) settings[field] = Math.min(settings[field], caches?.most[field] ?? Infinity);
@@ -161,6 +165,7 @@ function checked(key: SettingKey, text: string, value: unknown): StoredSettings 
   return parsed.success && value !== undefined ? parsed.output : refuse(key, text);
 }
 
+/** All settings that the operator can change, with how each is parsed and shown. */
 export const settingKeys: readonly SettingKey[] = [
   {
     key: 'durability',

@@ -10,6 +10,7 @@ import { asOperatingError, orElse } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import { journalFolder, type Folders, type PoolIdentity } from './folders.js';
 
+/** The kinds of file that a pool keeps in shared memory. */
 export type SharedKind = 'journal' | 'mount' | 'written' | 'outdated' | 'ghosts' | 'view' | 'working';
 
 const KEY_BYTES = 8;

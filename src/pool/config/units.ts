@@ -17,6 +17,7 @@ export function unitNames(pool: string): { readonly service: string; readonly sc
   };
 }
 
+/** Returns the directory for systemd units: the given one, or else that of the system or of the user. */
 export function unitFolder(given: string | undefined): string {
   if (given !== undefined) return resolve(given);
   return ownUid() === 0 ? '/etc/systemd/system' : join(userFolder('XDG_CONFIG_HOME', '.config'), 'systemd', 'user');
@@ -57,12 +58,16 @@ export async function hasScrubTimer(pool: string, partition = 0): Promise<boolea
   return (await isManaged()) && isWanted('timers', timer);
 }
 
+/** Whether this machine starts a pool, and its scrub timer, at boot. */
 export interface BootState {
   readonly startsPool: boolean;
   readonly startsScrubTimer: boolean;
 }
 
-/** Returns undefined on a machine without systemd, where anything may start the pool. */
+/**
+ * Returns what this machine starts at boot for a pool. Returns undefined on a machine without systemd, where anything
+ * may start the pool.
+ */
 export async function readBootState(pool: string): Promise<BootState | undefined> {
   if (!(await isManaged())) return undefined;
   const { service } = unitNames(pool);

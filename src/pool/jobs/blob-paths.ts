@@ -12,13 +12,17 @@ import { StatePaths } from '../../engine/history/snapshots/state-paths.js';
 import { findEntryName } from '../../engine/namespace/transactions/entry-names.js';
 import { pathsByInode } from './inode-paths.js';
 
+/** A file that has data in a blob, with its path. */
 export interface NamedFile {
   readonly ino: number;
   /** Relative to the mount point, with one character for each byte; undefined if the file has no name. */
   readonly path: string | undefined;
 }
 
-/** Returns at most `most` files for each blob. Data that only snapshots have is named in the newest of them. */
+/**
+ * Returns the files that use each blob, at most `most` for each. Data that only snapshots have is named in the newest
+ * of them.
+ */
 export async function namedFilesOfBlobs(
   index: IndexStore,
   clock: Clock,
@@ -45,6 +49,7 @@ export async function namedFilesOfBlobs(
   return named;
 }
 
+/** Returns a file's path through the mount's directory of snapshots, if its snapshot still exists. */
 export async function pathInSnapshot(
   index: IndexStore,
   clock: Clock,
@@ -68,7 +73,7 @@ export async function pathInSnapshot(
   return `${top} (inode ${ino})`;
 }
 
-/** Returns the sorted paths of at most `most` such files. A file without a name is left out. */
+/** Returns the sorted paths of at most `most` files that use these blobs. A file without a name is left out. */
 export async function pathsOfBlobs(
   index: IndexStore,
   clock: Clock,

@@ -50,8 +50,8 @@ export interface PoolCheckResult {
 }
 
 /**
- * found: all findings; steps: the announced repairs; repaired: the completed repairs, in order; left: the findings that
- * remain.
+ * The lists of a check that the command can fetch. found: all findings; steps: the announced repairs; repaired: the
+ * completed repairs, in order; left: the findings that remain.
  */
 export type FindingList = 'found' | 'steps' | 'repaired' | 'left';
 

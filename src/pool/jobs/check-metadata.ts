@@ -16,6 +16,7 @@ export interface MetadataFinding extends Omit<CheckFinding, 'code'> {
   readonly paths: readonly [];
 }
 
+/** The findings in the metadata files: all of them, those that were repaired, and those that remain. */
 export interface CheckedMetadata {
   readonly report: MetadataReport;
   readonly found: readonly MetadataFinding[];
@@ -23,7 +24,10 @@ export interface CheckedMetadata {
   readonly left: readonly MetadataFinding[];
 }
 
-/** @param announce is given the repairs before they are made; without it nothing is repaired */
+/**
+ * Checks the replicas, logs, superblocks and index backups, and optionally repairs them.
+ * @param announce is given the repairs before they are made; without it nothing is repaired
+ */
 export async function checkPoolMetadata(
   audit: Pick<MetadataAudit, 'run'>,
   context: JobContext,

@@ -60,6 +60,7 @@ export interface DeathDuties {
   readonly hasStaleShards: () => boolean;
 }
 
+/** The state of the automatic rebuild of a disk that is out of use. */
 export interface Rebuild {
   readonly state: 'off' | 'waiting' | 'rebuilding' | 'blocked' | 'rebuilt';
   /** While the rebuild waits: the time until the disk counts as dead. */

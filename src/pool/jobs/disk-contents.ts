@@ -27,6 +27,7 @@ import {
 } from '../limits.js';
 import type { JobRunner } from './jobs.js';
 
+/** The result of one count of the shards on all disks. */
 export interface CountedContents {
   readonly codes: readonly CodeContent[];
   readonly disks: ReadonlyMap<DiskNumber, DiskContent>;
@@ -41,6 +42,7 @@ export interface CountedContents {
   readonly countedAt: number;
 }
 
+/** The kinds of job that move or rewrite shards. */
 export const MOVING_JOBS = ['convert', 'heal', 'drain', 'rebalance', 'compact'];
 
 /** Aborts a count when the pool closes. It is not a failure. */

@@ -58,6 +58,7 @@ export interface ExportResult {
   readonly bytes: number;
 }
 
+/** The means to stop a comparison of an index backup with the index. */
 export type IndexComparison = Pick<ComparisonOptions, 'isStopped'>;
 
 interface Listed {

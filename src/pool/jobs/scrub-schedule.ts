@@ -68,6 +68,7 @@ export interface ScrubScheduleOptions {
   readonly hasTimer?: (() => Promise<boolean>) | undefined;
 }
 
+/** Returns the background task that starts scrubs. */
 export function scrubSchedule({ jobs, clock, settings, presetAt, hasTimer }: ScrubScheduleOptions): TaskSpec {
   const step = async (): Promise<void> => {
     const { scrubIntervalMs } = settings();

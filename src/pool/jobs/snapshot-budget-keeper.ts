@@ -1,7 +1,8 @@
 /**
  * Lets scheduled snapshots give way to the schedule's budget: in each round of the schedule, and as the last source of
  * space for a write (I18). snapshot-thinning.ts chooses them. Nothing gives way while a recovery is undecided (I14), or
- * for a lack of space that may end when a disk returns (I21).
+ * for a lack of space that may end when a disk returns (I21). To give way is to be deleted before the schedule's
+ * periods would expire the snapshot.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -20,13 +21,14 @@ import type { SnapshotNotes } from './snapshot-notes.js';
 import { activePeriods, type Schedule } from './snapshot-schedule.js';
 import { beforeRewrites, dispensable, planThinning, type Thinning } from './snapshot-thinning.js';
 
+/** What the enforcement of the budget needs of the pool. */
 export interface BudgetedPool {
   readonly namespace: PoolNamespace;
   readonly storage: Pick<Storage, 'storesInFullAs'>;
   readonly diskSet: Pick<DiskSet, 'members'>;
 }
 
-/** What the keeper needs of the scheduler. */
+/** What `BudgetKeeper` needs of the scheduler. */
 export interface BudgetedSchedule {
   readonly notes: SnapshotNotes;
   schedule(): Promise<Schedule>;
@@ -40,12 +42,13 @@ export interface BudgetedSchedule {
   stopped(): boolean;
 }
 
-/** A snapshot that has given way. */
+/** A scheduled snapshot that was deleted early to free space, and the cause. */
 export interface GivenWay {
   readonly name: string;
   readonly cause: 'max-history' | 'min-free' | 'write';
 }
 
+/** How the space that snapshots take compares with the budget. */
 export interface BudgetStanding extends SpaceUse {
   /** `near`: snapshots will soon give way, or have lately. `exceeded`: those that may go do not hold enough. */
   readonly state: 'within' | 'near' | 'exceeded';

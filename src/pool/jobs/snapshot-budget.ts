@@ -19,7 +19,10 @@ export type BudgetChange = { readonly [Field in keyof SnapshotBudget]?: Snapshot
 
 const NONE = 'none';
 
-/** The floor is where the alert about low space ends, so history alone does not raise that alert. */
+/**
+ * The budget of a new schedule. The floor is where the alert about low space ends, so history alone does not raise that
+ * alert.
+ */
 export const DEFAULT_BUDGET: SnapshotBudget = { max_history: '50%', min_free: '15%', rewrite_guard: true };
 export const NO_BUDGET: SnapshotBudget = { max_history: NONE, min_free: NONE, rewrite_guard: true };
 
@@ -45,7 +48,7 @@ export function parseAmount(text: string, name: string): string {
   );
 }
 
-/** @throws OperatingError EINVAL */
+/** Returns a budget with the given fields validated and replaced. @throws OperatingError EINVAL */
 export function changedBudget(present: SnapshotBudget, change: BudgetChange): SnapshotBudget {
   return {
     max_history: parseAmount(change.max_history ?? present.max_history, 'the limit on history'),
@@ -80,7 +83,7 @@ export interface SpaceUse {
   readonly historyBytes: number;
 }
 
-/** Returns undefined for "none". */
+/** Converts a size, or a share of the usable space, to bytes. Returns undefined for "none". */
 export function bytesOfAmount(amount: string, usableBytes: number): number | undefined {
   if (amount === NONE) return undefined;
   return amount.endsWith('%') ? Math.floor((usableBytes * parseFloat(amount)) / 100) : parseSize(amount);

@@ -44,7 +44,7 @@ export function activePeriods(schedule: Schedule): Period[] {
   return PERIODS.filter((period) => schedule[period] > 0);
 }
 
-/** @throws OperatingError EINVAL */
+/** Returns a schedule with the given counts replaced. @throws OperatingError EINVAL */
 export function changedSchedule(present: Schedule, counts: ScheduleChange): Schedule {
   const next = { ...NO_SCHEDULE };
   for (const period of PERIODS) next[period] = counts[period] ?? present[period];
@@ -61,7 +61,7 @@ export function formatSchedule(schedule: Schedule): string {
     .join(' ');
 }
 
-/** @throws DecodeError */
+/** Parses the stored form that `formatSchedule` returns. @throws DecodeError */
 export function parseSchedule(text: string): Schedule {
   const schedule = { ...NO_SCHEDULE };
   if (text === '') return schedule;
@@ -88,7 +88,10 @@ export function timeName(seconds: number, isTaken: (name: string) => boolean): s
 
 type Scheduled = Pick<Snapshot, 'created' | 'scheduled' | 'heldUntilSeconds'>;
 
-/** @param snapshots in order of creation */
+/**
+ * Whether a period of the schedule has begun since the last scheduled snapshot.
+ * @param snapshots in order of creation
+ */
 export function isSnapshotDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSeconds: number): boolean {
   const last = snapshots.findLast(({ scheduled }) => scheduled)?.created.seconds;
   // After a small step back, the clock soon returns to the period that has its snapshot.
@@ -98,7 +101,10 @@ export function isSnapshotDue(schedule: Schedule, snapshots: readonly Scheduled[
   );
 }
 
-/** Every period begins with an hour, so the schedules of all partitions agree on this without asking each other. */
+/**
+ * Returns the identity of the scheduled snapshot of the hour that contains this time. Every period begins with an hour,
+ * so the schedules of all partitions agree on this without asking each other.
+ */
 export const scheduledIdentity = (seconds: number): string => `schedule-${periodNumbers.hourly(seconds)}`;
 
 /** Returns the scheduled snapshot of that hour. */

@@ -39,9 +39,15 @@ import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
  */
 const POLL_MS = 15_000;
 
-/** The row is among the operator's settings, so a recovery of the index keeps the present schedule. */
+/**
+ * Returns the key of the schedule's row in the index. The row is among the operator's settings, so a recovery of the
+ * index keeps the present schedule.
+ */
 export const scheduleKey = (): Buffer => settingRowKey('snapshot-schedule');
-/** The budget has a row of its own, because earlier releases refuse a schedule with a word that they do not know. */
+/**
+ * Returns the key of the budget's row in the index. The budget has a row of its own, because earlier releases refuse a
+ * schedule with a word that they do not know.
+ */
 export const budgetKey = (): Buffer => settingRowKey('snapshot-budget');
 
 /** The schedule of a cluster's new partitions. One that an earlier release has stored has no budget. */
@@ -247,7 +253,10 @@ export class SnapshotScheduler {
   }
 }
 
-/** A schedule that is on and has no budget is from an earlier release, and keeps its meaning. */
+/**
+ * Returns the budget that goes with an inherited schedule. A schedule that is on and has no budget is from an earlier
+ * release, and keeps its meaning.
+ */
 export function budgetOfInherited(inherited: InheritedSchedule): SnapshotBudget {
   return inherited.budget ?? (activePeriods(inherited).length > 0 ? NO_BUDGET : DEFAULT_BUDGET);
 }

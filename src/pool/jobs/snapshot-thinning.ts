@@ -110,6 +110,7 @@ function coverages(snapshots: readonly Dated[], nowSeconds: number): number[] {
   });
 }
 
+/** A plan of which snapshots to delete next, and of what that frees. */
 export interface Thinning<T> {
   /** The adjacent snapshots that free the most for their coverage. It is empty if no snapshots free anything. */
   readonly next: readonly T[];
@@ -118,7 +119,10 @@ export interface Thinning<T> {
   readonly totalBytes: number;
 }
 
-/** @param mayGo the ids of the snapshots that nothing protects */
+/**
+ * Chooses the snapshots to delete next.
+ * @param mayGo the ids of the snapshots that nothing protects
+ */
 export function planThinning<T extends Dated>(
   snapshots: readonly T[],
   mayGo: ReadonlySet<number>,

@@ -2,7 +2,7 @@
 import { OperatingError } from '../../base/errors.js';
 import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 
-/** @throws OperatingError ENOENT */
+/** Returns the bucket with this name, which must exist. @throws OperatingError ENOENT */
 export function bucketNamed({ buckets }: ObjectStore, name: string): Bucket {
   const bucket = buckets.get(name);
   if (bucket !== undefined) return bucket;

@@ -6,6 +6,7 @@ import * as v from 'valibot';
 import { integer, text, count, about, type Infer, flag } from '../../base/data/schemas.js';
 import { ruleSchema } from '../../frontend/s3/lifecycle/configuration.js';
 
+/** The position from which a pass continues. */
 export const cursorSchema = v.strictObject({
   prefix: integer(0),
   key: text,
@@ -73,6 +74,7 @@ const TOTAL_OF = {
   abort: 'aborted',
 } as const;
 
+/** Adds the actions of one step to the totals of its pass. */
 export function addStep(totals: LifecycleTotals, { actions, examined }: LifecycleStep): void {
   totals.examined += examined;
   for (const { action, error } of actions) totals[error === null ? TOTAL_OF[action] : 'failed']++;

@@ -22,13 +22,14 @@ import { isLifecycleHeld } from '../../engine/namespace/api/lifecycle.js';
 import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 import type { LifecycleAction, LifecycleStep } from './lifecycle-report.js';
 
+/** A change of a bucket's rules: a document that replaces them or is merged with them, or a rule to remove. */
 export interface RuleChange {
   readonly document?: string | undefined;
   readonly merge?: boolean | undefined;
   readonly remove?: string | undefined;
 }
 
-/** @throws OperatingError EIO */
+/** Returns a bucket's lifecycle configuration, if it has one. @throws OperatingError EIO */
 export function storedConfiguration(bucket: Bucket): Configuration | undefined {
   try {
     return readLifecycleConfiguration(bucket);

@@ -242,7 +242,7 @@ export class LifecycleService {
   }
 }
 
-/** A dry run may try a change of the rules, or another time. */
+/** The options of a dry run, which may try a change of the rules or another time. Undefined for a real pass. */
 export type DryRun = (Omit<rules.RuleChange, 'remove'> & { readonly atMs?: number | undefined }) | undefined;
 
 /** A pass that takes longer than a day is completed first, or it would never reach the last keys. */

@@ -88,7 +88,10 @@ export function describeNeed(grouping: Grouping, need: ClassNeed): string {
   return `the class ${need.name} (code ${formatCode(need)}${need.group === '' ? '' : `, group "${need.group}"`})`;
 }
 
-/** @throws OperatingError EINVAL unless the disks can hold every shard of the class, with at most m in any zone */
+/**
+ * Checks the definition of a storage class against the disks that it may use.
+ * @throws OperatingError EINVAL unless the disks can hold every shard of the class, with at most m in any zone
+ */
 export function checkDefinition(grouping: Grouping, need: ClassNeed, members: readonly PoolMember[]): void {
   const disks = disksOfClass(grouping, need, members);
   const { k, m, group } = need;

@@ -14,6 +14,7 @@ import { ignoreAsUnknown } from '../../base/expected-errors.js';
 const STACK_DEPTH_MAX = 16;
 const BTRFS_PREFIX = 'btrfs-';
 
+/** A disk with its file system and its zone, which decide with which others it fails. */
 export interface PlacedDisk {
   readonly directory: string;
   /** As `Capacity.fileSystem` names it; undefined if the disk is not available. */

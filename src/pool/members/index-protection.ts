@@ -39,6 +39,7 @@ interface Placement {
 }
 
 /**
+ * Checks that the voters can move to a group of disks.
  * @throws OperatingError EINVAL unless the group can take all votes and protect the index as well; EBUSY if a disk for
  * that is offline
  */
@@ -75,7 +76,11 @@ export function checkPlacement(before: Membership, { group, chooses, isIn, share
   }
 }
 
-/** A disk may fail while the votes move (I15). @throws OperatingError EBUSY if a disk outside the group still votes */
+/**
+ * Checks that all votes have moved to the group. A disk may fail meanwhile, and success is reported only on evidence
+ * (I15).
+ * @throws OperatingError EBUSY if a disk outside the group still votes
+ */
 export function checkPlaced({ members }: Membership, group: string, chooses: Chooses): void {
   const left = members.find(({ voter, role, number }) => voter && role === 'data' && !chooses(number));
   if (left === undefined) return;

@@ -5,7 +5,7 @@ import type { Membership } from '../../data/disk/identity/membership.js';
 import { mayVote } from './voter-placement.js';
 import { votersNeeded } from '../../metadata/quorum/change-membership.js';
 
-/** Returns at most one message, for `init` and `status`. */
+/** Returns at most one warning that the index has too few copies, for `init` and `status`. */
 export function indexRisks(membership: Membership): string[] {
   const { members, m } = membership;
   const voters = members.filter(({ voter }) => voter).map(({ directory }) => directory);

@@ -13,6 +13,7 @@ import { openPlace, readCapacity } from '../../data/disk/places.js';
 import { sharingDevices } from './devices.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
+/** The superblock and the capacity of a disk, as read from its directory. */
 export interface Inspected {
   readonly directory: string;
   readonly superblock: Superblock;
@@ -20,6 +21,7 @@ export interface Inspected {
 }
 
 /**
+ * Reads the superblock and the capacity of the disk in a directory.
  * @throws OperatingError ENOENT if the directory holds no disk; EBADMSG if its superblock is damaged; and any I/O error
  */
 export async function inspectDisk(directory: string): Promise<Inspected> {

@@ -16,14 +16,21 @@ import { renameDurably, syncFolder, type Folders, type PoolIdentity } from '../c
 import type { PoolDefinition } from '../config/pool-definition.js';
 import type { DiskOpener, IdentifyDisk } from '../../data/disk/identity/disk-opener.js';
 
+/** The reason that is shown for such a disk. */
 export const TAKEN_OFFLINE = 'it was taken offline for planned work. Bring it back with "ostraka disk online"';
 
-/** The file has one disk id on each line, and exists only while a disk is offline. */
+/**
+ * Returns the path of the list of disks that were taken offline. The file has one disk id on each line, and exists only
+ * while a disk is offline.
+ */
 export function outagesPath({ state }: Folders, { name, poolId }: PoolIdentity): string {
   return join(state, `${name}-${poolId.slice(0, 8)}.offline`);
 }
 
-/** The disk set treats ESTALE as an absent disk, which returns without a retry delay and without suspicion. */
+/**
+ * Returns the error with which a disk that was taken offline is refused. The disk set treats ESTALE as an absent disk,
+ * which returns without a retry delay and without suspicion.
+ */
 export function takenOffline(directory: string): OperatingError {
   return new OperatingError('ESTALE', TAKEN_OFFLINE, { disk: directory });
 }

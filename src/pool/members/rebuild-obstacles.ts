@@ -30,6 +30,7 @@ export interface RebuildObstacle {
   readonly text: string;
 }
 
+/** The classes and the disks of a pool, against which a rebuild is judged. */
 export interface RebuildScene {
   readonly grouping: Grouping;
   readonly members: readonly PoolMember[];

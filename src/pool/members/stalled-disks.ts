@@ -2,8 +2,8 @@
 import type { DiskSet } from '../../data/disk/disk-set.js';
 
 /**
- * Call this before the stop, and call its result afterwards. That returns the directories of the disks that hung during
- * the stop, or were already offline because they hung.
+ * Notes the disks' stalls before a stop. Returns a function to call after the stop, which returns the directories of
+ * the disks that hung during it, or were already offline because they hung.
  */
 export function watchStalls(diskSet: Pick<DiskSet, 'members'>): () => string[] {
   const before = diskSet

@@ -69,6 +69,7 @@ export function splitZones(given: readonly string[], disks: readonly string[]): 
   });
 }
 
+/** A store that is to become a disk, with its zone. */
 export interface StoreDisk {
   /** In normal form. */
   readonly address: string;
@@ -117,6 +118,7 @@ export async function tryStores(places: readonly string[]): Promise<string[]> {
   });
 }
 
+/** Returns the error for a directory that is given as a disk of a cluster. */
 export function notAStore(path: string): OperatingError {
   return new OperatingError('EINVAL', 'the disks of a cluster must be S3 stores, which every node can reach', {
     path,

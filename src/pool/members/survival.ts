@@ -76,6 +76,7 @@ function shardsIn(
   return [...inZones.values()].reduce((sum, shards) => sum + shards, 0);
 }
 
+/** Returns the `Spread` of something that has full copies on `copies` of these members. */
 export function spreadCopies(members: readonly Pick<PoolMember, 'number'>[], copies = members.length): Spread {
   return { disks: new Set(members.map(({ number }) => number)), spare: copies - 1, zoneShards: Infinity };
 }

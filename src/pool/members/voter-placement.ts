@@ -8,7 +8,7 @@ import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { PoolMember, Membership } from '../../data/disk/identity/membership.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 
-/** A store cannot hold the log and the index. */
+/** Whether a member can be a voter. A store cannot hold the log and the index. */
 export function mayVote({ role, directory }: Pick<PoolMember, 'role' | 'directory'>): boolean {
   return role === 'witness' || !isStoreAddress(directory);
 }
@@ -16,6 +16,7 @@ export function mayVote({ role, directory }: Pick<PoolMember, 'role' | 'director
 /** Returns whether a disk is in the group that the operator has chosen for the voters. */
 export type Chooses = (number: DiskNumber) => boolean;
 
+/** One change of the voters: a member gains its vote or loses it, or a witness is created. */
 export type VoterStep = { readonly add: DiskNumber } | { readonly remove: DiskNumber } | { readonly witness: true };
 
 /**

@@ -59,6 +59,7 @@ export interface CreateOptions {
   readonly server?: PoolDefinition['server'];
 }
 
+/** How a new pool is to be encrypted. */
 export interface NewEncryption {
   /**
    * Returns the keys that are to unlock the pool. It is called once the directories have been checked, with all of
@@ -159,7 +160,10 @@ export async function previewPool(options: CreateOptions, groups: readonly strin
   return { codes: previewCodes(forecast, chosen, groups), warnings: [...warnings, ...forecast.warnings(chosen)] };
 }
 
-/** @throws OperatingError with the directory at fault; no pool was created then */
+/**
+ * Checks and initialises the directories, and defines the pool on this machine.
+ * @throws OperatingError with the directory at fault; no pool was created then
+ */
 export async function createPool(options: CreateOptions): Promise<CreatedPool> {
   const { folders, name, encryption } = options;
   const { candidates, disks, zones, zoneOf, code, stores } = await examine(options, false);

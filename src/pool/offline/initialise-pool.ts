@@ -14,6 +14,7 @@ import { initialiseVoters } from '../../metadata/quorum/open.js';
 import type { CreationEnvironment } from '../environment.js';
 
 /**
+ * Makes the directories of a membership the disks and voters of an empty pool.
  * @param onOurs is called once the superblocks are written. From then on the caller must clean up after a failure;
  * before that, `initialiseDisks` does.
  * @param slots the key slots, numbered from 1, if the environment has keys

@@ -41,6 +41,7 @@ export const DISK_LAYOUT: OwnFileLayout = {
   ],
 };
 
+/** The entries of a directory, divided into Ostraka's files, its directories, and all others. */
 export interface OwnFileListing {
   /** The paths that have one of our file names. */
   readonly files: string[];

@@ -58,7 +58,7 @@ async function deniedOn(directory: string): Promise<string | undefined> {
 }
 
 /**
- * The pool must be closed.
+ * Refuses a user's pool in which root has left files that the user cannot open. The pool must be closed.
  * @throws OperatingError EACCES, with the remedy, if this user may not open files that belong to root
  */
 export async function refuseFilesOfRoot(folders: Folders, { name, poolId, members }: PoolDefinition): Promise<void> {

@@ -58,9 +58,9 @@ import { readHighestVoterEpoch, RecoveryDisks } from './recovery-disks.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 
 /**
- * survivor: the most up-to-date index on a remaining voter, or an index backup that is newer; latest: the newest intact
- * index backup on the disks; file: a backup or an export in a file; import: the same as file, but it may replace a
- * healthy index.
+ * Where a recovery takes the index from. survivor: the most up-to-date index on a remaining voter, or an index backup
+ * that is newer; latest: the newest intact index backup on the disks; file: a backup or an export in a file; import:
+ * the same as file, but it may replace a healthy index.
  */
 export type RecoverySource =
   { readonly kind: 'survivor' | 'latest' } | { readonly kind: 'file' | 'import'; readonly path: string };

@@ -18,6 +18,7 @@ export const spacePreviewSchema = v.object({
   ),
   warnings: texts,
 });
+/** The space that some disks would give with the chosen code, and with other codes. */
 export type SpacePreview = Infer<typeof spacePreviewSchema>;
 
 /** Compares the chosen layouts with the sensible ones on all disks and on each of the groups. */

@@ -38,7 +38,10 @@ function concealField([name, value]: [string, unknown]): [string, unknown][] {
   return PUBLIC_FIELDS.has(name) ? [[name, value]] : [];
 }
 
-/** @param isEncrypted is asked for each line, because the log exists before the pool's key is read */
+/**
+ * Wraps a log so that it leaves out names if the pool is encrypted.
+ * @param isEncrypted is asked for each line, because the log exists before the pool's key is read
+ */
 export function concealedLog(log: Log, isEncrypted: () => boolean): Log {
   return (level, message, detail) => {
     if (isEncrypted()) {

@@ -41,6 +41,7 @@ export interface HelperOptions {
   readonly signal: AbortSignal;
 }
 
+/** How a helper program has ended, and what it has printed. */
 export interface HelperEnd {
   /** The exit status, or the name of the signal. */
   readonly status: number | string;

@@ -14,6 +14,7 @@ import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 const NORMAL_PRIORITY = getPriority();
 
 /**
+ * Starts an S3 worker or a transfer worker as a child process.
  * @param descriptors they follow the socket to this process, which is the worker's descriptor 3
  * @throws what `spawn` reports
  */

@@ -83,6 +83,7 @@ export const launchMessageSchema = v.union([
   v.object({ error: serialisedErrorSchema }),
 ]);
 
+/** What a starting daemon reports to the command that has launched it. */
 export type LaunchMessage = v.InferOutput<typeof launchMessageSchema>;
 
 type Ready = Extract<LaunchMessage, { ready: unknown }>['ready'];
@@ -120,6 +121,7 @@ export interface LaunchOptions {
   readonly progress: (text: string) => void;
 }
 
+/** A daemon that has started, as the launching command sees it. */
 export interface Launched {
   readonly readOnlyReason: string | undefined;
   readonly messages: readonly string[];
@@ -166,7 +168,10 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
   });
 }
 
-/** A service manager that started this command watches the command, so the daemon must not send it notifications. */
+/**
+ * Returns the environment variables for a new daemon or worker. A service manager that started this command watches the
+ * command, so the daemon must not send it notifications.
+ */
 export function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
   for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR, FOR_SERVER]) {
@@ -188,8 +193,8 @@ export function daemonCommand(entry: EntryPoint = 'daemon'): string[] {
 }
 
 /**
- * Without a service manager, the keeper (native/fuse/keeper.cc) restarts a dead daemon and keeps its mount in the
- * meantime. Its arguments make it give up after more than 5 deaths in 600 seconds.
+ * The command line of the keeper. Without a service manager, the keeper (native/fuse/keeper.cc) restarts a dead daemon
+ * and keeps its mount in the meantime. Its arguments make it give up after more than 5 deaths in 600 seconds.
  */
 export const KEEPER = [join(packageRoot, 'native/fuse/build/Release/ostraka-keeper'), '5', '600'];
 

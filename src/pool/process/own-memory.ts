@@ -5,15 +5,17 @@ import type { CachePlan } from '../config/settings.js';
 
 const systemBytes = await systemMemoryBytes();
 
+/** Returns how much memory this process may use. */
 export const ownMemoryBytes = (): number => allowedMemoryBytes(systemBytes);
 
 export const ownHeapOptions = (): string[] => heapOptions(ownMemoryBytes());
 
+/** Returns the sizes of the caches that suit this process's memory and heap. */
 export const ownCaches = (): CachePlan => planCaches(ownMemoryBytes(), getHeapStatistics().heap_size_limit);
 
 /**
- * The command for a restart comes from a process in another cgroup, and the limit of this one may have changed since
- * its start.
+ * Returns a command line with its heap limits replaced by those that suit this process's cgroup now. The command for a
+ * restart comes from a process in another cgroup, and the limit of this one may have changed since its start.
  */
 export async function withOwnHeap(command: readonly string[]): Promise<string[]> {
   const options = heapOptions(allowedMemoryBytes(await systemMemoryBytes()));

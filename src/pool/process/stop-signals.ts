@@ -18,7 +18,9 @@ export function surviveHangups(): void {
   });
 }
 
-/** Calls `listener` for each of them, in place of ending the process. Returns a function that removes the listener. */
+/**
+ * Calls `listener` for each stop signal, in place of ending the process. Returns a function that removes the listener.
+ */
 export function onStopSignal(listener: (signal: NodeJS.Signals) => void): () => void {
   const signals = STOP_SIGNALS.filter((signal) => signal !== 'SIGHUP' || !survivesHangups);
   for (const signal of signals) process.on(signal, listener);

@@ -1,6 +1,6 @@
 /**
  * The places that hold the shares of a pool's key for secrets, and the format of their files. README.md in the parent
- * folder has the design.
+ * folder has the design. A share is one piece of the key, which by itself reveals nothing of it.
  */
 import { Buffer } from 'node:buffer';
 import { open } from 'node:fs/promises';
@@ -25,6 +25,7 @@ const SECOND_FILE = 'ostraka.share2';
 /** The shares of one place, by the ids of their keys. */
 export type Shares = ReadonlyMap<string, Buffer>;
 
+/** A file with shares, on a disk or on the machine. */
 export interface ShareFile {
   /** Names the place in messages. */
   readonly name: string;
@@ -38,13 +39,18 @@ export interface ShareFile {
   readonly isTemporary?: boolean;
 }
 
+/** A file with shares, and the position that says which share of each key belongs in it. */
 export interface SharePlace extends ShareFile {
   readonly position: number;
 }
 
-/** The machine and all witnesses have the same share, because a witness may be on the system disk. */
+/**
+ * The position of the share that the machine holds. The machine and all witnesses have the same share, because a
+ * witness may be on the system disk.
+ */
 export const MACHINE_POSITION = POSITION_MAX;
 
+/** Returns the path of the machine's shares, in the configuration directory. */
 export const machineSharePath = (folders: Folders, poolId: string): string => join(folders.config, `${poolId}.share`);
 
 export function machineShareFile(path: string): ShareFile {
@@ -91,6 +97,7 @@ function fileOn(disk: Disk, name: string): ShareFile {
   };
 }
 
+/** Returns the place of a member's own share. */
 export function diskPlace({ role, number }: PoolMember, disk: Disk): SharePlace {
   return {
     ...fileOn(disk, SHARE_FILE),
@@ -98,6 +105,7 @@ export function diskPlace({ role, number }: PoolMember, disk: Disk): SharePlace 
   };
 }
 
+/** Returns a second file on a disk, which holds the share of MACHINE_POSITION. */
 export function secondPlace(disk: Disk): SharePlace {
   return { ...fileOn(disk, SECOND_FILE), name: join(disk.directory, SECOND_FILE), position: MACHINE_POSITION };
 }
@@ -109,12 +117,13 @@ export async function removeShares(disk: Disk, which: 'all' | 'second' = 'all'):
   if (which === 'all' || found.length > 0) await disk.syncDirectory('');
 }
 
+/** Drops a disk's file of shares from the page cache, so that the next read reaches the disk. */
 export const dropShareCache = async (disk: Disk): Promise<void> => {
   const file = await disk.open(SHARE_FILE);
   await file.dropCache().finally(() => file.close());
 };
 
-/** A missing file has no shares, and a damaged line is left out. @throws OperatingError */
+/** Reads the shares in a file. A missing file has no shares, and a damaged line is left out. @throws OperatingError */
 export async function readShares(file: ShareFile): Promise<Shares> {
   const bytes = await file.read().catch((error: unknown) => {
     if (!isErrno(error, 'ENOENT')) throw error;

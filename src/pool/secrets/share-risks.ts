@@ -2,6 +2,7 @@
 import { physicalDevices } from '../members/devices.js';
 import type { ShareFile } from './share-files.js';
 
+/** A member that holds a share of the key, with its file system. */
 export interface ShareHolder {
   readonly directory: string;
   readonly isWitness: boolean;
@@ -13,7 +14,10 @@ async function devicesOf(fileSystem: string | undefined): Promise<string[]> {
   return fileSystem === undefined ? [] : [fileSystem, ...(await physicalDevices(fileSystem, '/sys'))];
 }
 
-/** Returns at most one message, for `status`. Data disks that share a device have a warning of their own. */
+/**
+ * Returns at most one warning, for `status`, that the machine's or a witness's share is on the same device as a disk's.
+ * Data disks that share a device have a warning of their own.
+ */
 export async function shareRisks(members: readonly ShareHolder[], machine: ShareFile | undefined): Promise<string[]> {
   // A cluster has that share in etcd.
   if (machine === undefined) return [];

@@ -45,6 +45,7 @@ export interface BackupContextOptions {
   readonly blocksPublicAccess?: (() => boolean) | undefined;
 }
 
+/** The directories that a backup copies, with the snapshots that it has taken and the exclusions of each. */
 export interface CopiedTree extends PathChoice {
   readonly snapshots: readonly {
     readonly id?: number | undefined;
@@ -59,8 +60,9 @@ export interface BackupWork {
   readonly signal: AbortSignal;
 }
 
-/** Paths in this folder are names as text. This gives them the namespace's form. */
+/** Converts a path from text, which the backup code uses, to the namespace's form with one character for each byte. */
 export const stored = (path: readonly string[]): string[] => path.map(storedName);
+/** Formats a path for a message or a report: its names joined by slashes, with a leading slash. */
 export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
 
 /** Whether a path is one of the directories, or lies in one. All have the form of `shown`. */

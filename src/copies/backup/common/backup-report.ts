@@ -16,6 +16,7 @@ export const transferProgressSchema = v.object({
 });
 export type TransferProgress = Infer<typeof transferProgressSchema>;
 
+/** The last copy that a run has completed and found good. */
 export const goodCopySchema = v.object({
   at: about('The time of the snapshot that was copied.', count),
   finished_at: count,
@@ -33,6 +34,7 @@ export const damageSchema = v.object({
   unrepaired_objects: about('The objects of a store whose repair has failed.', count),
 });
 
+/** A setting of the destination's bucket that harms the backup, or may do so. */
 export const riskSchema = v.object({ certain: about('False if the setting cannot be read.', flag), message: text });
 
 const changeSchema = v.object({
@@ -47,8 +49,10 @@ export const massChangeSchema = v.object({
   ...changeSchema.entries,
   further: about('The changes in other folders, and the latest ones since.', v.optional(v.array(changeSchema))),
 });
+/** A loss or rewrite of most files of a backup or a top folder, which the operator has yet to confirm. */
 export type MassChange = Infer<typeof massChangeSchema>;
 
+/** The restore points that something other than the backup has removed from the destination. */
 export const vanishedPointsSchema = v.object({ at: about('When it was last noticed.', count), count });
 
 export const freeSpaceSchema = v.object({ bytes: count, at: about('When it was measured.', count) });
@@ -57,6 +61,7 @@ export const fillingSchema = v.object({
   growth_bytes_per_day: count,
   days_left: about('The whole days until no space is free, if the growth goes on.', count),
 });
+/** The forecast of when the destination will be full. */
 export type Filling = Infer<typeof fillingSchema>;
 
 export const backupReportSchema = v.object({
@@ -132,9 +137,10 @@ export const copiesReportSchema = v.object({
   backups: v.array(backupReportSchema),
   replicas: v.array(mirrorReportSchema),
 });
+/** The status of all backups and mirrors of a pool. */
 export type CopiesReport = Infer<typeof copiesReportSchema>;
 
-/** `BackupService` implements this. */
+/** Supplies the status of a pool's backups and mirrors. `BackupService` implements this. */
 export interface CopiesReporter {
   /**
    * Returns the reports on the backups and mirrors. It reads only the index, and never contacts a destination.

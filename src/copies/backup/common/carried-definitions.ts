@@ -74,15 +74,16 @@ const carriedSchema = v.object({
   targets: v.pipe(v.array(targetSchema), v.maxLength(TARGETS_MAX)),
   cluster: v.optional(partRecordSchema),
 });
+/** The definitions that travel with a restore point, such as storage classes, quotas and targets. */
 export type Carried = Infer<typeof carriedSchema>;
 
-/** Returns undefined if they are absent or cannot be read. */
+/** Parses the JSON of the definitions that a point carries. Returns undefined if it is absent or invalid. */
 export function parseDefinitions(json: string | undefined): Carried | undefined {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), carriedSchema), json, { abortEarly: true });
   return parsed.success ? parsed.output : undefined;
 }
 
-/** Without a snapshot, it returns the live rows. */
+/** Returns a view of the index as a snapshot shows it or, without a snapshot, of the live rows. */
 export function openSavedState({ pool, clock }: BackupContext, snapshot?: Snapshot): SavedState {
   return new SavedState(pool.index, snapshot ?? PRESENT, clock, snapshot?.full);
 }
@@ -170,8 +171,8 @@ export async function exportDefinitions(
 }
 
 /**
- * The secrets of targets go only to an encrypted repository, or together with those of the accounts. A failure becomes
- * a note.
+ * Returns the definitions that a backup sends with a snapshot, as JSON. The secrets of targets go only to an encrypted
+ * repository, or together with those of the accounts. A failure becomes a note.
  */
 export async function collectDefinitions(
   backupContext: BackupContext,
@@ -235,6 +236,7 @@ export async function keepDefinitions(
   }
 }
 
+/** Returns the JSON of the definitions that `keepDefinitions` has stored for a received state, if any. */
 export async function keptDefinitions(
   backupContext: BackupContext,
   snapshot: Snapshot,

@@ -42,6 +42,7 @@ export function changeSentences(name: string, all: MassChange | undefined): stri
   });
 }
 
+/** Returns the warning about a mass change that is not confirmed, if the backup has one. */
 export function massChangeText(
   { name, mass_change: change }: Pick<BackupReport, 'name' | 'mass_change'>,
   pool: string,
@@ -53,6 +54,7 @@ export function massChangeText(
   );
 }
 
+/** Returns the warning about points that something else has deleted, if the backup has lost any. */
 export function vanishedText(
   { name, vanished_points: vanished }: Pick<BackupReport, 'name' | 'vanished_points'>,
   pool: string,

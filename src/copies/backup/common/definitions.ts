@@ -156,6 +156,7 @@ const historySchema = v.object({
 const backupSchema = v.looseObject({ ...settingsSchema.entries, ...historySchema.entries });
 export type Backup = Infer<typeof backupSchema>;
 
+/** An update of what a backup stores about its runs and checks. */
 export type BackupChanges = Partial<Infer<typeof historySchema>>;
 
 /** A backup during one piece of work, which stores each change. */
@@ -175,6 +176,7 @@ export class BackupRecord {
 export const isHeldByGuard = ({ massChange }: Backup, { id }: Pick<Snapshot, 'id'>): boolean =>
   id < (massChange?.snapshot ?? 0);
 
+/** The settings of a backup that say which files it leaves out. */
 export type Excluding = Pick<Backup, 'exclude' | 'excludesCaches'>;
 
 /** Returns what the next run leaves out. Each snapshot of a backup records what its own run has left out. */
@@ -187,7 +189,7 @@ export function backupExclusions({
   return { top: path.map(storedName), patterns: exclude, caches: excludesCaches };
 }
 
-/** Tells the points that leave out the same files. */
+/** Returns a checksum of the exclusion rules. Points with the same checksum leave out the same files. */
 export function digestExclusions(exclusions: BackupExclusions | undefined): string | undefined {
   if (exclusions === undefined) return undefined;
   const rules = JSON.stringify([exclusions.patterns, exclusions.caches]);
@@ -216,7 +218,10 @@ function decode(name: string, value: Uint8Array, secrets: StoredSecrets): Backup
   }
 }
 
-/** The name becomes part of a key and of the names of snapshots. @throws OperatingError EINVAL */
+/**
+ * Checks that a name is valid for a backup. The name becomes part of a key and of the names of snapshots.
+ * @throws OperatingError EINVAL
+ */
 export function checkBackupName(name: string): void {
   if (!/^[A-Za-z\d][\w.-]{0,63}$/.test(name)) {
     refuse(

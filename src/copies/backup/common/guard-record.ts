@@ -24,6 +24,7 @@ export type FolderLoss = Infer<typeof lossSchema>;
 const stateSchema = v.object({ snapshot: count, atMs: v.number(), files: v.optional(count) });
 
 const baselineSchema = v.object({ ...stateSchema.entries, losses: v.array(lossSchema) });
+/** An earlier state of the backup against which losses are measured, with each top folder's losses since then. */
 export type Baseline = Infer<typeof baselineSchema>;
 
 export const guardRecordSchema = v.object({
@@ -34,4 +35,5 @@ export const guardRecordSchema = v.object({
   /** The top folders whose recent files are rewritten all the time, and when that was last seen. */
   busyFolders: v.array(v.object({ folder: count, atMs: v.number() })),
 });
+/** What the change guard, which detects the loss of most files, remembers from one run to the next. */
 export type GuardRecord = Infer<typeof guardRecordSchema>;

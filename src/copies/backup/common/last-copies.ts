@@ -5,6 +5,7 @@
 import type { PointReport } from './results.js';
 import { isAmong } from './backup-context.js';
 
+/** The fields of a point that say whose files, and which of them, the point holds. */
 export type Holding = Pick<PointReport, 'point' | 'pool' | 'paths' | 'exclusions_id' | 'unconfirmed_since'>;
 
 const pathsOf = ({ paths = ['/'] }: Holding): readonly string[] => paths;

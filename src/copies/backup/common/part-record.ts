@@ -34,8 +34,10 @@ export const partRecordSchema = v.object({
   /** The buckets of the other partitions, as far as those have answered. */
   elsewhere: texts,
 });
+/** The partition that a point belongs to, and the buckets and ranges of keys that the point has. */
 export type PartRecord = Infer<typeof partRecordSchema>;
 
+/** Returns the intersection of two lists of key ranges. */
 export function commonSpans(a: readonly KeySpan[], b: readonly KeySpan[]): KeySpan[] {
   return a.flatMap((one) => b.map((other) => intersection(one, other))).filter(({ start, end }) => start < end);
 }

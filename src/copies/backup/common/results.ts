@@ -112,6 +112,7 @@ export const putBackResultSchema = v.object({
   incomplete,
   notes,
 });
+/** The result of putting back, from a backup, the ranges of files that a pool has lost. */
 export type PutBackResult = Infer<typeof putBackResultSchema>;
 
 export const serveResultSchema = v.object({
@@ -119,4 +120,5 @@ export const serveResultSchema = v.object({
   expired_points: count,
   downloads: count,
 });
+/** The result of one session of `ostraka backup serve`. */
 export type ServeResult = Infer<typeof serveResultSchema>;

@@ -10,9 +10,13 @@ import {
 } from '../../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 
+/** The names of the counts that `--keep` accepts. */
 export const KEEP_COUNTS = ['last', ...PERIODS] as const;
 
-/** `last` is the number of newest points that stay. It is absent unless it is used, as earlier releases refuse it. */
+/**
+ * A retention: for how many periods of each kind a point is kept. `last` is the number of newest points that stay. It
+ * is absent unless it is used, as earlier releases refuse it.
+ */
 export type Keep = Schedule & { readonly last?: number | undefined };
 
 export function formatKeep(keep: Keep): string {

@@ -19,7 +19,8 @@ function localDay(seconds: number, timeOfDay: string): number {
 }
 
 /**
- * A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour.
+ * Whether the schedule should start a run now. A run is due once in each interval. The intervals are counted from 1970,
+ * so an hourly backup runs at the full hour.
  */
 export function isBackupDue(backup: Partial<Backup>, nowSeconds: number): boolean {
   const { everySeconds, timeOfDay, lastGood, lastFailure, damage } = backup;

@@ -19,14 +19,15 @@ async function read(index: Pick<IndexStore, 'get'>): Promise<v.InferOutput<typeo
   return parsed.success ? parsed.output : [];
 }
 
-/** Returns the ids of the snapshots. */
+/** Returns the ids of the snapshots that are kept as the bases of future streams. */
 export async function sentBases(index: Pick<IndexStore, 'get'>): Promise<ReadonlySet<number>> {
   const trees = await read(index);
   return new Set(trees.flatMap(({ snapshots }) => snapshots));
 }
 
 /**
- * The sender does not learn whether a stream has arrived, so its base is kept too.
+ * Records the scheduled snapshots of the latest stream of a tree. The sender does not learn whether a stream has
+ * arrived, so its base is kept too.
  * @param tree a short name of the directory
  */
 export async function recordSent(

@@ -25,6 +25,7 @@ export interface DestinationOptions extends BackupWork {
   readonly parityPercent?: number | undefined;
 }
 
+/** What a run sends to a destination: the transfer of a tree, and what travels with it. */
 export interface BackupDelivery {
   readonly transfer: TreeTransfer;
   /** The directories that the tree holds, if the backup has several. */
@@ -53,6 +54,7 @@ export interface DestinationFacts {
   readonly isThisMachine?: boolean | undefined;
 }
 
+/** What a destination reports after it has added or removed points. */
 export interface Delivered {
   /** The number of points that have expired. */
   readonly expired: number;
@@ -61,7 +63,7 @@ export interface Delivered {
   readonly missing?: MissingFiles | undefined;
 }
 
-/** The fields are as in the repository's `RepositoryCheckOptions`. */
+/** What a check of a destination is to read. The inherited fields are explained in `RepositoryCheckOptions`. */
 export interface CheckRequest extends Pick<RepositoryCheckOptions, 'known' | 'share' | 'suspects'> {
   /** The state that the backup has copied last. `latest` leaves out the points before it. */
   readonly state?: string | undefined;
@@ -78,6 +80,7 @@ export interface DamagedPointReport {
   readonly needsWholeCopy: boolean;
 }
 
+/** The result of a check of a destination. */
 export interface VerificationVerdict extends Omit<Checked, 'damagedPoints'> {
   readonly damaged: readonly DamagedPointReport[];
   /** The points of which this check says nothing. */
@@ -85,6 +88,7 @@ export interface VerificationVerdict extends Omit<Checked, 'damagedPoints'> {
   readonly risks: NonNullable<BackupReport['risks']>;
 }
 
+/** A restore point that is being read from a destination. */
 export interface PointDownload {
   readonly outgoing: OutgoingTransfer;
   /** Call it after the changes have ended. */
@@ -99,7 +103,7 @@ export interface PointDownload {
   readonly isEmpty?: boolean | undefined;
 }
 
-/** Calls must not overlap. */
+/** An open connection to a repository or a mirror. Calls must not overlap. */
 export interface BackupDestination {
   readonly sentBytes: number;
   /**

@@ -2,6 +2,7 @@
 import { refuse } from '../../../base/errors.js';
 import { isSshAddress } from '../ssh/address.js';
 
+/** The properties in which a mirror and a repository differ. */
 export interface DestinationKind {
   readonly name: 'mirror' | 'repository';
   /** True if the destination has a header, and opens only with a key that is derived from that. */
@@ -44,7 +45,10 @@ interface Given {
   readonly parityPercent?: number | undefined;
 }
 
-/** @throws OperatingError EINVAL if the kind has no use for something that was given */
+/**
+ * Refuses keys and parity for a kind of destination that has none.
+ * @throws OperatingError EINVAL if the kind has no use for something that was given
+ */
 export function refuseUnused(kind: DestinationKind, { keyFile, secrets = [], parityPercent = 0 }: Given): void {
   if (!kind.needsKey && keyFile !== undefined) {
     refuse(

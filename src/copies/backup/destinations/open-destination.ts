@@ -28,7 +28,10 @@ export function normaliseDestination(text: string): string {
   );
 }
 
-/** A daemon cannot know what a relative path starts from. */
+/**
+ * Whether a text is the address of a destination. A relative path is not, because a daemon cannot know what it starts
+ * from.
+ */
 export function isValidDestination(text: string): boolean {
   try {
     return !isRelativePath(text) && normaliseDestination(text) !== '';
@@ -44,7 +47,7 @@ export function destinationsOverlap(a: string, b: string): boolean {
   return `${a}/`.startsWith(`${b}/`) || `${b}/`.startsWith(`${a}/`);
 }
 
-/** @throws OperatingError ENOKEY */
+/** Refuses a destination whose key and credentials the pool can no longer decrypt. @throws OperatingError ENOKEY */
 export function refuseSealed(access: DestinationAccess): void {
   if (access.sealed !== undefined) {
     refuse(
@@ -56,8 +59,8 @@ export function refuseSealed(access: DestinationAccess): void {
 }
 
 /**
- * If an ssh session breaks during a transfer, `use` is called again with a new one. A repository repeats its single
- * requests instead.
+ * Opens a destination, calls `use` with it, and closes it. If an ssh session breaks during a transfer, `use` is called
+ * again with a new one. A repository repeats its single requests instead.
  */
 export function withDestination<T>(
   access: DestinationAccess,
@@ -93,7 +96,7 @@ export async function reconnecting<T>({ clock, gauge, signal }: BackupWork, atte
   }
 }
 
-/** The caller must close the destination. */
+/** Connects to a repository or a mirror. The caller must close the destination. */
 export async function openDestination(
   access: DestinationAccess,
   options: DestinationOptions,

@@ -21,7 +21,10 @@ import type { IncomingTransfer, OutgoingTransfer, FileRangeReader } from '../../
 import type { PrivateAncestors } from '../../../engine/namespace/api/restore-plan.js';
 import type { ObjectOptions } from './packs/objects.js';
 
-/** The only object that is not sealed. It holds no secret. A repository without slots is not encrypted. */
+/**
+ * The header of a repository, which is its only object that is not sealed. The header holds no secret. A repository
+ * without key slots is not encrypted.
+ */
 export const repositoryHeaderSchema = v.object({
   format: v.literal('ostraka-backup'),
   version: integer(1),
@@ -50,7 +53,7 @@ export interface RepositoryOptions extends ObjectOptions {
   readonly credentials?: StoreCredentials | undefined;
 }
 
-/** A point in time. */
+/** One state of the tree in a repository, which can be restored by itself. */
 export interface RestorePoint {
   /** The point's number. It is unique in the repository, and higher for a point that was written later. */
   readonly number: number;
@@ -101,6 +104,7 @@ export interface IncomingOptions {
   readonly prefixPacks?: number;
 }
 
+/** The result of removing points from a repository and freeing their space. */
 export interface Expired {
   readonly removedPoints: number;
   /** The points that Object Lock still retains. They stay listed, and can be restored. */
@@ -116,7 +120,7 @@ export interface Expired {
   readonly obstacle?: string;
 }
 
-/** A point whose manifest cannot be read has no state. */
+/** A point that an expiry may remove. A point whose manifest cannot be read has no state. */
 export type Expiring = Pick<RestorePoint, 'number'> & Partial<Pick<RestorePoint, 'state'>>;
 
 /** What one check hands to the next. */
@@ -167,6 +171,7 @@ export interface DamagedPoint {
   readonly missing: MissingFiles | undefined;
 }
 
+/** The result of a check of a repository. */
 export interface Checked {
   /** The points that were checked, and those of them that do not restore completely. */
   readonly points: number;
@@ -184,9 +189,9 @@ export interface Checked {
 }
 
 /**
- * The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a full repository),
- * EBADMSG for an altered or missing object, and EBUSY if another writer has changed the repository meanwhile.
- * `incoming` and `expire` are writers.
+ * An open repository. The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a
+ * full repository), EBADMSG for an altered or missing object, and EBUSY if another writer has changed the repository
+ * meanwhile. `incoming` and `expire` are writers.
  */
 export interface Repository {
   /** The bytes that this instance has sent and fetched. */

@@ -25,6 +25,7 @@ function unverifiedRunOf(
 
 const identityOf = ({ source, base, target }: TreeTransfer): unknown => [source, base?.id, target.id];
 
+/** Starts or resumes a transfer into a repository, and returns its receiving end. */
 export async function beginIncoming(
   store: RepositoryDependencies,
   transfer: TreeTransfer,

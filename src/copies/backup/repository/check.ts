@@ -70,7 +70,10 @@ class Suspects {
   }
 }
 
-/** The repository's caches must be empty, since a cached copy would hide the damage of a stored object. */
+/**
+ * One check of a repository. The repository's caches must be empty, since a cached copy would hide the damage of a
+ * stored object.
+ */
 export class Check {
   readonly #previousFindings: RepositoryFindings;
   readonly #newFindings: { -readonly [Field in keyof RepositoryFindings]: RepositoryFindings[Field] };

@@ -25,8 +25,8 @@ import type { RepositoryDependencies } from './dependencies.js';
 import { currentGenerations } from './retention.js';
 
 /**
- * A sweep that has not ended may still run in another process, and free chunks that a new transfer would use. This
- * repeats it, so that the other has nothing left to free.
+ * Loads the repository's log, after repeating a sweep that has not ended. Such a sweep may still run in another
+ * process, and free chunks that a new transfer would use. Repeating it leaves that process nothing to free.
  */
 export async function stateAfterSweep(store: RepositoryDependencies): Promise<RepositoryLogState> {
   const state = await store.log.load();

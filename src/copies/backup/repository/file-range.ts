@@ -8,7 +8,7 @@ import * as rows from './rows.js';
 import { ROW, rowKey } from './rows.js';
 
 /**
- * Returns undefined unless the point has all bytes of the range.
+ * Reads a range of a file from a point's tree. Returns undefined unless the point has all bytes of the range.
  * @throws OperatingError EBADMSG if its tree is damaged
  */
 export async function readFileRange(

@@ -44,6 +44,7 @@ const holds = (copy: Copy, header: RepositoryHeader): boolean =>
 const placeOf = ({ key }: RepositoryObject): number =>
   Number(/^([1-9]\d{0,8})(-\d+)?$/.exec(key.slice(PREFIX.length))?.[1]);
 
+/** Returns the number of a header's revision, which is that of its newest key slot, or 1. */
 export const headerRevision = ({ slots }: RepositoryHeader): number =>
   Math.max(1, ...slots.map(({ number }) => number));
 const placesOf = (header: RepositoryHeader): [number, number] => [
@@ -164,18 +165,20 @@ async function currentCopies(
   return authentic.filter(({ header }) => headerRevision(header) === latest);
 }
 
+/** Returns the latest header that was written with this master key, if any. */
 export async function currentHeader(objects: Objects, sealer: PackSealer): Promise<RepositoryHeader | undefined> {
   const [copy] = await currentCopies(objects, sealer);
   return copy?.header;
 }
 
+/** Returns the objects that hold the copies of `currentHeader`. */
 export async function headerObjects(objects: Objects, sealer: PackSealer): Promise<RepositoryObject[]> {
   const copies = await currentCopies(objects, sealer);
   return copies.map(({ object }) => object);
 }
 
 /**
- * Writing the same header again completes an interrupted creation.
+ * Writes both copies of a new repository's header. Writing the same header again completes an interrupted creation.
  * @throws OperatingError EEXIST, or as `readHeader` does
  */
 export async function writeHeader(objects: Objects, header: RepositoryHeader): Promise<void> {

@@ -50,6 +50,7 @@ interface Begun {
   readonly unverifiedRun: number;
 }
 
+/** Returns the total size of the objects whose keys have a prefix. */
 export async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
   let sum = 0;
   for await (const page of objects.pages(prefix)) {

@@ -34,6 +34,7 @@ export async function newRepositoryKey(
 }
 
 /**
+ * Opens a repository's key slot with a passphrase or key file, and returns the key.
  * @throws OperatingError ENOKEY if the repository needs a secret; EACCES for a wrong one; EINVAL if the repository has
  * no key
  */

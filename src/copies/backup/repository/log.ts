@@ -25,6 +25,7 @@ const LOADS_MAX = 5;
 
 /** `root` has one character for each byte. */
 const treeSchema = v.object({ root: text, top: whole, nodes: whole, bytes: sum });
+/** The root of a point's B-tree, the id of its top directory, and its totals. */
 export type TreeReference = v.InferOutput<typeof treeSchema>;
 
 const manifestSchema = v.object({
@@ -39,6 +40,7 @@ const manifestSchema = v.object({
   /** Object Lock retains the header and all packs of the point at least until then. */
   retainedUntilSeconds: whole,
 });
+/** The record that makes a restore point exist: its transfer, and the tree that resulted. */
 export type PointManifest = v.InferOutput<typeof manifestSchema>;
 
 const checkpointSchema = v.object({
@@ -55,6 +57,7 @@ const checkpointSchema = v.object({
   /** The file of the newest point with which the scan for chunks continues. */
   scanned: v.optional(whole),
 });
+/** The progress of an unfinished transfer, from which it can be resumed. */
 export type RepositoryCheckpoint = v.InferOutput<typeof checkpointSchema>;
 
 const extentSchema = v.object({ pack: text, offset: whole, bytes: whole });
@@ -66,6 +69,7 @@ const indexSchema = v.object({
   /** In this epoch, no scan has yet read the files that are older than it. */
   lacksOldFiles: v.optional(flag),
 });
+/** The list of tables that make up the index of chunks, as a record stores it. */
 export type SavedIndex = v.InferOutput<typeof indexSchema>;
 
 const recordSchema = v.object({
@@ -84,6 +88,7 @@ export type RepositoryLogRecord = v.InferOutput<typeof recordSchema>;
 
 type Listing = ReadonlyMap<number, readonly RepositoryObject[]>;
 
+/** What the records of a repository say at present. */
 export interface RepositoryLogState {
   /** The highest number in use, or 0. */
   readonly last: number;
@@ -96,6 +101,7 @@ export interface RepositoryLogState {
   readonly objects: Listing;
 }
 
+/** Returns the object key of the record with this number. */
 export const recordKey = (number: number): string => `log/${String(number).padStart(10, '0')}`;
 
 /**

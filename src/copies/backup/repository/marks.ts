@@ -29,7 +29,10 @@ export interface MarkOptions {
   readonly extents?: readonly PackExtent[] | undefined;
 }
 
-/** One pass. It knows all about the packs from `from` up to `to`, and nothing about the others. */
+/**
+ * One pass of the mark phase of garbage collection. A pass knows all needed ranges of the packs from `from` up to `to`,
+ * and nothing about the other packs.
+ */
 export class Marks {
   readonly #packs = new Map<PackId, number[]>();
   readonly #withMetadata = new Set<PackId>();
@@ -143,5 +146,7 @@ export async function isTreeComplete(store: RepositoryDependencies, root: NodeRe
   }
 }
 
-/** A slice of a string would keep its whole node in memory. */
+/**
+ * Returns a copy of a reference that shares no memory with it. A slice of a string would keep its whole node in memory.
+ */
 export const detachNodeRef = (ref: NodeRef): NodeRef => Buffer.from(ref, 'latin1').toString('latin1');

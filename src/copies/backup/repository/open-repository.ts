@@ -41,7 +41,7 @@ async function withObjects<T>(
 }
 
 /**
- * Returns undefined if the prefix is empty.
+ * Reads the header at an address, without a key. Returns undefined if the prefix is empty.
  * @throws OperatingError ENOTEMPTY if it holds something else; ENOTSUP for a later format
  */
 export function readRepositoryHeader(
@@ -51,7 +51,10 @@ export function readRepositoryHeader(
   return withObjects(options, connect, readHeader);
 }
 
-/** @throws OperatingError EEXIST if the prefix holds another repository; ENOTEMPTY if it holds something else */
+/**
+ * Creates a repository by writing its header.
+ * @throws OperatingError EEXIST if the prefix holds another repository; ENOTEMPTY if it holds something else
+ */
 export async function createRepository(
   options: RepositoryOptions,
   header: RepositoryHeader,
@@ -123,7 +126,10 @@ export function readCurrentSlot(options: RepositoryOptions, key: RepositoryKey):
   });
 }
 
-/** @param record stores the key with its new slot durably */
+/**
+ * Replaces the key slot of a repository. The master key stays the same.
+ * @param record stores the key with its new slot durably
+ */
 export function changeRepositoryKey(
   options: RepositoryOptions,
   key: RepositoryKey,
@@ -137,6 +143,7 @@ export function changeRepositoryKey(
 }
 
 /**
+ * Connects to a repository, and checks the key against its header.
  * @throws OperatingError ENOENT if the prefix is empty; EXDEV if it holds another repository than the key's; EACCES for
  * a wrong master key
  */

@@ -51,6 +51,7 @@ function transferOf({ source, path, target }: TreeTransfer, names: readonly stri
   return { source, path: `${path.replace(/\/$/, '')}/${within.toString()}`.slice(0, 8192), target: { ...target, id } };
 }
 
+/** Returns the sending end of a transfer that reads a point, or one path of it. */
 export async function openOutgoing(
   store: RepositoryDependencies,
   { transfer, tree }: PointManifest,

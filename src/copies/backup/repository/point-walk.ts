@@ -19,6 +19,7 @@ import * as rows from './rows.js';
 import { type BackupLink, type BackupFilePiece, ROW, rowKey } from './rows.js';
 import { nodeExtent, type NodeRef, type TreePage } from './tree.js';
 
+/** One item of a walk: a change of the tree's structure, or a range of a file with its extent. */
 export type PointWalkStep = StructureChange | (BackupFilePiece & { readonly kind: 'piece' });
 
 /** A directory, with all its entries or with only one. */
@@ -37,7 +38,10 @@ const ownRows = (
   from = rowKey(id, ROW.attributes),
 ): Promise<TreePage> => store.trees.page(root, from, rowKey(id, ROW.name), true);
 
-/** @throws OperatingError ENOENT or ENOTDIR */
+/**
+ * Looks a path up in a point's tree, and returns the part of the tree that it names.
+ * @throws OperatingError ENOENT or ENOTDIR
+ */
 export async function select(
   store: RepositoryDependencies,
   { root, top }: TreeReference,

@@ -6,7 +6,10 @@ import type { TreeReference } from './log.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { decodeAttributes, decodeLinkRow, nameKey, ROW, rowKey } from './rows.js';
 
-/** @throws OperatingError, also if the point lacks the path */
+/**
+ * Returns the directories above a path whose mode or ACL may keep users out.
+ * @throws OperatingError, also if the point lacks the path
+ */
 export async function readPrivateAncestors(
   store: RepositoryDependencies,
   { root, top }: TreeReference,

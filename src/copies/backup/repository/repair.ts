@@ -36,6 +36,7 @@ interface Original {
   readonly read: FileRangeReader;
 }
 
+/** The result of the repair of one pack. */
 export interface Repaired {
   /** The needed ranges that cannot be read afterwards. */
   readonly lacking: PackRanges;

@@ -15,9 +15,15 @@ import type {
 } from '../../../engine/namespace/api/tree-changes.js';
 import { type PackExtent, getExtent, putPackExtent } from './packs/pack-format.js';
 
-/** The rows before `name` belong to the node itself, and are replaced with it. */
+/**
+ * The kinds of row, in their order in the tree. The rows before `name` belong to the node itself, and are replaced with
+ * it.
+ */
 export const ROW = { attributes: 0, linked: 1, xattr: 2, content: 3, bucket: 4, name: 5, version: 6, end: 7 } as const;
-/** The content of this node is the accounts, and its extended attributes are the pieces of the definitions. */
+/**
+ * The id of a node that is no file. The content of this node is the accounts, and its extended attributes are the
+ * pieces of the definitions.
+ */
 export const ACCOUNTS: NodeId = 0;
 const NUMBER_BYTES = 7;
 const KEY_HEAD_BYTES = NUMBER_BYTES + 1;
@@ -31,6 +37,7 @@ export interface BackupFilePiece {
   readonly epoch?: number | undefined;
 }
 
+/** A name in a directory, or a version in a bucket, with the node that it refers to. */
 export interface BackupLink {
   /** The node that the link leads to, or 0 for a delete marker. */
   readonly id: NodeId;
@@ -91,7 +98,10 @@ export function encodeCarriedBucket(bucket: CarriedBucket): string {
 
 export const decodeCarriedBucket = (value: string): CarriedBucket => getBucket(readerOf(value));
 
-/** A piece is found by its end, so the first row from this key on is the first piece that ends at `end` or later. */
+/**
+ * Returns the key of the row for a range of a file. A piece is found by its end, so the first row from this key on is
+ * the first piece that ends at `end` or later.
+ */
 export const filePieceKey = (id: NodeId, end: number): string => rowKey(id, ROW.content, numberText(end));
 
 export function encodePiece({ bytes, extent, epoch }: BackupFilePiece): string {
@@ -121,11 +131,16 @@ export function slicePiece({ offset, bytes, extent }: BackupFilePiece, from: num
   };
 }
 
+/** Returns the key of the row that holds the point's definitions from this offset on. */
 export const definitionsKey = (offset: number): string => rowKey(ACCOUNTS, ROW.xattr, numberText(offset));
 
+/** Returns the key of the row for a directory entry. */
 export const nameKey = (parent: NodeId, name: string): string => rowKey(parent, ROW.name, name);
 
-/** Links are sorted as a pool sends them, so a restore reads the packs in the order in which they were written. */
+/**
+ * Returns the key of a link's row. Links are sorted as a pool sends them, so a restore reads the packs in the order in
+ * which they were written.
+ */
 export function linkKey({ place }: BackupLink): string {
   return place.kind === 'name'
     ? nameKey(place.parent, place.name)

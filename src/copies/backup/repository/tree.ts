@@ -16,6 +16,7 @@ import type { PackWriter } from './packs/pack-writer.js';
 /** The encoded extent of a node. It is empty for the empty tree. */
 export type NodeRef = string;
 
+/** Sorted keys, and the value of each at the same position. */
 export interface Items {
   readonly keys: string[];
   readonly values: string[];
@@ -33,6 +34,7 @@ export interface TreePage extends Items {
   readonly isDamaged?: boolean;
 }
 
+/** A batch of changes of rows that waits to be merged into a tree. */
 export class Edits {
   /** Undefined deletes the row. */
   readonly rows = new Map<string, string | undefined>();

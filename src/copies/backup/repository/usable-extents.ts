@@ -12,6 +12,7 @@ import {
 } from './packs/pack-format.js';
 import { hasWholeSize } from './packs/pack-reader.js';
 
+/** What decides how thoroughly a pack is examined before a new point reuses its data. */
 export interface ReuseRules {
   /** The packs from this run on are the transfer's own. */
   readonly run: number;

@@ -97,6 +97,7 @@ export async function restoreCluster(
   return { ...result, notes: [...result.notes, ...notes] };
 }
 
+/** Whether a path of the pool exists, and is anything but an empty directory. */
 export async function isOccupied(backupContext: BackupContext, path: readonly string[]): Promise<boolean> {
   const row = await findPathRow(openSavedState(backupContext), stored(path));
   return row !== undefined && (row.size > 0 || !isDirectory(row.mode));

@@ -9,10 +9,13 @@ import { openSavedState } from '../common/carried-definitions.js';
 import { shown, stored } from '../common/backup-context.js';
 import type { BackupRun } from './run.js';
 
-/** The logs and alerts of an encrypted pool conceal what is in quotes. */
+/** Formats paths for a message, each in quotes. The logs and alerts of an encrypted pool conceal what is in quotes. */
 export const quotedPaths = (paths: readonly string[]): string => paths.map((path) => `"${path}"`).join(', ');
 
-/** Without a snapshot, it looks at the present files. @throws OperatingError if all directories are gone */
+/**
+ * Returns the directories of a backup that a snapshot lacks. Without a snapshot, it looks at the present files.
+ * @throws OperatingError if all directories are gone
+ */
 export async function findAbsentPaths({ backupContext, backup }: BackupRun, snapshot?: Snapshot): Promise<string[]> {
   const paths = chosenPaths(backup);
   const absent: string[] = [];

@@ -21,7 +21,10 @@ import { verify } from './verify.js';
 /** A run makes this many points at most: the changes, what the destination turns out to lack, and the whole tree. */
 const POINTS_MAX = 3;
 
-/** @param all the backups of the pool */
+/**
+ * Performs all phases of one run, and returns its result.
+ * @param all the backups of the pool
+ */
 export async function runBackup(run: BackupRun, all: readonly Backup[]): Promise<BackupRunResult> {
   const { reusesData } = run.destination;
   const opened = await open(run, all);

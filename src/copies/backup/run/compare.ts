@@ -8,6 +8,7 @@ import { ChangeGuard } from './guard/change-guard.js';
 import { spellingWarnings } from './path-warnings.js';
 import type { BackupRun } from './run.js';
 
+/** The result of the comparison: the snapshot to send, and what it has lost. */
 export interface Compared {
   readonly snapshot: Snapshot;
   /** The directories of the backup that the snapshot lacks. */
@@ -18,7 +19,10 @@ export interface Compared {
   readonly guard: GuardRecord | undefined;
 }
 
-/** @param isShared another backup has its points at the destination too */
+/**
+ * Compares a snapshot with the earlier states of the backup.
+ * @param isShared another backup has its points at the destination too
+ */
 export async function compare(
   run: BackupRun,
   snapshot: Snapshot,

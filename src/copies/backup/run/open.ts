@@ -7,6 +7,7 @@ import { dropSnapshotsExcept, isOwnSnapshot } from './own-snapshots.js';
 import type { BackupRun } from './run.js';
 import { KnownPoints } from './vanished-points.js';
 
+/** What a run has found at its destination: the base, and any interrupted transfer. */
 export interface OpenedDestination {
   readonly base: KeptState | undefined;
   /** An interrupted transfer that can go on, with its own base. */
@@ -16,7 +17,10 @@ export interface OpenedDestination {
   readonly isShared: boolean;
 }
 
-/** @param all the backups of the pool */
+/**
+ * Examines the destination at the start of a run.
+ * @param all the backups of the pool
+ */
 export async function open(run: BackupRun, all: readonly Backup[]): Promise<OpenedDestination> {
   const { backupContext, backup, destination, work } = run;
   // A directory that is gone has no states, and would lose its base below.
@@ -57,7 +61,10 @@ async function hasRival(run: BackupRun, all: readonly Backup[]): Promise<boolean
   return true;
 }
 
-/** Returns undefined for a damaged state, unless it is the last one, of which the backup knows what it lacks. */
+/**
+ * Returns `base` if a transfer may build on it. Returns undefined for a damaged state, unless it is the last one, of
+ * which the backup knows what it lacks.
+ */
 export async function usableBase(run: BackupRun, base: KeptState | undefined): Promise<KeptState | undefined> {
   const { lastState, startsOver, damage } = run.backup;
   if (base?.state.id === lastState) return startsOver === true ? undefined : base;

@@ -16,7 +16,10 @@ type Pending = NonNullable<OpenedDestination['pending']>;
  */
 const SMALLER_SHARE = 0.9;
 
-/** Throws the failure, unless the transfer only stands in the way of the present files. */
+/**
+ * Judges the failure of a resumed transfer. Throws that failure, unless the transfer only stands in the way of the
+ * present files.
+ */
 export async function checkOutdated(run: BackupRun, pending: Pending, thrown: unknown): Promise<void> {
   const { code, message, hint = '' } = asOperatingError(thrown);
   if (code === 'ESTALE') return;

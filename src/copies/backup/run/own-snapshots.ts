@@ -16,8 +16,8 @@ export function isOwnSnapshot({ snapshots }: Backup, snapshot: Snapshot): boolea
 }
 
 /**
- * A read-only pool may be out of date, or have a successor. Only the operator therefore makes its files the newest
- * point (I14).
+ * Takes the run's snapshot. If the pool is read-only or full, a manual run gets the present files instead. A read-only
+ * pool may be out of date, or have a successor. Only the operator therefore makes its files the newest point (I14).
  */
 export async function snapshotOrPresent(run: BackupRun): Promise<Snapshot> {
   const { pool, clock } = run.backupContext;

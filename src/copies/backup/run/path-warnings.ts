@@ -8,6 +8,7 @@ import { shown, type BackupContext, stored } from '../common/backup-context.js';
 const withEscapes = (path: string): string =>
   storedName(path).replace(/[\x80-\xff]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16)}`);
 
+/** Returns a warning for each path that also exists in another Unicode normal form, which is not copied. */
 export async function spellingWarnings({ pool }: BackupContext, choice: PathChoice): Promise<string[]> {
   const paths = chosenPaths(choice);
   const texts = paths.map(shown);

@@ -8,6 +8,7 @@ import { type Backup, type BackupRecord, backupExclusions } from '../common/defi
 import type { BackupContext, BackupWork } from '../common/backup-context.js';
 import type { Delivered, BackupDestination } from '../destinations/destination.js';
 
+/** The work of one run, with how it was started. */
 export interface BackupRunWork extends BackupWork {
   readonly force: boolean;
   readonly isScheduled: boolean;

@@ -27,6 +27,7 @@ export interface AllowedRetries {
   readonly afterExpiry: boolean;
 }
 
+/** The outcome of a run's transfer. */
 export interface Sent {
   readonly base: KeptState | undefined;
   /** The state that was sent, with the snapshot that holds it. Undefined for the present files. */
@@ -53,6 +54,7 @@ export function createRunOutgoing(run: BackupRun, snapshot: Snapshot, base?: Kep
   });
 }
 
+/** Sends the snapshot to the destination as a new point. `first` is the base of the first attempt. */
 export async function sendPoint(
   run: BackupRun,
   compared: Compared,

@@ -31,7 +31,10 @@ export interface NewCopy {
   readonly sources: ReadonlyMap<string, FileRangeReader>;
 }
 
-/** An operator who has turned the reading off has accepted that old packs go unread. */
+/**
+ * Returns what earlier checks have shown about the packs that a transfer may reuse. An operator who has turned the
+ * reading off has accepted that old packs go unread.
+ */
 export function collectPackEvidence({
   findings,
   suspects = [],

@@ -130,6 +130,7 @@ export function connectionLost(): never {
   refuse('ECONNRESET', 'the other machine has closed the connection');
 }
 
+/** Throws the error for a message that the protocol does not allow at this step. */
 export function unexpected(): never {
   refuse(
     'EPROTO',

@@ -46,6 +46,7 @@ export const requestSchema = v.variant('kind', [
 export type SshRequest = Infer<typeof requestSchema>;
 
 const progressSchema = v.object({ done_bytes: whole, total_bytes: v.nullable(whole), fraction: v.nullable(decimal) });
+/** How far the serving end has come with a long request. */
 export type RemoteProgress = Infer<typeof progressSchema>;
 
 export const replySchema = v.variant('kind', [
@@ -68,8 +69,10 @@ export const helloSchema = v.object({
   /** The source has sent that state without a snapshot, so the mirror takes changes since an earlier one. */
   takesEarlierBase: v.optional(flag),
 });
+/** What the serving end says about its directory at the start of a session. */
 export type SshHello = Infer<typeof helloSchema>;
 
+/** The answer that lets an upload begin, with the position from which the sender continues. */
 export const readySchema = v.object({ position: positionSchema, takesShares: v.optional(flag) });
 /** An earlier release does not tell which files a state lacks. */
 const missing = v.optional(missingFilesSchema);
@@ -81,8 +84,9 @@ export const publishedSchema = v.object({
   freeBytes: v.optional(whole),
   machine: v.optional(words),
 });
+/** The answer once an uploaded state is complete in the mirror. */
 export type Published = Infer<typeof publishedSchema>;
-/** An earlier release answers with the transfer alone. */
+/** The answer that begins a download. An earlier release answers with the transfer alone. */
 export const openedSchema = v.object({
   transfer: transferSchema,
   definitions: v.optional(text),
@@ -95,10 +99,11 @@ export const openedSchema = v.object({
 });
 export type SshOpened = Infer<typeof openedSchema>;
 export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });
+/** The answer to the check of one state. */
 export type StateChecked = Infer<typeof checkedSchema>;
 
 const time = v.object({ seconds: v.number(), nanoseconds: whole });
-/** The data is in base64. */
+/** The answer to `read`: a range of a file, if it was found. The data is in base64. */
 export const readSchema = v.object({
   found: v.optional(v.object({ size: whole, mtime: time, ctime: time, data: text })),
 });

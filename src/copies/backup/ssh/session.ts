@@ -33,7 +33,9 @@ export interface SessionOptions {
 
 type Receive = Omit<Extract<protocol.SshRequest, { kind: 'receive' }>, 'kind'>;
 
-/** Calls must not overlap. After a failure within a stream, only `close` is left. */
+/**
+ * One session with the other machine. Calls must not overlap. After a failure within a stream, only `close` is left.
+ */
 export class SshSession {
   readonly #channel: SshChannel<protocol.SshReply, protocol.SshRequest>;
   readonly #stopPings: Cancel;

@@ -98,7 +98,11 @@ function lowerPriority(pid: number | undefined): void {
   }
 }
 
-/** If ssh fails, the connection's input ends with the cause. @param signal kills ssh @throws OperatingError */
+/**
+ * Starts ssh, and returns the pipes to it. If ssh fails, the connection's input ends with the cause.
+ * @param signal kills ssh
+ * @throws OperatingError
+ */
 export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal): SshConnection {
   signal.throwIfAborted();
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => INHERITED.includes(name)));

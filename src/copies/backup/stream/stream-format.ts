@@ -34,7 +34,7 @@ const ACCOUNTS_BYTES_MAX = 32 * MiB;
 const headerSchema = v.object({ transfer: transferSchema, from: positionSchema });
 export type StreamHeader = Infer<typeof headerSchema>;
 
-/** Each method returns the next bytes of the stream. */
+/** Encodes one stream. Each method returns the next bytes of the stream. */
 export class StreamWriter {
   #number = 0;
   #digest: Buffer = Buffer.alloc(CHECKSUM_BYTES);
@@ -96,8 +96,8 @@ interface Frame {
 }
 
 /**
- * The methods throw an OperatingError: ENODATA if the stream ends early, EBADMSG if it is altered, and ENOTSUP for a
- * later format.
+ * Decodes and verifies one stream. The methods throw an OperatingError: ENODATA if the stream ends early, EBADMSG if it
+ * is altered, and ENOTSUP for a later format.
  */
 export class StreamReader {
   /** The users, keys and policies, once `changes` has ended. It is undefined if the stream has none. */

@@ -124,7 +124,11 @@ function describe(view: AccountView): Exported {
   };
 }
 
-/** The result holds the secrets of all access keys. Equal accounts give equal bytes. @throws OperatingError ENOKEY */
+/**
+ * Serialises a pool's S3 accounts for another pool. The result holds the secrets of all access keys. Equal accounts
+ * give equal bytes.
+ * @throws OperatingError ENOKEY
+ */
 export function exportAccounts(accounts: AccountView, managed: ExportedEntries = []): Buffer {
   // The receiver would replace or delete what may be the last copy of these secrets.
   if (accounts.accessKeys().some(({ unopened }) => unopened !== undefined)) {
@@ -333,6 +337,7 @@ class Plan {
   }
 }
 
+/** What an import needs of the receiving pool. */
 export interface AccountReceiver {
   readonly accounts: Accounts;
   readonly index: Pick<IndexStore, 'get' | 'transact'>;

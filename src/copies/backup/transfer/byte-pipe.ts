@@ -8,6 +8,7 @@ import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 /** A writer waits above this size. It lets both ends work on a frame of a stream at the same time. */
 const PIPE_BYTES = 2 * MiB;
 
+/** Whether a value is an array of buffers. */
 export const isPieces = (value: unknown): value is Buffer[] =>
   Array.isArray(value) && value.every((each) => Buffer.isBuffer(each));
 

@@ -27,6 +27,7 @@ export interface Gauge {
   reach(fraction: number): void;
 }
 
+/** The means to observe and cancel a transfer. */
 export interface Watch {
   readonly clock: Pick<Clock, 'after'>;
   readonly gauge: Gauge;
@@ -96,12 +97,13 @@ export async function pump<Result>(
   }
 }
 
+/** Returns the error with which a transfer is cancelled. */
 export const cancelled = (why: string): OperatingError => new OperatingError('ECANCELED', why);
 
 /** Resolves when it is time to transfer this many bytes. */
 export type Throttle = (bytes: number) => Promise<void>;
 
-/** The throttle rejects when `signal` aborts. Several callers share the rate. */
+/** Returns a rate limiter. The throttle rejects when `signal` aborts. Several callers share the rate. */
 export function createThrottle(bytesPerSecond: number, clock: Clock, signal: AbortSignal): Throttle {
   let freeMs = clock.monotonicMs();
   return async (bytes) => {

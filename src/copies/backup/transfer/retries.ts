@@ -11,7 +11,7 @@ export interface RetryOptions {
   readonly onRetry?: ((error: OperatingError) => void) | undefined;
 }
 
-/** One series of failures. */
+/** Spaces the attempts during one series of failures, and gives up when the outage has lasted too long. */
 export class RetrySeries {
   #sinceMs: number | undefined;
   #failures = 0;

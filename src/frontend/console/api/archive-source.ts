@@ -17,6 +17,7 @@ export interface ArchiveSource {
   close?(): Promise<void>;
 }
 
+/** Some paths of one point of a backup, which are to be downloaded. */
 export interface BackupSelection {
   readonly backup: string;
   readonly point: string;

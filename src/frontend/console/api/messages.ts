@@ -29,6 +29,7 @@ export const SSO_PATH = '/api/sso';
 /** A provider sends the browser back to this page. */
 export const SSO_CALLBACK_PATH = '/sso/callback';
 
+/** An OpenID Connect provider that the sign-in page offers. */
 export interface ProviderChoice {
   readonly name: string;
   readonly label: string;
@@ -41,8 +42,10 @@ export interface SsoReturn {
   readonly query: string;
 }
 
+/** The operator administers the whole pool. A user has only the rights of an S3 user. */
 export type ConsoleRole = 'operator' | 'user';
 
+/** What the browser is told about its session. */
 export interface SessionReport {
   readonly pool: string;
   readonly role: ConsoleRole;

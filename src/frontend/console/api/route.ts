@@ -32,6 +32,7 @@ export interface Actor extends Partial<LocalUser> {
   readonly address: string;
 }
 
+/** A request of a signed-in session, as a route receives it. */
 export interface ConsoleCall {
   readonly session: ConsoleSession;
   readonly actor: Actor;

@@ -9,6 +9,7 @@ import type { RequestUri } from '../../s3/protocol/request-uri.js';
 import type { ArchiveSource, BackupSelection } from './archive-source.js';
 import type { Actor, LocalUser, ConsoleSession } from './route.js';
 
+/** An action in the console, as the audit log records it. */
 export interface AuditedAction {
   readonly operation: string;
   readonly details: Readonly<Record<string, unknown>>;
@@ -18,6 +19,7 @@ export interface AuditedAction {
 /** Says with which key the daemon signs for a user. */
 export type SigningChoice = Pick<ConsoleSession, 'web'> & { readonly keyId: string };
 
+/** Verifies the name and the password with which the operator signs in. */
 export interface OperatorPassword {
   /** A number that changes with the password. */
   readonly revision: number;

@@ -18,7 +18,10 @@ const TYPES: Readonly<Partial<Record<number, EntryReport['type']>>> = {
   [S_IFLNK]: 'symlink',
 };
 
-/** The strings have one character for each byte. */
+/**
+ * One page to list: a directory, a prefix of names, and the name after which the page begins. The strings have one
+ * character for each byte.
+ */
 export interface ListRequest {
   readonly path: PoolPath;
   readonly prefix: string;

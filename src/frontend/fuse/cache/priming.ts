@@ -15,7 +15,7 @@ import { FUSE_OUTBOX_BYTES } from '../../limits.js';
 import type { RequestMeters } from '../session/meters.js';
 import type { ReplyOutbox } from '../session/outbox.js';
 
-/** The largest file that is primed. */
+/** The largest file whose content is put into the page cache when it is opened. */
 export const PRIMED_BYTES_MAX = FUSE_OUTBOX_BYTES / 2;
 /**
  * The size of the bitmap. Inodes this far apart share a bit, which at worst costs a READ or a needless notification.

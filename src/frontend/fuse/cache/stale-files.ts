@@ -104,6 +104,7 @@ export class StaleFiles {
   }
 }
 
+/** Returns the error for a file whose size the kernel has wrong after a failed write. */
 export function wrongSizeError(): OperatingError {
   return new OperatingError(
     'EIO',

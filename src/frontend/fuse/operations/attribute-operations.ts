@@ -59,6 +59,7 @@ export async function clearPrivileges(context: FuseContext, request: FuseRequest
   if (mode !== undefined || request.isResent()) await context.dropAttributes(ino);
 }
 
+/** Returns the handlers of the operations on attributes, by opcode. */
 export function attributeOperations(context: FuseContext): Map<number, FuseOperation> {
   const { namespace, outbox, validity, staleFiles } = context;
 

@@ -11,6 +11,7 @@ const LOG_INTERVAL_MS = 1000;
 
 export type FailureLog = (operation: string, thrown: unknown, fields: Readonly<Record<string, number>>) => void;
 
+/** Returns a function that logs failed requests at a limited rate, and counts those that it leaves out. */
 export function failureLog(clock: Clock, log: Log): FailureLog {
   let loggedMs = -LOG_INTERVAL_MS;
   let notLogged = 0;

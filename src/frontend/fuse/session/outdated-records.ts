@@ -10,8 +10,8 @@ import type { Outdated } from '../../../engine/namespace/api/object-change-feed.
 /** An area holds the records of about 2,000 typical changes, or of several changes with the deepest keys. */
 const AREA_BYTES = 128 * KiB;
 /**
- * Areas 0 and 1 belong to alternate rounds of notifications. This one belongs to the transaction that is being
- * committed.
+ * The number of the memory area for the transaction that is being committed. Areas 0 and 1 belong to alternate rounds
+ * of notifications.
  */
 export const PREPARED = 2;
 type Area = 0 | 1 | typeof PREPARED;

@@ -50,7 +50,7 @@ async function positionOf(thread: number, descriptor: number): Promise<number> {
 }
 
 /**
- * Returns undefined unless the thread is known to be writing.
+ * Returns the write that a thread is making. Returns undefined unless the thread is known to be writing.
  * @param flags the flags of its descriptor, as for open(2)
  */
 export async function inspectWriteCall(thread: number, flags: number): Promise<WriteCall | undefined> {

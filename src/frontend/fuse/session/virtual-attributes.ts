@@ -10,10 +10,12 @@ import type { Describe } from '../../api/mount.js';
 
 const PREFIX = 'user.ostraka.';
 
+/** Whether an extended attribute is one of `user.ostraka.NAME`. */
 export function isVirtual(name: string): boolean {
   return name.startsWith(PREFIX);
 }
 
+/** Returns the value of a `user.ostraka.NAME` attribute, or undefined if the inode has none. */
 export async function virtualValue(
   describe: Describe | undefined,
   ino: Ino,
@@ -23,7 +25,7 @@ export async function virtualValue(
   return text === undefined ? undefined : Buffer.from(text);
 }
 
-/** @throws OperatingError ENOTSUP */
+/** Refuses a change of a `user.ostraka.NAME` attribute. @throws OperatingError ENOTSUP */
 export function refuseVirtual(name: string): void {
   if (isVirtual(name)) throw new OperatingError('ENOTSUP', `the ${PREFIX}* attributes are read-only`);
 }

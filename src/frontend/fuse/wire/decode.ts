@@ -42,7 +42,7 @@ export interface InitIn {
   readonly flags2: number;
 }
 
-/** INIT has 16 bytes, or more from 7.36. If the major version is not ours, only the version is read. */
+/** Decodes INIT, which has 16 bytes, or more from 7.36. If the major version is not ours, only the version is read. */
 export function decodeInit(request: FuseRequest): InitIn {
   const major = request.u32(0);
   const minor = request.u32(4);
@@ -213,7 +213,7 @@ export function decodeCreate(request: FuseRequest): CreateIn {
   };
 }
 
-/** TMPFILE has the layout of CREATE, but its name is meaningless. */
+/** Decodes TMPFILE, which has the layout of CREATE, but a meaningless name. */
 export function decodeTmpfile(request: FuseRequest): Pick<CreateIn, 'flags' | 'mode'> {
   request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
@@ -330,7 +330,7 @@ export interface SetxattrIn {
   readonly value: Buffer;
 }
 
-/** `extended`: SETXATTR_EXT was negotiated. */
+/** Decodes SETXATTR. `extended` says that SETXATTR_EXT was negotiated. */
 export function decodeSetxattr(request: FuseRequest, extended: boolean): SetxattrIn {
   const headBytes = extended ? 16 : 8;
   const bytes = request.u32(0);
@@ -375,7 +375,7 @@ export interface StatxIn {
   readonly mask: number;
 }
 
-/** The request's other fields (a handle and the flags of statx(2)) have no effect here. */
+/** Decodes the mask of STATX. The request's other fields (a handle and the flags of statx(2)) have no effect here. */
 export function decodeStatx(request: FuseRequest): StatxIn {
   request.exactly(24);
   return { mask: request.u32(20) };

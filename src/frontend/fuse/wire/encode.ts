@@ -46,7 +46,7 @@ export interface Validity {
   readonly isOpenForWriting?: (ino: Ino) => boolean;
 }
 
-/** `errno` is positive or 0. For a notification, pass its negated kind. */
+/** Writes fuse_out_header. `errno` is positive or 0. For a notification, pass its negated kind. */
 export function encodeReplyHeader(
   out: Buffer,
   at: number,

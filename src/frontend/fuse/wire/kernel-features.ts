@@ -39,6 +39,7 @@ export interface KernelFeatures {
 }
 
 /**
+ * Returns what the kernel can do, judged by the outcome of INIT.
  * @param minor the minor version of the protocol in use
  * @param accepted the flags that are on
  * @param declined the other flags that the kernel has offered

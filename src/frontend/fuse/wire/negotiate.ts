@@ -56,7 +56,8 @@ const WANTED_UNCACHED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
 ]);
 
 /**
- * `again`: the kernel has a newer major version and will send INIT again with ours. `refused`: the kernel is too old.
+ * The outcome of an INIT request. `again`: the kernel has a newer major version and will send INIT again with ours.
+ * `refused`: the kernel is too old.
  */
 export type Negotiation =
   | { readonly kind: 'agreed'; readonly negotiated: Negotiated; readonly reply: InitOut }
@@ -128,7 +129,10 @@ function wantedFlags(kernel: KernelFeatures, options: FlagOptions): Set<InitFlag
   return wanted;
 }
 
-/** @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one */
+/**
+ * Chooses the version and the flags with which to answer the kernel's INIT.
+ * @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one
+ */
 export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: FlagOptions = {}): Negotiation {
   if (offer.major > FUSE_MAJOR) return { kind: 'again' };
   if (offer.major < FUSE_MAJOR || offer.minor < FUSE_MINOR_MIN) return { kind: 'refused' };

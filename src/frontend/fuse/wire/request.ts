@@ -15,7 +15,10 @@ const TWO_32 = 2 ** 32;
 const UNKNOWN_ID = TWO_32 - 1;
 const NONE: readonly SecurityContext[] = [];
 
-/** The header's fields stay valid, but the accessors for the body may be used only until the batch ends. */
+/**
+ * A request from the kernel. The header's fields stay valid, but the accessors for the body may be used only until the
+ * batch ends.
+ */
 export class FuseRequest implements FileCaller {
   readonly opcode: number;
   /** The request's number in two halves: it may use all 64 bits. */

@@ -25,6 +25,7 @@ export interface S3Acl {
   readonly grants: readonly Grant[];
 }
 
+/** The default ACL, which gives only the bucket's owner any rights. */
 export const PRIVATE_ACL: S3Acl = { grants: [{ to: 'bucket-owner', permission: 'FULL_CONTROL' }] };
 
 export function isPrivateAcl({ owner, grants }: S3Acl): boolean {
@@ -36,7 +37,7 @@ export function isPrivateAcl({ owner, grants }: S3Acl): boolean {
   );
 }
 
-/** AWS also counts all users with a key as the public. */
+/** Whether a grant is to the public. AWS also counts all users with a key as the public. */
 export const isPublicGrant = ({ to }: Grant): boolean => to === 'everyone' || to === 'authenticated';
 
 const storedSchema = v.object({
@@ -50,12 +51,15 @@ const storedSchema = v.object({
   ),
 });
 
-/** Returns undefined for the private ACL, which is not stored. */
+/**
+ * Returns the stored form of an object's ACL, which names its bucket. Returns undefined for the private ACL, which is
+ * not stored.
+ */
 export function encodeS3Acl(bucket: Bucket, acl: S3Acl): string | undefined {
   return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: bucketAclId(bucket), ...acl });
 }
 
-/** A bucket's own ACL is in its row, and needs no such name. */
+/** Works like `encodeS3Acl` for a bucket's own ACL, which is in the bucket's row and so need not name it. */
 export function encodeBucketAcl(acl: S3Acl): string | undefined {
   return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: '', ...acl });
 }

@@ -14,9 +14,11 @@ import { isPublic } from '../policy/public.js';
 import { decodeBucketAcl, PRIVATE_ACL, type S3Acl } from './acl.js';
 import { BUCKET_RULES_CHARS_KEPT } from './limits.js';
 
+/** The values of a bucket's Object Ownership. */
 export const OWNERSHIPS = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
 type Ownership = (typeof OWNERSHIPS)[number];
 
+/** The four switches of Block Public Access. */
 export const PUBLIC_BLOCKS = [
   'BlockPublicAcls',
   'IgnorePublicAcls',
@@ -25,6 +27,7 @@ export const PUBLIC_BLOCKS = [
 ] as const;
 type PublicBlock = (typeof PUBLIC_BLOCKS)[number];
 
+/** The parsed access settings of one bucket. */
 export interface BucketAccessRules {
   /** A stored policy is `unreadable` if this version cannot parse it. */
   readonly policy: Policy | 'unreadable' | undefined;

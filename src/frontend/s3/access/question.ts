@@ -19,6 +19,7 @@ import { parseTimestamp } from '../protocol/timestamp.js';
 import { OWNERSHIPS } from './bucket-rules.js';
 import type { RequestSender, Wanted } from './request.js';
 
+/** What condition keys need to know about the server: its region and its clock. */
 export interface Environment {
   readonly region: string;
   readonly clock: Pick<Clock, 'now'>;

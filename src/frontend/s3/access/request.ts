@@ -6,6 +6,7 @@ import type { PolicyAction } from '../policy/actions.js';
 import type { PolicyStatement } from '../policy/document.js';
 import type { ConditionKey } from '../policy/keys.js';
 
+/** The parts of a request that say who sent it and how. */
 export type RequestSender = Pick<S3Request, 'identity' | 'signature' | 'client' | 'headers' | 'query'>;
 
 /** The part of an object that a decision can depend on: its tags and its ACL. */
@@ -20,6 +21,7 @@ export interface WrittenContent {
   readonly initiator?: string;
 }
 
+/** What a request wants to do: an action, and the resource to which it applies. */
 export interface Wanted {
   readonly action: PolicyAction;
   /** For CreateBucket, this is the bucket as it would be. */
@@ -44,6 +46,7 @@ export interface Wanted {
   readonly given?: ((key: ConditionKey, tag: string) => string | readonly string[] | undefined) | undefined;
 }
 
+/** Whether an action is allowed, and which policy or ACL has decided that. */
 export interface Decision {
   readonly allowed: boolean;
   /**

@@ -5,6 +5,7 @@
 import type { RequestPeer, SignerIdentity } from './caller.js';
 import type { S3Response } from './exchange.js';
 
+/** An HTTP request as an `HttpApplication` receives it. */
 export interface ApplicationRequest {
   readonly method: string;
   /** The path and the query, as they were sent. */
@@ -44,6 +45,7 @@ export interface ApplicationRequest {
 /** What a cluster's router knows of a request before it forwards it. */
 export type ScreenedRequest = Pick<ApplicationRequest, 'method' | 'url' | 'headers' | 'client' | 'admit' | 'refuse'>;
 
+/** A handler that answers a listener's requests in place of the S3 API, as the console does. */
 export interface HttpApplication {
   /** Every response gets these. */
   readonly headers: Readonly<Record<string, string>>;

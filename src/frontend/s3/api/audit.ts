@@ -8,7 +8,7 @@ interface ShownIdentity extends Pick<SignerIdentity, 'keyId'> {
   readonly person?: Pick<Person, 'shownName'> | undefined;
 }
 
-/** Leaves out the policies and claims, which can be large. */
+/** Returns the part of an identity that the audit log shows, without the policies and claims, which can be large. */
 export function shownIdentity({ user: { name }, keyId, session, person }: ShownIdentity): ShownIdentity {
   if (session === undefined && person === undefined) return { user: { name }, keyId };
   return {

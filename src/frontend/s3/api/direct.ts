@@ -4,7 +4,7 @@
  */
 import type { Duplex } from 'node:stream';
 
-/** A router offers this version of the protocol, and a leader with another ignores the offer. */
+/** The version of the protocol of direct transfers. A router offers it, and a leader with another ignores the offer. */
 export const DIRECT_VERSION = 1;
 
 /** The state of the signatures of an `aws-chunked` body before its first chunk. */
@@ -18,6 +18,7 @@ export interface Tunnel {
   progress(bytes: number): void;
 }
 
+/** A router's offer to have its own node move a request's content to or from the stores, past the leader. */
 export interface DirectOffer {
   readonly tunnel: Tunnel;
   readonly signing: ChunkSigning | undefined;

@@ -29,6 +29,7 @@ const DEFAULTS = {
 
 export type LimitName = keyof typeof DEFAULTS;
 export type S3Limits = Readonly<Record<LimitName, number>>;
+/** The limits that the operator has set. The others have their defaults. */
 export type GivenLimits = Readonly<Partial<Record<LimitName, number | undefined>>>;
 
 export const LIMIT_NAMES = Object.keys(DEFAULTS) as readonly LimitName[];
@@ -38,6 +39,7 @@ const TOTALS_MAX = { connections: 16_384, requests: 4096, rate: 10_000_000, fail
 
 const totalOf = (name: LimitName): keyof typeof TOTALS_MAX => name.replace(/^.*_/, '') as keyof typeof TOTALS_MAX;
 
+/** Returns the highest value to which a limit may be set. */
 export function limitMax(name: LimitName): number {
   return TOTALS_MAX[totalOf(name)];
 }
@@ -58,6 +60,7 @@ export type RefusalCause = LimitName | 'memory' | 'timeout';
 /** The requests that were refused or delayed and the connections that were closed, by cause. */
 export type Refusals = Record<RefusalCause, number>;
 
+/** Returns counters of refusals that are all zero. */
 export function noRefusals(): Refusals {
   return Object.fromEntries([...LIMIT_NAMES, 'memory', 'timeout'].map((cause) => [cause, 0])) as Refusals;
 }

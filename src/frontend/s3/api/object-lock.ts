@@ -3,8 +3,9 @@ import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 
 /** The bucket setting that names the users who may weaken its locks. No S3 request changes it. */
 export const BYPASS_SETTING = 'bypass';
-/** `owner` includes the admins. */
+/** The values of BYPASS_SETTING. `owner` includes the admins. */
 export const BYPASS_CHOICES = ['admins', 'owner'] as const;
+/** Who may weaken the locks of a bucket. */
 export type Bypass = (typeof BYPASS_CHOICES)[number];
 
 export function readBypass({ settings }: Bucket): Bypass {

@@ -3,7 +3,7 @@ import { OperatingError, type ErrnoName, type ErrorDetail } from '../../../base/
 import type { Bucket, BucketVersions } from '../../../engine/namespace/api/object-store.js';
 import type { ServedStore } from './store.js';
 
-/** The bucket or the key belongs to another partition. Nothing was changed. */
+/** The error for a request whose bucket or key belongs to another partition. Nothing was changed. */
 export class Misdirected extends OperatingError {
   constructor(
     bucket: string,
@@ -37,7 +37,10 @@ export interface SourceStore extends Pick<ServedStore, 'head' | 'open'> {
   readonly versions: Pick<BucketVersions, 'marker' | 'bySourceId'>;
 }
 
-/** The methods fail with ENOTCONN if a partition that they need cannot be reached. */
+/**
+ * Access to the buckets of the cluster's other partitions. The methods fail with ENOTCONN if a partition that they need
+ * cannot be reached.
+ */
 export interface OtherPartitions {
   /** Resolves with false while the cluster has one partition. */
   exist(): Promise<boolean>;

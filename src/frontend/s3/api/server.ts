@@ -14,6 +14,7 @@ import type { SharedServing } from './shared-load.js';
 import type { HttpApplication } from './application.js';
 import type { ServedStore } from './store.js';
 
+/** The host names under which buckets are served as websites. */
 export interface WebsiteHosts {
   /** BUCKET.NAME is the website of a bucket. It is in lower case. */
   readonly domain?: string | undefined;
@@ -70,6 +71,7 @@ export function listenerUrl({ host, tls, partition }: ListenAddress, realPort: n
   return partition?.url ?? `${tls === undefined ? 'http' : 'https'}://${hostAndPort(host, realPort)}`;
 }
 
+/** Returns the error for an address on which a server cannot listen. */
 export function cannotListen({ host, port, socket, partition }: ListenAddress, cause: unknown): OperatingError {
   const { code, message } = asOperatingError(cause);
   const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;

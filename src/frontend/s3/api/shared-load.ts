@@ -7,7 +7,10 @@ import type { Cancel } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';
 import type { Refusals } from './load.js';
 
-/** In each kind, the empty name stands for the total, or for anonymous requests. */
+/**
+ * The things that the limits count, each by names such as addresses or access keys. In each kind, the empty name stands
+ * for the total, or for anonymous requests.
+ */
 export const COUNT_KINDS = [
   'connections',
   'spareConnections',
@@ -30,6 +33,7 @@ export interface DueTimes {
   set(name: string, dueMs: number): unknown;
 }
 
+/** The counts and the rate limiters' state of a server, as one of its processes uses them. */
 export interface LoadTables {
   /** The number of processes that use the tables. Each gets this fraction of a budget that only bounds memory. */
   readonly processes: number;

@@ -30,9 +30,12 @@ export interface Terms {
   readonly replaces?: Replaced | null | undefined;
 }
 
+/** The condition of a write, both as the store's test and as data that a worker can send. */
 export type WriteCondition = store.Precondition & { readonly terms: Terms };
 
+/** The options of a write, with the condition as plain data. */
 export type WithTerms<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Terms | undefined };
+/** The options of a write, with the condition as a `WriteCondition`. */
 export type Conditional<Options> = Omit<Options, 'precondition'> & {
   readonly precondition?: WriteCondition | undefined;
 };
@@ -43,8 +46,10 @@ export type Conditional<Options> = Omit<Options, 'precondition'> & {
  */
 export type ReaderPurpose = 'describe' | 'read';
 
+/** The read-only view of the accounts that requests use. */
 export type ServedAccounts = AccountView & Pick<Accounts, 'revision'>;
 
+/** The store's multipart uploads, as requests use them. */
 export interface ServedUploads extends Pick<
   store.MultipartUploads,
   'create' | 'get' | 'list' | 'putPart' | 'parts' | 'usage'
@@ -59,13 +64,16 @@ export interface ServedUploads extends Pick<
   abort(bucket: store.Bucket, name: store.UploadName): Promise<void>;
 }
 
+/** What is needed to match a target with an ARN in a bucket's rules. */
 export type NamedTarget = Pick<TargetRow, 'name' | 'buckets' | 'destination'>;
 
+/** The store's outbox of events, as requests use it. */
 export interface ServedOutbox extends Pick<EventOutbox, 'enable' | 'replicationStatus' | 'listen'> {
   targets(): Awaitable<readonly NamedTarget[]>;
   setRules(bucket: store.Bucket, change: () => Partial<OutboxRules>): Promise<OutboxRules>;
 }
 
+/** The object store, as requests use it. */
 export interface ServedStore extends Pick<
   store.ObjectStore,
   'classes' | 'settled' | 'isInMirror' | 'space' | 'head' | 'list' | 'updateMetadata'

@@ -69,7 +69,10 @@ function isSparse({ type }: Header, records: Records): boolean {
   return type === 'SparseFile' || [...records.keys()].some((name) => name.startsWith('GNU.sparse.'));
 }
 
-/** minio-go writes no end marker, so the archive may end after any entry. @throws S3Error InvalidRequest */
+/**
+ * Returns the entries of an archive. minio-go writes no end marker, so the archive may end after any entry.
+ * @throws S3Error InvalidRequest
+ */
 export async function readTar(archive: Buffer, clock: Pick<Clock, 'yield'>): Promise<TarEntry[]> {
   const entries: TarEntry[] = [];
   const files = new Map<string, Buffer>();

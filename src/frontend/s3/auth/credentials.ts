@@ -23,6 +23,7 @@ export interface Signed {
   readonly signature: Signature;
 }
 
+/** The name of the header that carries a session token. */
 export const TOKEN_NAME = 'x-amz-security-token';
 
 /** Returns the session token in the headers or the URL. Clients spell the parameter in two ways. */

@@ -18,6 +18,7 @@ import { openToken, type SessionClaims, type SessionToken } from './session-toke
  */
 const TOKENS_KEPT = 512;
 
+/** The lookups of accounts that authentication needs. This is no directory of a file system. */
 export type Directory = Pick<AccountView, 'accessKey' | 'user'> & WebDirectory;
 
 /** What a request names as its signer. */
@@ -26,6 +27,7 @@ export interface Presented {
   readonly token: string | undefined;
 }
 
+/** The secret of an access key, and the identity that its signature proves. */
 export interface SigningIdentity {
   readonly secret: string;
   readonly identity: SignerIdentity;

@@ -3,11 +3,15 @@ import { sign, type Signing, signingKey, stringToSign, V4_ALGORITHM } from '../.
 import { isoTime } from '../../../base/values/moment.js';
 import { percentEncode } from '../../../base/values/percent-encoding.js';
 
+/** What a URL is signed with, and for how many seconds it is valid. */
 export interface Presigning extends Signing {
   readonly seconds: number;
 }
 
-/** @param path percent-encoded */
+/**
+ * Returns a presigned URL for a GET of a path.
+ * @param path percent-encoded
+ */
 export function presignGet(
   { origin, host }: URL,
   path: string,

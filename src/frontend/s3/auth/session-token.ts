@@ -25,6 +25,7 @@ const LABELS = { token: 'ostraka session token 1', secret: 'ostraka session secr
 /** The length of a secret on AWS. */
 const SECRET_CHARS = 40;
 
+/** What a session token says about its temporary credentials. */
 export interface SessionClaims {
   /** The temporary access key. */
   readonly keyId: string;
@@ -57,14 +58,18 @@ function mac({ tokenSecret }: AccessKey, purpose: keyof typeof LABELS, signed: s
 const secretOf = (key: AccessKey, signed: string): string =>
   mac(key, 'secret', signed).slice(0, SECRET_CHARS).replaceAll('-', '+');
 
-/** The caller must refuse a result that is longer than TOKEN_CHARS_MAX. */
+/**
+ * Returns a session token with these claims, authenticated by a permanent key. The caller must refuse a result that is
+ * longer than TOKEN_CHARS_MAX.
+ */
 export function issueToken(key: AccessKey, claims: SessionClaims): SessionToken {
   const signed = `${Buffer.from(key.id).toString('base64url')}.${deflateRawSync(JSON.stringify(claims)).toString('base64url')}`;
   return { text: `${signed}.${mac(key, 'token', signed)}`, secret: secretOf(key, signed), claims, key };
 }
 
 /**
- * Returns undefined unless `issueToken` made this text for a key that still exists. It checks neither times nor states.
+ * Verifies and decodes a session token. Returns undefined unless `issueToken` made this text for a key that still
+ * exists. Checks neither times nor states.
  */
 export function openToken(accounts: Pick<AccountView, 'accessKey'>, text: string): SessionToken | undefined {
   const parts = text.length > TOKEN_CHARS_MAX ? null : /^(([\w-]+)\.([\w-]+))\.([\w-]{43})$/.exec(text);

@@ -70,6 +70,7 @@ export class ChunkSignatures {
   }
 }
 
+/** The result of a successful verification, with the means to verify the body's chunks if they are signed. */
 export interface Verified extends Signed {
   readonly chunks?: ChunkSignatures;
 }

@@ -5,6 +5,7 @@ import { S3Error } from '../protocol/errors.js';
 
 type Headers = ReadonlyMap<string, string>;
 
+/** How a body is encoded and signed, according to the request's headers. */
 export interface Framing {
   readonly chunked: boolean;
   /** True if the chunks and the trailer are signed. */
@@ -51,6 +52,7 @@ export function parseContentMd5(headers: Headers): string | undefined {
   return Buffer.from(value, 'base64').toString('hex');
 }
 
+/** The checksum that a client announces for its body. */
 export interface ChecksumClaim {
   readonly algorithm: ChecksumAlgorithm;
   /** The name of the header or the trailer's field. */

@@ -18,13 +18,17 @@ export interface ObjectName {
 /** The uid of "nobody" and the gid of "nogroup". */
 const UNPRIVILEGED: FileOwner = { uid: 65_534, gid: 65_534 };
 
-/** Every denial looks the same to the client. Only the audit log gets the reason. */
+/**
+ * Returns the error for a denial, and notes its reason. Every denial looks the same to the client. Only the audit log
+ * gets the reason.
+ */
 export function accessDenied({ request }: ReadingCall, reason: string): S3Error {
   request.notes.refusal = reason;
   return new S3Error('AccessDenied');
 }
 
 /**
+ * Returns the bucket with this name, after checking its expected owner.
  * @param expectedOwner the value of an `x-amz-expected-bucket-owner` header
  * @throws S3Error NoSuchBucket, AccessDenied
  */
@@ -65,7 +69,10 @@ function ownContent({ request }: ReadingCall, action: PolicyAction): WrittenCont
     : { headers: new Map([...request.headers].filter(([name]) => effective.test(name))) };
 }
 
-/** Unless `wanted` has content, the request's own headers describe what it writes. */
+/**
+ * Asks the authoriser whether the request may do something. Unless `wanted` has content, the request's own headers
+ * describe what it writes.
+ */
 export function decideCall(call: ReadingCall, wanted: Wanted): Decision {
   // V8 gives a spread that gains a property a new shape each time, which slows all code that reads it.
   return call.authoriser.authorise(
@@ -74,7 +81,7 @@ export function decideCall(call: ReadingCall, wanted: Wanted): Decision {
   );
 }
 
-/** @throws S3Error AccessDenied */
+/** Requires that the request is allowed an action, and returns the decision. @throws S3Error AccessDenied */
 export function demand(call: ReadingCall, wanted: Wanted): Decision {
   const decision = decideCall(call, wanted);
   if (!decision.allowed) throw accessDenied(call, explain(decision, wanted.action));
@@ -135,7 +142,8 @@ export function demandOnOpening(call: S3Call, action: PolicyAction, name: Object
 }
 
 /**
- * Lifting a legal hold and shortening the default retention weaken a lock as much as a bypass does.
+ * Requires the permission to weaken the locks of a bucket. Lifting a legal hold and shortening the default retention
+ * weaken a lock as much as a bypass does.
  * @throws S3Error AccessDenied
  */
 export function checkMayWeakenLocks(call: S3Call, bucket: Bucket): void {

@@ -11,6 +11,7 @@ import { S3Error } from '../protocol/errors.js';
 import { readXml, type XmlElement } from '../protocol/xml.js';
 import { PAGE_ITEMS_MAX, SETTING_XML_BYTES_MAX } from './limits.js';
 
+/** The services that all operations of a server share. */
 export interface S3Context {
   readonly store: ServedStore;
   readonly region: string;
@@ -26,6 +27,7 @@ export interface S3Context {
   readonly audit?: RequestAudit | undefined;
 }
 
+/** One request, together with the services that its operation needs. */
 export interface S3Call extends S3Context {
   readonly request: S3Request;
 }
@@ -56,7 +58,10 @@ export function notImplemented(what: string): S3Error {
   return new S3Error('NotImplemented', `${what} is not implemented.`);
 }
 
-/** @throws S3Error InvalidArgument unless `text` is a whole number from `min` to `max` */
+/**
+ * Parses the value of the parameter or header `name`.
+ * @throws S3Error InvalidArgument unless `text` is a whole number from `min` to `max`
+ */
 export function parseInteger(name: string, text: string, min = 0, max = Number.MAX_SAFE_INTEGER): number {
   const value = /^\d+$/.test(text) ? Number(text) : NaN;
   if (value >= min && value <= max) return value;
@@ -107,7 +112,10 @@ export async function optionalDocument(
   return documents.get(request);
 }
 
-/** @param alias another name that clients give the root element */
+/**
+ * Reads a body that holds a small XML document, and refuses an empty one.
+ * @param alias another name that clients give the root element
+ */
 export async function requiredDocument(call: S3Call, root: string, alias?: string): Promise<XmlElement> {
   const document = await optionalDocument(call, root, alias);
   if (document === undefined) throw new S3Error('MissingRequestBodyError');

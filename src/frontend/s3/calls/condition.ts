@@ -15,7 +15,11 @@ export function noSuchKey(key: string): S3Error {
 export const matchesEtag = (etags: readonly string[], etag: string): boolean =>
   etags.includes(etag) || etags.includes('*');
 
-/** @param prefix precedes the name of each header @throws S3Error PreconditionFailed */
+/**
+ * Checks an object against If-Match, or else against If-Unmodified-Since.
+ * @param prefix precedes the name of each header
+ * @throws S3Error PreconditionFailed
+ */
 export function checkObjectUnchanged(terms: Omit<Terms, 'key'>, { etag, modified }: ObjectSummary, prefix = ''): void {
   const { ifMatch, unmodifiedSinceSeconds = Infinity } = terms;
   if (ifMatch !== undefined && !matchesEtag(ifMatch, etag)) throw preconditionFailed(`${prefix}If-Match`);
@@ -54,6 +58,7 @@ export function createWriteCondition(terms: Terms): WriteCondition {
   return Object.assign(check, { terms });
 }
 
+/** Returns the options with their `Terms` turned into a condition that the store can test. */
 export function withCondition<Options extends WithTerms<object>>(options: Options): Conditional<Options> {
   return { ...options, precondition: options.precondition && createWriteCondition(options.precondition) };
 }

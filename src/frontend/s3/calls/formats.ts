@@ -25,19 +25,20 @@ function keepingLast(format: (date: Date) => string): (time: Pick<Time, 'seconds
  * Formats a time for an XML document. It has whole seconds too, so that a listing agrees with the Last-Modified header.
  */
 export const xmlTime = keepingLast((date) => date.toISOString());
+/** Formats a time for an HTTP header. */
 export const httpTime = keepingLast((date) => date.toUTCString());
 
-/** Clients such as rclone order and name versions by their times, so these need the milliseconds. */
+/** Formats a time for an XML document, with milliseconds. Clients such as rclone order and name versions by them. */
 export function preciseXmlTime(time: Time): string {
   return new Date(shownSeconds(time) * 1000 + Math.floor(time.nanoseconds / 1e6)).toISOString();
 }
 
 export const quoteEtag = (etag: string): string => `"${etag}"`;
 
-/** Clients send ETags with and without quotes. */
+/** Removes the quotes from an ETag. Clients send ETags with and without them. */
 export const unquoted = (etag: string): string => etag.trim().replace(/^"(.*)"$/, '$1');
 
-/** A user's name serves as the id too. */
+/** Returns the element `name` that describes a user. A user's name serves as the id too. */
 export function userXml(name: string, user: string): string {
   return group(name, element('ID', user), element('DisplayName', user));
 }

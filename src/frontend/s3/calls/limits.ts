@@ -1,7 +1,7 @@
 /** The limits of the S3 operations. They are those of Amazon S3, because clients are written against them. */
 import { GiB, KiB, MiB } from '../../../base/limits.js';
 
-/** The content of one PUT, part or copy. */
+/** The largest content of one PUT, part or copy. */
 export const PUT_BYTES_MAX = 5 * GiB;
 /** Every part of a completed upload except the last has at least this size. */
 export const PART_BYTES_MIN = 5 * MiB;

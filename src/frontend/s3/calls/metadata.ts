@@ -6,7 +6,7 @@ import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from './limits.js'
 import { S3Error } from '../protocol/errors.js';
 import { objectTags, TAGS, tagsOfHeader } from '../protocol/tags.js';
 
-/** Each is stored under its own name. */
+/** The standard headers that are kept with an object. Each is stored under its own name. */
 export const CONTENT_HEADERS = [
   'cache-control',
   'content-disposition',
@@ -20,10 +20,12 @@ export const TAG_COUNT = 'x-amz-tagging-count';
 const USER_HEADER = 'x-amz-meta-';
 const USER_ENTRY = 'meta.';
 export const REDIRECT_HEADER = 'x-amz-website-redirect-location';
+/** The name under which an object's metadata stores REDIRECT_HEADER. */
 export const REDIRECT_ENTRY = 'website-redirect-location';
 const REDIRECT_BYTES_MAX = 2048;
 
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]*$/;
+/** Matches a text that can be sent as the value of a header. */
 export const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
 /** `aws-chunked` describes the request, not the content. */
@@ -95,6 +97,7 @@ export function copiedDescription(metadata: Metadata): Map<string, string> {
   return sift(metadata).valid;
 }
 
+/** Adds the stored form of the tags, if any, to an object's metadata. */
 export function withTags(description: Map<string, string>, tags: string | undefined): Metadata {
   return tags === undefined ? description : description.set(TAGS, tags);
 }

@@ -2,8 +2,8 @@
 import { BLOB_BYTES_MAX, KiB, MiB } from '../../../base/limits.js';
 
 /**
- * A smaller body passes through the leader, which needs fewer round trips and has a read cache. Every part but the last
- * is larger.
+ * The smallest body that is transferred directly. A smaller body passes through the leader, which needs fewer round
+ * trips and has a read cache. Every part but the last is larger.
  */
 export const DIRECT_BYTES_MIN = 4 * MiB;
 /** The end of an upload goes to the leader if it is shorter than this, because the index may keep it inline. */

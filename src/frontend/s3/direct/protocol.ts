@@ -14,6 +14,7 @@ import { WorkerChannel, type Methods } from '../remote/channel.js';
 import { MESSAGE_BYTES_MAX } from './limits.js';
 import { ignoreDisconnect } from '../../../base/expected-errors.js';
 
+/** What a transfer worker needs to receive, verify and encrypt the body of an upload. */
 export interface UploadJob {
   readonly headers: ReadonlyMap<string, string>;
   readonly signing: ChunkSigning | undefined;
@@ -24,6 +25,7 @@ export interface UploadJob {
   readonly storedBytes: number;
 }
 
+/** The range of an object that a transfer worker is to send to the client. */
 export interface DownloadJob {
   readonly start: number;
   readonly end: number;
@@ -32,7 +34,10 @@ export interface DownloadJob {
     { readonly key: KeySource; readonly info: Pick<ObjectInfo, 'etag' | 'size' | 'customerKey'> } | undefined;
 }
 
-/** What the leader asks. Its first call is `upload` or `download`, and the answer to that ends the transfer. */
+/**
+ * The calls from the leader to a transfer worker. The first is `upload` or `download`, and the answer to that ends the
+ * transfer.
+ */
 export interface TransferCalls extends BlobSender {
   /** Resolves once all content is in the draft and has been verified. */
   upload: (job: UploadJob) => Promise<Digests>;
@@ -40,6 +45,7 @@ export interface TransferCalls extends BlobSender {
   download: (job: DownloadJob) => Promise<boolean>;
 }
 
+/** The calls with which a transfer worker adds content to the leader's draft. */
 export interface UploadCalls {
   /**
    * Appends the blob that the worker holds, by means of `encode` and `write`. After false, only `append` may follow.
@@ -48,7 +54,10 @@ export interface UploadCalls {
   append: (data: Uint8Array) => Promise<void>;
 }
 
-/** See `PinnedRange`. */
+/**
+ * The calls with which a transfer worker learns where the parts of a range are stored, or has the leader read them. The
+ * leader answers from a `PinnedRange`.
+ */
 export interface DownloadCalls {
   /** Closes the previous range. */
   begin: (start: number, end: number) => Promise<void>;
@@ -56,6 +65,7 @@ export interface DownloadCalls {
   read: (offset: number, bytes: number) => Promise<Uint8Array>;
 }
 
+/** All calls from a transfer worker to the leader. */
 export interface LeaderCalls extends UploadCalls, DownloadCalls {
   /** @param directBytes the content that has avoided the leader */
   progress: (bytes: number, directBytes: number) => void;

@@ -20,7 +20,9 @@ export const WHOLE_OBJECT = 0;
 type SealedReader = Pick<ObjectReader, 'read'> & { readonly info: Pick<ObjectInfo, 'etag' | 'size' | 'customerKey'> };
 type PartSize = Pick<ObjectPart, 'number' | 'size'>;
 
+/** Returns the size that this much plaintext has when it is encrypted. */
 export const sealedSize = (bytes: number): number => bytes + SEAL_BYTES * Math.ceil(bytes / CHUNK_BYTES);
+/** The inverse of `sealedSize`. */
 export const plainSize = (sealedBytes: number): number =>
   sealedBytes - SEAL_BYTES * Math.ceil(sealedBytes / SEALED_CHUNK_BYTES);
 
@@ -122,6 +124,7 @@ async function readParts(reader: SealedReader, storedBytes: number): Promise<Par
   return parts;
 }
 
+/** Yields a range of an object's plaintext. */
 export async function* decrypt(
   reader: SealedReader,
   key: CustomerKey,

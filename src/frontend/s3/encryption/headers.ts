@@ -8,11 +8,13 @@ import { S3Error } from '../protocol/errors.js';
 
 export const SSE = 'x-amz-server-side-encryption';
 export const CUSTOMER_ALGORITHM = `${SSE}-customer-algorithm`;
+/** The algorithm that the headers of SSE-S3 and SSE-C name. */
 export const ALGORITHM = 'AES256';
 export const KMS_ALGORITHMS = ['aws:kms', 'aws:kms:dsse', 'aws:fsx'];
 const KMS_HEADERS = [`${SSE}-aws-kms-key-id`, `${SSE}-context`];
 /** The beginnings of the three headers that give a key. */
 const OBJECT_KEY = `${SSE}-customer`;
+/** The prefix of the headers with the customer key of a copy's source. */
 export const SOURCE_KEY = 'x-amz-copy-source-server-side-encryption-customer';
 
 /** How an operation relates to encryption: it makes an object or upload, adds to an upload, or reads an object. */

@@ -9,8 +9,9 @@ import { type BucketCall, invalidArgument } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
 
 /**
- * Returns a name, which the store then checks. It may be the fifth field, as in our ARNs and MinIO's, or the last, as
- * in those of AWS. The ARN of a bucket may also name the bucket of an S3 target.
+ * Returns the name of the target that an ARN refers to, which the store then checks. The name may be the fifth field,
+ * as in our ARNs and MinIO's, or the last, as in those of AWS. The ARN of a bucket may also name the bucket of an S3
+ * target.
  * @throws S3Error InvalidArgument
  */
 export function targetNamed(arn: string, element: string, targets: readonly NamedTarget[], bucket: string): string {
@@ -30,7 +31,7 @@ export function targetNamed(arn: string, element: string, targets: readonly Name
   );
 }
 
-/** @throws S3Error InvalidArgument */
+/** Stores the notification or replication rules of a bucket. @throws S3Error InvalidArgument */
 export async function storeRules({ store, bucket }: BucketCall, rules: Partial<OutboxRules>): Promise<void> {
   await store.outbox
     .setRules(bucket, () => rules)

@@ -6,8 +6,8 @@ import type { PolicyAction } from '../policy/actions.js';
 
 export const REPLICATION_STATUS = 'x-amz-replication-status';
 /**
- * Another pool sends this with each change that it replicates. Other servers ignore it. MinIO sends REPLICATION_STATUS
- * instead.
+ * The header that another pool sends with each change that it replicates. Other servers ignore it. MinIO sends
+ * REPLICATION_STATUS instead.
  */
 export const REPLICA_HEADER = 'x-ostraka-replica';
 

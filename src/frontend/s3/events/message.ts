@@ -26,7 +26,10 @@ function metadataOf({ key, metadata }: EventRow): object | undefined {
   return { contentType: userMetadata['content-type'], userMetadata };
 }
 
-/** @param forMinio a listener gets MinIO's form, in which the name has the prefix "s3:" and the key is not encoded */
+/**
+ * Returns one element of an event message's `Records`.
+ * @param forMinio a listener gets MinIO's form, in which the name has the prefix "s3:" and the key is not encoded
+ */
 export function buildEventRecord(event: EventRow, region: string, forMinio = false): object {
   const { name, bucket, key, version, size, etag } = event;
   return {
@@ -54,7 +57,10 @@ export function buildEventRecord(event: EventRow, region: string, forMinio = fal
   };
 }
 
-/** Programs that were written for MinIO read `EventName` and `Key`, which only a message with one event has. */
+/**
+ * Returns the JSON message for some events. Programs that were written for MinIO read `EventName` and `Key`, which only
+ * a message with one event has.
+ */
 export function buildEventMessage(events: readonly EventRow[], region: string): string {
   const only = events.length === 1 ? events[0] : undefined;
   const Records = events.map((event) => buildEventRecord(event, region));

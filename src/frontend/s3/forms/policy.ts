@@ -75,6 +75,7 @@ function holds({ operator, field, value }: Condition, actual: string): boolean {
 }
 
 /**
+ * Checks the fields of a form against its policy, and returns the sizes that the policy allows the file.
  * @param fields with names in lower case; they include `policy` and `bucket`
  * @throws S3Error InvalidPolicyDocument, AccessDenied
  */

@@ -13,7 +13,7 @@ import { MD5_STATE_BYTES, type NativeMd5 } from '../../../base/native/native-md5
 import { S3Error } from '../protocol/errors.js';
 import { HASH_BATCH_BYTES, HASH_RING_BYTES, HASH_SHARE_BYTES_MAX, HASH_STEP_BYTES_MIN } from '../protocol/limits.js';
 
-/** The caller makes one call at a time, and calls `close` in any case. */
+/** The MD5 of one stream of bytes. The caller makes one call at a time, and calls `close` in any case. */
 export interface Md5Stream {
   /** The data is copied by the time the result resolves. */
   update(data: Uint8Array): Promise<void> | undefined;

@@ -24,6 +24,7 @@ interface RequestFields {
   readonly signed: ((sender: string) => void) | undefined;
 }
 
+/** Returns the view of a request without its body, which is enough to admit or refuse it. */
 export function screenedRequest(
   parts: Pick<RequestFields, 'method' | 'url' | 'client' | 'incoming' | 'ticket' | 'signed'>,
 ): ScreenedRequest {

@@ -50,7 +50,7 @@ async function readPair(paths: Paths): Promise<TlsKeyPair> {
   return { cert: await readPem(paths.cert), key: await readPem(paths.key) };
 }
 
-/** @throws OperatingError */
+/** Reads and validates a certificate and its key. @throws OperatingError */
 export async function loadKeyPair(paths: Paths): Promise<TlsKeyPair> {
   const pair = await readPair(paths);
   validate(pair, paths);

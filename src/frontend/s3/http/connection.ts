@@ -38,8 +38,9 @@ export interface ConnectionRegistry {
 }
 
 /**
- * `busy`: it serves a request with a verified signature. `idle`: it has served one or is a trusted proxy's, and waits
- * for the next. All others are `new` for their first seconds, and then `unverified`.
+ * The class of a connection, which decides the order of eviction. `busy`: it serves a request with a verified
+ * signature. `idle`: it has served one or is a trusted proxy's, and waits for the next. All others are `new` for their
+ * first seconds, and then `unverified`.
  */
 export type Standing = 'new' | 'unverified' | 'idle' | 'busy';
 

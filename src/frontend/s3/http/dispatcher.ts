@@ -55,7 +55,7 @@ type Circumstances = Pick<S3Request, 'client' | 'notes' | 'compat'> & {
   readonly tunnel: Tunnel | undefined;
 };
 
-/** @throws S3Error */
+/** Refuses a request with more than HEADERS_MAX headers. @throws S3Error */
 export function checkHeaderCount({ rawHeaders }: IncomingMessage): void {
   if (rawHeaders.length > 2 * HEADERS_MAX) {
     throw new S3Error('RequestHeaderSectionTooLarge', `A request may have at most ${HEADERS_MAX} headers.`);

@@ -1,6 +1,7 @@
 /**
  * What a cluster's router and a partition's server add to HTTP. `cluster/routing/README.md` describes the protocol.
- * Only a server on a Unix socket reads an envelope, so a client cannot send one.
+ * Only a server on a Unix socket reads an envelope, so a client cannot send one. The envelope is a header that the
+ * router adds to a request which it forwards.
  */
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
@@ -45,8 +46,10 @@ const envelopeSchema = v.object({
   direct: v.optional(v.number()),
 });
 
+/** What a router tells a partition's server about a forwarded request. */
 export type Envelope = v.InferOutput<typeof envelopeSchema>;
 
+/** Returns the header line that carries an envelope. */
 export const envelopeLine = (envelope: Envelope): string => `${ENVELOPE}: ${JSON.stringify(envelope)}\r\n`;
 
 /** Removes the envelope from a request's headers. Returns undefined if it has no valid one. */
@@ -57,8 +60,8 @@ export function takeEnvelope(rawHeaders: string[], token: string): Envelope | un
 }
 
 /**
- * A server that stops writes this to every connection. It answers a request that is on its way, which the server will
- * not read.
+ * The response that tells a router to send its request again. A server that stops writes it to every connection, to
+ * answer a request that is on its way and that the server will not read.
  */
 export const FAREWELL = `HTTP/1.1 503 Service Unavailable\r\n${HOP_HEADERS.resend}:\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`;
 
@@ -66,9 +69,11 @@ export const FAREWELL = `HTTP/1.1 503 Service Unavailable\r\n${HOP_HEADERS.resen
 export const signerNotice = (keyId: string): string =>
   `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.signer}: ${keyId}\r\n\r\n`;
 
+/** Returns the interim response that precedes this many bytes from the server in a tunnel (tunnel.ts). */
 export const tunnelHead = (bytes: number): string =>
   `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.direct}: ${bytes}\r\n\r\n`;
 
+/** Returns the 503 error for a request that the cluster cannot serve at present. */
 export function unavailable(reason: string, cause: unknown): S3Error {
   return new S3Error('ServiceUnavailable', `The cluster cannot serve the request now: ${reason}.`, { cause });
 }

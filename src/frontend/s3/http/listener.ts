@@ -75,6 +75,7 @@ export type ListenerOptions = Pick<
 
 /** Answers the requests of a listener: a `RequestDispatcher`, or the router of a cluster. */
 export type Responder = Pick<RequestDispatcher, 'closing' | 'bytesInFlight' | 'nextId' | 'dispatch'>;
+/** Creates a listener's `Responder`, once the listener has set up its limits. */
 export type MakeResponder = (admission: RequestAdmission, proxies: Proxies, limits: S3Limits) => Responder;
 
 /** Returns the server for handshakes, if there are any, and a function that stops the reloading of its certificate. */
@@ -322,7 +323,10 @@ class Listener implements S3Server {
   }
 }
 
-/** @throws OperatingError if the certificate or the address cannot be used */
+/**
+ * Starts an HTTP or HTTPS server whose requests a `Responder` answers. `release` runs when the server ends.
+ * @throws OperatingError if the certificate or the address cannot be used
+ */
 export async function startListener(
   options: ListenerOptions,
   makeResponder: MakeResponder,
@@ -337,7 +341,10 @@ export async function startListener(
   return listener;
 }
 
-/** The server closes `hasher` when it ends. @throws OperatingError if the certificate or the address cannot be used */
+/**
+ * Starts a server that authenticates S3 requests and passes them to `handler`. The server closes `hasher` when it ends.
+ * @throws OperatingError if the certificate or the address cannot be used
+ */
 export function listen(options: S3ServerOptions, hasher: Hasher, handler: S3Handler): Promise<S3Server> {
   return startListener(
     options,

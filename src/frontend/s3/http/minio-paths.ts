@@ -12,7 +12,8 @@ const BUCKET = 'minio';
 const HEALTH = /^health\/(live|ready|cluster|cluster\/read)$/;
 
 /**
- * Returns undefined for an ordinary request. The answers need no signature, and reveal only whether the server works.
+ * Answers a request for one of MinIO's own paths, such as a health check. Returns undefined for an ordinary request.
+ * The answers need no signature, and reveal only whether the server works.
  */
 export function answerMinioPath(
   store: ServedStore,

@@ -23,6 +23,7 @@ const ORDINARY: ReadonlySet<S3ErrorCode> = new Set([
   'InvalidRange',
 ]);
 
+/** One request's claim on the limits on load. This is unrelated to the ticket in a URL of the console. */
 export class Ticket {
   /** The name under which the client's address is counted. It must not change after `admit`. */
   group: string;

@@ -1,7 +1,7 @@
 /**
- * Turns a router's connection into a stream to the transfer worker of that node. What the router sends is no longer
- * HTTP. What the server sends is wrapped in interim responses, so that the final response can follow. The connection
- * ends with the request.
+ * The leader's end of the channel for a direct transfer. In a cluster, the router of the node that has received an S3
+ * request forwards it to the partition's leader over HTTP. For a large body, the leader then directs a transfer worker
+ * on the router's node, and reuses that HTTP connection to talk to it.
  */
 import type { Buffer } from 'node:buffer';
 import { Duplex } from 'node:stream';
@@ -12,6 +12,11 @@ import { tunnelHead } from './hop.js';
 import type { HttpRequestReader } from './incoming.js';
 import type { HttpResponseWriter } from './outgoing.js';
 
+/**
+ * Turns the HTTP connection of one forwarded request into a two-way byte stream to the transfer worker. Incoming bytes
+ * are no longer parsed as HTTP. Each outgoing piece follows an interim response (102), so that the final response can
+ * still be sent. The connection ends with the request.
+ */
 export class ConnectionTunnel implements Tunnel {
   constructor(
     private readonly connection: HttpConnection,

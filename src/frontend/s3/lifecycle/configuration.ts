@@ -42,15 +42,19 @@ export const ruleSchema = v.strictObject({
   NoncurrentVersionTransitions: v.optional(v.array(v.strictObject({ ...noncurrent, StorageClass: text }))),
   AbortIncompleteMultipartUpload: v.optional(v.strictObject({ DaysAfterInitiation: number })),
 });
+/** The values of the setting that says whether small objects change their storage class. */
 export const MINIMUM_SIZES = ['varies_by_storage_class', 'all_storage_classes_128K'] as const;
 const configuration = v.strictObject({
   TransitionDefaultMinimumObjectSize: v.optional(v.picklist(MINIMUM_SIZES)),
   Rules: v.array(ruleSchema),
 });
 
+/** A bucket's lifecycle configuration. */
 export type Configuration = v.InferOutput<typeof configuration>;
 export type Rule = Infer<typeof ruleSchema>;
+/** When a rule acts: at an age in days, or on a date. */
 export type Moment = Pick<NonNullable<Rule['Expiration']>, 'Days' | 'Date'>;
+/** When a rule acts on versions that are no longer current. */
 export type Noncurrent = NonNullable<Rule['NoncurrentVersionExpiration']>;
 
 /** What a rule selects, however it was spelt. The bounds are exclusive. */
@@ -70,10 +74,14 @@ export function ruleFilter({ Prefix, Filter = {} }: Rule): Filter {
   return { prefix, tags: Filter.And?.Tags ?? (Filter.Tag === undefined ? [] : [Filter.Tag]), above, below };
 }
 
-/** Delete markers and uploads have neither tags nor a size, so only a filter by prefix alone selects them. */
+/**
+ * Whether a filter tests nothing but the prefix. Delete markers and uploads have neither tags nor a size, so only a
+ * filter by prefix alone selects them.
+ */
 export const isPrefixOnly = ({ tags, above, below }: Filter): boolean =>
   tags.length === 0 && (above ?? below) === undefined;
 
+/** Parses the date of a rule into milliseconds since 1970. A date without a time means midnight in UTC. */
 export const dateMs = (date: string): number | undefined =>
   parseTimestamp(date.includes('T') ? date : `${date}T00:00:00Z`);
 
@@ -157,6 +165,7 @@ function normalise(rules: Configuration['Rules']): void {
 }
 
 /**
+ * Validates a lifecycle configuration, and returns it.
  * @param classes the storage classes that a transition may name; any, if omitted
  * @throws S3Error MalformedXML for a wrong structure, InvalidArgument or InvalidStorageClass for a wrong value
  */
@@ -206,7 +215,10 @@ export function parseConfiguration(json: string, classes?: readonly string[]): C
 /** A change of its settings replaces a bucket's object. */
 const parsedOf = new WeakMap<Bucket, Configuration>();
 
-/** @throws S3Error if the stored configuration is damaged */
+/**
+ * Returns a bucket's parsed lifecycle configuration, if it has one.
+ * @throws S3Error if the stored configuration is damaged
+ */
 export function readLifecycleConfiguration(bucket: Bucket): Configuration | undefined {
   const json = storedLifecycleJson(bucket.settings);
   if (json !== undefined && !parsedOf.has(bucket)) parsedOf.set(bucket, parseConfiguration(json));

@@ -14,6 +14,7 @@ import {
 } from './configuration.js';
 import { TRANSITION_BYTES_MIN, UPLOAD_EXPIRY_RULE } from './limits.js';
 
+/** When an action is due, and by which rule. */
 export interface Due {
   readonly atMs: number;
   /** The rule's ID. */

@@ -11,7 +11,7 @@ export const TRANSITION_BYTES_MIN = 128 * KiB;
 /** Stands for the rule's ID if the pool's setting of that name aborts an upload. */
 export const UPLOAD_EXPIRY_RULE = 'upload-expiry';
 
-/** A thousand years. An expiry date must fit into a header. */
+/** The most days that a rule may name: a thousand years. An expiry date must fit into a header. */
 export const DAYS_MAX = 365_000;
 /**
  * The versions or uploads of one step. Their changes share one wait for the disks, and their report fits into a control

@@ -49,6 +49,7 @@ function jsonOf(node: XmlElement, depth: number): unknown {
   return Object.fromEntries(fields);
 }
 
+/** Converts the XML of a rule to its JSON form, without validating it. */
 export const ruleOfXml = (rule: XmlElement): unknown => jsonOf(rule, 1);
 
 function xmlOf(name: string, value: unknown): string {

@@ -26,6 +26,7 @@ import { STEP_ITEMS } from './limits.js';
 
 const CAUSE = { way: 'lifecycle' } as const;
 
+/** What one pass over a bucket works with. */
 export interface LifecyclePass {
   readonly store: ObjectStore;
   readonly bucket: Bucket;
@@ -39,6 +40,7 @@ export interface LifecyclePass {
   readonly dryRun: boolean;
 }
 
+/** The position from which a pass continues. */
 export interface LifecycleCursor {
   /** Counts the prefixes that are done. The uploads follow the last. */
   readonly prefix: number;
@@ -49,6 +51,7 @@ export interface LifecycleCursor {
   readonly noncurrent: number;
 }
 
+/** The cursor at the start of a pass. */
 export const START: LifecycleCursor = { prefix: 0, key: '', noncurrent: 0 };
 
 export interface DueLifecycleAction {
@@ -63,6 +66,7 @@ export interface DueLifecycleAction {
   readonly error?: OperatingError;
 }
 
+/** The result of one step of a pass. */
 export interface LifecyclePassStep {
   readonly actions: readonly DueLifecycleAction[];
   /** The versions and uploads that were judged. */

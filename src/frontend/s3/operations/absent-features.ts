@@ -26,6 +26,7 @@ const REFUSED = new RegExp(
 );
 
 /**
+ * Refuses a request whose headers ask for a feature that this server lacks.
  * @param headers the headers of a request, or the fields of a form
  * @throws S3Error NotImplemented
  */

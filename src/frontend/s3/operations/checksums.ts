@@ -57,6 +57,7 @@ export function checksumType(algorithm: ChecksumAlgorithm, wanted: string | unde
   return type;
 }
 
+/** Returns the checksum of a body, if it has one, as a checksum of the type FULL_OBJECT. */
 export function fullChecksum({ checksum }: Pick<Digests, 'checksum'>): Checksum | undefined {
   return checksum && { ...checksum, type: 'FULL_OBJECT' };
 }

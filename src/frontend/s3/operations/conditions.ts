@@ -58,12 +58,14 @@ export function rangeApplies(headers: Headers, { etag, modified }: ObjectSummary
   return version === undefined || unquoted(version) === etag || secondsOf(version) === shownSeconds(modified);
 }
 
+/** The headers that make a write conditional. */
 export const WRITE_CONDITIONS = ['if-match', 'if-none-match', 'if-unmodified-since'];
+/** The headers that make a deletion conditional. */
 export const DELETE_CONDITIONS = [...WRITE_CONDITIONS, 'x-amz-if-match-size', 'x-amz-if-match-last-modified-time'];
 
 /**
- * The result of a condition other than `*` reveals the object's ETag, size or time, so it needs the permission to read
- * the object.
+ * Requires the permission that a request's conditions need. The result of a condition other than `*` reveals the
+ * object's ETag, size or time, so it needs the permission to read the object.
  */
 export async function permitConditions(call: S3Call, name: ObjectName, headers: Headers): Promise<void> {
   if (DELETE_CONDITIONS.some((header) => unquoted(headers.get(header) ?? '*') !== '*')) {

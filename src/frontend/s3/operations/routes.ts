@@ -78,8 +78,9 @@ interface Details {
 }
 
 /**
- * The router demands `action` for the routes of the scopes `bucket` and `object`. The other operations demand it
- * themselves: those of the scope `service` have no bucket, and the one of the scope `keys` has its keys in its body.
+ * An S3 operation: its name, its function, and the action that its sender needs permission for. The router demands
+ * `action` for the routes of the scopes `bucket` and `object`. The other operations demand it themselves: those of the
+ * scope `service` have no bucket, and the one of the scope `keys` has its keys in its body.
  */
 export type S3Route = Details & { readonly name: string; readonly action: PolicyAction } & (
     | { readonly scope: 'service'; readonly run: Operation<S3Call> }
@@ -125,7 +126,7 @@ const WRITING = [...WRITE_CONDITIONS, ...LOCK_HEADERS];
 /** The suffix of a route for the requests with the header `x-amz-copy-source`. */
 export const AS_COPY = ' (copy)';
 
-/** Each key is a method, a target and possibly the parameter that names a sub-resource. */
+/** The S3 operations. Each key is a method, a target and possibly the parameter that names a sub-resource. */
 // prettier-ignore
 export const ROUTES: ReadonlyMap<string, S3Route> = new Map(Object.entries<S3Route>({
   'GET /': { scope: 'service', name: 'ListBuckets', action: 's3:ListAllMyBuckets', run: listBuckets,

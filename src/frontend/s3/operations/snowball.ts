@@ -209,7 +209,10 @@ async function receiveAndUnpack(call: BucketCall, put: S3Handler, bytes: number)
   return { headers: { etag: quoteEtag(md5) } };
 }
 
-/** @param put authorises and stores one object */
+/**
+ * Stores each entry of the archive in the request's body as an object.
+ * @param put authorises and stores one object
+ */
 export async function putSnowball(call: BucketCall, put: S3Handler): Promise<S3Response> {
   const { bucket, request } = call;
   const { compat, notes, signature, headers, body } = request;

@@ -20,6 +20,7 @@ async function tagsOfBody(call: BucketCall, countMax: number): Promise<string | 
   return tagsOfXml(document.only('TagSet').required('TagSet'), countMax);
 }
 
+/** Describes the tags in the body of a PutObjectTagging to policies, as the header of a PutObject would. */
 export async function taggingContent(call: BucketCall): Promise<WrittenContent> {
   return { headers: new Map([['x-amz-tagging', (await tagsOfBody(call, OBJECT_TAGS_MAX)) ?? '']]) };
 }

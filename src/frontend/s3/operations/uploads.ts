@@ -35,7 +35,7 @@ import { requiredSeconds } from './conditions.js';
 import { parseMetadataHeaders } from '../calls/metadata.js';
 import { describeContent, withBody } from './writing.js';
 
-/** The fixed width makes the order of the texts that of the numbers. */
+/** Formats the id of an upload for clients. The fixed width makes the order of the texts that of the numbers. */
 export const uploadIdText = (id: number): string => id.toString(16).padStart(16, '0');
 
 export function parseUploadId(text: string): number | undefined {
@@ -48,7 +48,10 @@ export function parseUploadName({ key, query }: S3Request): UploadName {
   return { key, id };
 }
 
-/** A missing upload has no content, so that only a sender with the permission learns that it is missing. */
+/**
+ * Describes an upload to policies, by its initiator and the headers with which it was created. A missing upload has no
+ * content, so that only a sender with the permission learns that it is missing.
+ */
 export async function uploadContent({ store, bucket, request: { key, query } }: BucketCall): Promise<WrittenContent> {
   try {
     const { headers = new Map<string, string>(), initiator } = await store.uploads.get(bucket, {
@@ -65,6 +68,7 @@ export async function uploadContent({ store, bucket, request: { key, query } }: 
 /** The entry of an upload's headers that holds the check value of its customer key. */
 const KEY_CHECK = 'customer-key-check';
 
+/** Returns the stored value that verifies an upload's customer key, if it has one. */
 export const uploadKeyCheck = (upload: MultipartUpload): string | undefined => upload.headers?.get(KEY_CHECK);
 
 /** Returns the customer key of an upload, if it has one. @throws S3Error unless the request has the same */

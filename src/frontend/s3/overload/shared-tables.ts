@@ -51,7 +51,7 @@ function findOrLowest(cells: Float64Array, set: number, fingerprint: number): nu
   return lowest;
 }
 
-/** What any process can read, and what the daemon writes. */
+/** The shared tables as any process can read them, and as the daemon writes them. */
 export class SharedTables {
   protected readonly cells: Float64Array;
   protected readonly workers: readonly number[];

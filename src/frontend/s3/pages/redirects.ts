@@ -39,6 +39,7 @@ export function redirectByRule(request: S3Request, website: Website, status?: nu
   return rule && follow(request, rule);
 }
 
+/** Returns the redirect to the request's path with a slash appended. */
 export function redirectToFolder(request: S3Request): S3Response {
   // A browser would take what follows two slashes for a host.
   return redirect(302, `/${percentEncodePath(request.key).replace(/^\//, '%2F')}/`, request);

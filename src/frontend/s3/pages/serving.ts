@@ -58,7 +58,10 @@ async function answerError(call: BucketCall, website: Website, error: S3Error): 
   };
 }
 
-/** @throws S3Error if the website has no page for the error */
+/**
+ * Returns the page or the redirect that a website has for a request.
+ * @throws S3Error if the website has no page for the error
+ */
 export async function servePage(context: S3Context, request: S3Request): Promise<S3Response> {
   const outer = { ...context, request };
   const call = { ...outer, bucket: findBucket(outer, request.bucket, undefined) };

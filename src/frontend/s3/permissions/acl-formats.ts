@@ -34,10 +34,15 @@ const CANNED_GRANTS = new Map<string, readonly Grant[]>([
   ['log-delivery-write', grantsTo('log-delivery', 'WRITE', 'READ_ACP')],
 ]);
 
+/** Returns the name of the canned ACL that the headers ask for, if any. */
 export const cannedName = (headers: Headers): string | undefined => headers.get(CANNED)?.toLowerCase() || undefined;
+/** Whether the headers give an ACL, either canned or as grants. */
 export const namesAcl = (headers: Headers): boolean => ACL_HEADERS.some((name) => headers.get(name));
 
-/** @param owner undefined for the bucket's owner */
+/**
+ * Returns the ACL that a name such as `public-read` stands for.
+ * @param owner undefined for the bucket's owner
+ */
 export function cannedAcl(name: string, owner: string | undefined): S3Acl {
   const grants = CANNED_GRANTS.get(name);
   if (grants === undefined) throw invalidArgument(CANNED, name, 'is not a canned ACL');
@@ -89,7 +94,10 @@ export function aclOfHeaders(place: Place, headers: Headers, owner: string | und
   return limited(owner, grants);
 }
 
-/** @param owner undefined for the bucket's owner */
+/**
+ * Parses an AccessControlPolicy document.
+ * @param owner undefined for the bucket's owner
+ */
 export function aclOfXml(place: Place, document: XmlElement, owner: string | undefined): S3Acl {
   const named = document.only('Owner', 'AccessControlList').optional('Owner')?.optional('ID')?.text.trim();
   if (named !== undefined && named !== (owner ?? place.bucket.owner)) {
@@ -116,7 +124,7 @@ function granteeXml(to: Grantee, bucketOwner: string): string {
 
 const isGroup = ({ to }: Grant): number => Number(typeof to === 'string' && to !== 'bucket-owner');
 
-/** The grants to groups come first. */
+/** Returns an ACL as an AccessControlPolicy document. The grants to groups come first. */
 export function aclDocument({ owner, grants }: S3Acl, bucketOwner: string): string {
   const list = [...grants]
     .sort((a, b) => isGroup(b) - isGroup(a))

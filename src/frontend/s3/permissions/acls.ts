@@ -12,7 +12,7 @@ import type { XmlElement } from '../protocol/xml.js';
 import { headObject, notFound, parseObjectName, shownVersion, VERSION_ID } from '../versions/naming.js';
 import { ACL_HEADERS, aclDocument, aclOfHeaders, aclOfXml, cannedAcl, cannedName, namesAcl } from './acl-formats.js';
 
-/** @throws S3Error AccessDenied */
+/** Refuses a public ACL if Block Public Access forbids it. @throws S3Error AccessDenied */
 export function checkNotBlocked(call: BucketCall, acl: S3Acl): void {
   if (acl.grants.some(isPublicGrant) && call.authoriser.rulesOf(call.bucket).blocks.has('BlockPublicAcls')) {
     throw accessDenied(call, 'Block Public Access forbids a public ACL');

@@ -1,6 +1,6 @@
 /** The Amazon Resource Names of a pool's users, roles, buckets and objects. */
 
-/** A pool is one AWS account with this number. */
+/** The AWS account number in ARNs. A pool is one account. */
 export const ACCOUNT = '000000000000';
 
 /** The source of a regular expression for the name of a user, a role or a session. */

@@ -17,6 +17,7 @@ import { matchesShortText, parseWildcards } from './wildcards.js';
 
 export { PolicyError };
 
+/** What a policy is attached to, which decides the elements that it may have. */
 export type PolicyUse =
   { readonly kind: 'identity' } | { readonly kind: 'session' } | { readonly kind: 'bucket'; readonly bucket: string };
 
@@ -206,7 +207,7 @@ function parseStatement(json: unknown, number: number, parsing: Parsing): Policy
   };
 }
 
-/** @throws PolicyError, whose message names the statement and the element */
+/** Parses and compiles the JSON of a policy. @throws PolicyError, whose message names the statement and the element */
 export function parsePolicy(text: string, use: PolicyUse): Policy {
   if (use.kind === 'session' && text.length > SESSION_POLICY_CHARS_MAX) {
     throw new PolicyError(`a session policy may have at most ${SESSION_POLICY_CHARS_MAX} characters`);

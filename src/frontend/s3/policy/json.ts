@@ -59,7 +59,7 @@ export function readJsonMembers(
   return new Map(Object.entries(value));
 }
 
-/** A single item stands for a list of one. */
+/** Returns a value as a list, which must not be empty. A single item stands for a list of one. */
 export function asJsonList(value: unknown, refuse: Refuse): readonly unknown[] {
   if (!Array.isArray(value)) return [value];
   return value.length > 0 ? value : refuse('the list is empty');

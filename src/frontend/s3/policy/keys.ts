@@ -57,6 +57,7 @@ const KEYS = [
 
 export type ConditionKey = (typeof KEYS)[number];
 
+/** A condition key as a policy names it, with the tag or claim that follows it. */
 export interface KeyReference {
   readonly key: ConditionKey;
   /** The name of a tag or a claim for the keys that take one, and otherwise empty. */

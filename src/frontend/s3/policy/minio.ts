@@ -10,6 +10,7 @@ import type { KeyReference } from './keys.js';
 import { MINIO_TEXT_CHARS_MAX, POLICY_BYTES_MAX } from './limits.js';
 import { conditionKeyValue, type Evaluation, type PolicyQuestion } from './question.js';
 
+/** The value of the element `Dialect` in a policy that has MinIO's meaning. */
 export const DIALECT = 'MinIO';
 /** A valid policy has six levels, and a much deeper document would exhaust the stack. */
 const NESTING_MAX = 16;

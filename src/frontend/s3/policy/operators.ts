@@ -150,7 +150,7 @@ function ordered(family: string, kind: string, parse: (text: string) => number |
   ];
 }
 
-/** Null is not among them, since it tests no value. */
+/** The condition operators by their names. Null is not among them, since it tests no value. */
 export const OPERATORS: ReadonlyMap<string, Operator> = new Map([
   ...pair('StringEquals', 'StringNotEquals', strings('literal')),
   ...pair('StringEqualsIgnoreCase', 'StringNotEqualsIgnoreCase', stringsIgnoringCase),

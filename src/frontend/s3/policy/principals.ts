@@ -4,6 +4,7 @@ import { quotePolicyText, type Refuse } from './errors.js';
 import { readJsonMembers, readJsonStrings } from './json.js';
 import type { PolicyQuestion } from './question.js';
 
+/** The callers that a Principal or NotPrincipal element names. */
 export interface Principals {
   /** True if the element names everyone, which includes anonymous callers. */
   everyone: boolean;
@@ -75,7 +76,10 @@ export function parsePrincipals(element: unknown, refuse: Refuse): Principals {
   return principals;
 }
 
-/** MinIO applies a bucket policy only to anonymous callers, so a principal with a name matches nobody. */
+/**
+ * Parses a Principal element as MinIO does. MinIO applies a bucket policy only to anonymous callers, so a principal
+ * with a name matches nobody.
+ */
 export function parseMinioPrincipals(element: unknown, refuse: Refuse): Principals {
   const names = element === '*' ? ['*'] : readJsonStrings(readJsonMembers(element, refuse, ['AWS']).get('AWS'), refuse);
   return {

@@ -2,6 +2,7 @@
 import type { PolicyAction } from './actions.js';
 import { seesExistingTags, type ConditionKey, type KeyReference } from './keys.js';
 
+/** The request that a policy is to judge: its action, resource and caller, and the values of condition keys. */
 export interface PolicyQuestion {
   readonly action: PolicyAction;
   /** An ARN. An action on the whole service uses `resourceArn('*')`, so that both `*` and `arn:aws:s3:::*` match. */
@@ -21,6 +22,7 @@ export interface EvaluationBudget {
   stepsLeft: number;
 }
 
+/** A question, with the work that may still be spent on it. */
 export interface Evaluation extends EvaluationBudget {
   readonly question: PolicyQuestion;
 }

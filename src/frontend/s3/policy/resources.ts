@@ -55,7 +55,10 @@ function templatesOf(text: string, bucket: string | undefined, scope: StatementS
   );
 }
 
-/** @param bucket the bucket to which a bucket policy belongs */
+/**
+ * Returns a test of whether an ARN matches any resource that the element lists.
+ * @param bucket the bucket to which a bucket policy belongs
+ */
 export function parseResources(element: unknown, bucket: string | undefined, scope: StatementScope): TextTest {
   const templates = readJsonStrings(element, scope.refuse).flatMap((text) => templatesOf(text, bucket, scope));
   const matches = combineTextTests(templates.map(compileTemplate));

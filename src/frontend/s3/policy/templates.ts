@@ -8,6 +8,7 @@ interface Variable extends KeyReference {
   readonly fallback: string | undefined;
 }
 
+/** A parsed text: literal pieces, wildcards and variables. */
 export type Template = readonly (PatternPiece | Variable)[];
 
 /** What the parser of one element needs to know about its statement. */
@@ -91,9 +92,12 @@ export function resolveTemplate(template: Template, evaluation: Evaluation): Pat
   return pieces;
 }
 
+/** Tests a text of a request against compiled patterns, within the evaluation's budget. */
 export type TextTest = (text: string, evaluation: Evaluation) => boolean;
 
-/** A template with a variable that has no value matches nothing. */
+/**
+ * Returns a test of whether a text matches a template. A template with a variable that has no value matches nothing.
+ */
 export function compileTemplate(template: Template): TextTest {
   if (lacksVariables(template)) return (text, evaluation) => matchesWildcards(template, text, evaluation);
   return (text, evaluation) => {
@@ -102,6 +106,7 @@ export function compileTemplate(template: Template): TextTest {
   };
 }
 
+/** Returns a test that passes if any of the given ones does. */
 export function combineTextTests(tests: readonly TextTest[]): TextTest {
   return (text, evaluation) => {
     for (const test of tests) {

@@ -6,7 +6,10 @@ export const STAR = 0;
 /** Matches one code point. */
 export const ANY_CHARACTER = 1;
 
-/** A string in a pattern is literal text, even if it contains `*` or `?`. */
+/**
+ * One element of a parsed pattern: a wildcard or a string. A string in a pattern is literal text, even if it contains
+ * `*` or `?`.
+ */
 export type PatternPiece = string | typeof STAR | typeof ANY_CHARACTER;
 
 export function parseWildcards(text: string): PatternPiece[] {
@@ -21,8 +24,8 @@ function nextCharacter(text: string, at: number): number {
 }
 
 /**
- * After a mismatch only the latest star takes one more character, since it can also take whatever an earlier star
- * could. The work is therefore at most the product of the two lengths.
+ * Whether a whole text matches a pattern. After a mismatch only the latest star takes one more character, since it can
+ * also take whatever an earlier star could. The work is therefore at most the product of the two lengths.
  */
 export function matchesWildcards(pattern: readonly PatternPiece[], text: string, budget: EvaluationBudget): boolean {
   let steps = budget.stepsLeft;

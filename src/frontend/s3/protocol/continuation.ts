@@ -7,6 +7,7 @@ import { Buffer, isUtf8 } from 'node:buffer';
 /** No bucket name begins with this, and it is not the base64 of any UTF-8. */
 const PREFIX = 'next_';
 
+/** Returns the continuation token of a page that ends with this key or bucket. */
 export const tokenAfter = (name: string): string => PREFIX + Buffer.from(name).toString('base64url');
 
 /** Returns the key after which a listing continues, or undefined if the token is not from this server. */

@@ -9,10 +9,11 @@ import type { Compat, S3Request } from '../api/exchange.js';
 import { S3Error } from './errors.js';
 import { decodeCopySource, type RequestUri } from './request-uri.js';
 
+/** Returns the key under which an object is stored: with `--compat minio`, without its leading slashes. */
 export const storedObjectKey = (key: string, compat: Compat | undefined): string =>
   compat === undefined ? key : key.replace(/^\/+/, '');
 
-/** The path stays as it was signed. @throws S3Error */
+/** Applies `storedObjectKey` to the key of a request. The path stays as it was signed. @throws S3Error */
 export function storedTarget(target: RequestUri, compat: Compat | undefined): RequestUri {
   const key = storedObjectKey(target.key, compat);
   if (key === target.key) return target;
@@ -41,7 +42,11 @@ export function withCompat(request: S3Request, compat: Compat | undefined): S3Re
   return { ...request, headers, query, compat };
 }
 
-/** A request for a key with a leading slash would act on another key. @throws OperatingError EEXIST */
+/**
+ * Refuses `--compat minio` if any stored key begins with a slash. A request for a key with a leading slash would act on
+ * another key.
+ * @throws OperatingError EEXIST
+ */
 export async function checkNoLeadingSlashes(store: ObjectStore): Promise<void> {
   for (const bucket of store.buckets.all()) {
     if ((await store.list(bucket, { prefix: '/', delimiter: '', after: '', limit: 1 })).objects.length > 0) {

@@ -37,6 +37,7 @@ export const FIRST_REQUEST_LINGER_MS = 2000;
  * disks.
  */
 export const CONNECTIONS_DESCRIPTOR_SHARE = 1 / 4;
+/** The file descriptors that are enough for all but connections. */
 export const OTHER_DESCRIPTORS = 10_000;
 /**
  * A new connection has this long to send its first request before it can be evicted like any other without a verified

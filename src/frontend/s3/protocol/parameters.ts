@@ -26,15 +26,16 @@ const OBJECT_RESOURCES: ReadonlySet<string> = new Set(OF_OBJECTS);
 const RESOURCES: ReadonlySet<string> = new Set([...OF_OBJECTS, ...OF_BUCKETS]);
 
 /**
- * Web pages add parameters such as `session` to the URL of an object, so a read of an object ignores the sub-resources
- * of buckets.
+ * Whether a query parameter, such as `acl`, selects another operation. Web pages add parameters such as `session` to
+ * the URL of an object, so a read of an object ignores the sub-resources of buckets.
  */
 export function isSubResource(name: string, readsObject = false): boolean {
   return (readsObject ? OBJECT_RESOURCES : RESOURCES).has(name);
 }
 
 /**
- * The parameters of signatures and of STS, and those that stand for headers. They are read before a request is routed.
+ * Whether a parameter is read before a request is routed: those of signatures and of STS, and those that stand for
+ * headers.
  */
 export function isReadBeforeRouting(name: string): boolean {
   return /^[A-Z]|^x-amz-/.test(name);

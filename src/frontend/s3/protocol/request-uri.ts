@@ -3,6 +3,7 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import { S3Error } from './errors.js';
 import { isReadBeforeRouting, isSubResource } from './parameters.js';
 
+/** The decoded target of a request: its path, bucket, key and query. */
 export interface RequestUri {
   /** The path as it was sent, with one character for each byte. */
   readonly rawPath: string;
@@ -21,7 +22,10 @@ export interface RequestUri {
 
 export type QueryParameter = readonly [name: string, value: string];
 
-/** @param raw has one character for each byte */
+/**
+ * Decodes percent-encoded UTF-8, and throws InvalidURI if it is malformed.
+ * @param raw has one character for each byte
+ */
 export function percentDecode(raw: string): string {
   if (!/[%\x80-\xff]/.test(raw)) return raw;
   if (/%(?![\da-f]{2})/i.test(raw)) {
@@ -40,7 +44,10 @@ export function asBytes(text: string): string {
   return Buffer.from(text).toString('latin1');
 }
 
-/** A signature does not cover the order of parameters, so neither of two values could be trusted. */
+/**
+ * Returns the error for a query parameter that occurs twice. A signature does not cover the order of parameters, so
+ * neither of two values could be trusted.
+ */
 export function repeatedParameter(name: string): S3Error {
   return new S3Error('InvalidArgument', 'A query parameter is repeated.', { fields: { ArgumentName: name } });
 }
@@ -73,6 +80,7 @@ function bucketOfHost(host: string, domain: string | undefined): string {
 }
 
 /**
+ * Finds the bucket, the key and the query in a request's URL and host name.
  * @param url the target of the request line
  * @param domain in lower case
  * @throws S3Error

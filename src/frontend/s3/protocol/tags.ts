@@ -5,6 +5,7 @@ import { S3Error } from './errors.js';
 import { OBJECT_TAGS_MAX, TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX } from './limits.js';
 import type { XmlElement } from './xml.js';
 
+/** The name under which tags are stored in an object's metadata or a bucket's settings. */
 export const TAGS = 'tags';
 
 export type Tag = readonly [key: string, value: string];

@@ -8,11 +8,12 @@ import type { WebsiteHosts } from '../api/server.js';
 import { S3Error } from './errors.js';
 import { percentDecode, type RequestUri } from './request-uri.js';
 
+/** The header in which a website's response names its S3 error. */
 export const ERROR_CODE = 'x-amz-error-code';
 
 /**
- * A cluster's router puts this before the path. A leader that knows no websites then refuses the request, and does not
- * take it for S3.
+ * The prefix that a cluster's router puts before the path of a request to a website. A leader that knows no websites
+ * then refuses the request, and does not take it for S3.
  */
 export const WEBSITE_HOP = 'website://router';
 
@@ -35,7 +36,10 @@ export function bucketOfWebsite(host: string | undefined, { domain, reserved }: 
   return parent === undefined ? name : name.slice(0, -parent.length - 1);
 }
 
-/** The query belongs to the page's scripts, so it is not decoded. @throws S3Error */
+/**
+ * Decodes the URL of a request to a bucket's website. The query belongs to the page's scripts, so it is not decoded.
+ * @throws S3Error
+ */
 export function parseWebsiteTarget(method: string, url: string, bucket: string): RequestUri {
   if (!['GET', 'HEAD', 'OPTIONS'].includes(method)) {
     throw new S3Error('MethodNotAllowed', undefined, {

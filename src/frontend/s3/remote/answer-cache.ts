@@ -12,6 +12,7 @@ import type { ReplicationStatus } from '../../../engine/namespace/api/outbox.js'
 import { ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, METADATA_ENTRY_OVERHEAD_BYTES } from './limits.js';
 import type { BucketName } from './protocol.js';
 
+/** The owner's answer to a HEAD or a small GET. */
 export interface CachedAnswer {
   /** The description of the object. Undefined if the object does not exist. */
   readonly info?: ObjectInfo | undefined;

@@ -39,7 +39,7 @@ export interface ChannelOptions {
   readonly explain?: ((error: OperatingError) => OperatingError) | undefined;
 }
 
-/** The other side's methods have the type `Remote`. */
+/** One end of the channel. The other side's methods have the type `Remote`. */
 export class WorkerChannel<Remote extends Methods<Remote>> {
   /** Runs before each message is sent, and may add calls to it. */
   beforeSending: (() => void) | undefined;

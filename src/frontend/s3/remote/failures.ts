@@ -54,6 +54,7 @@ export function serialiseFailure(error: OperatingError): SerialisedFailure {
   };
 }
 
+/** The inverse of `serialiseFailure`. */
 export function reviveFailure(failure: SerialisedFailure): OperatingError {
   const { kind, code, message, properties, summary } = failure;
   const cause = summary === undefined ? undefined : new ClusterError(code as ErrnoName, message, { summary });

@@ -1,6 +1,7 @@
 /** Carries a page of a listing to a worker in columns. V8 takes several times as long to copy a thousand objects. */
 import type { ObjectListing, ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 
+/** A page of a listing, with the fields of its objects in columns. */
 export interface PackedListing extends Omit<ObjectListing, 'objects'> {
   readonly keys: readonly string[];
   readonly etags: readonly string[];

@@ -17,6 +17,7 @@ export type BucketName = readonly [name: string, directory: number, owner: strin
 /** Names a draft, a reader, a range or a listener in the owner. The worker chooses it. */
 export type WorkerHandle = number;
 
+/** The arguments with which the owner starts a draft for a worker. */
 export type NewDraft = readonly [
   bucket: BucketName,
   key: string,
@@ -37,6 +38,7 @@ export type Approved = store.Metadata | undefined | 'any';
 /** The result of a change that the worker has authorised, or the metadata that has prevented it. */
 export type Rechecked = boolean | store.Metadata;
 
+/** The owner's answer when a worker opens an object. */
 export interface OpenedReader {
   readonly info: store.ObjectInfo;
   /** `none`: the owner has closed the object. `content`: it has copied all content to the given place before that. */
@@ -45,6 +47,7 @@ export interface OpenedReader {
   readonly canPin: boolean;
 }
 
+/** Returns the size of an object as it is stored, which for SSE-C differs from that of its plaintext. */
 export const storedBytes = ({ size, customerKey }: store.ObjectInfo): number => customerKey?.storedBytes ?? size;
 
 /** The arguments of a method of the store that follow its bucket. */

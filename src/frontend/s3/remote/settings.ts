@@ -19,6 +19,7 @@ const CLASS_NUMBERS = 256;
 
 type TableName = Exclude<keyof Tables, 'deletedUsers'> | 'buckets';
 
+/** A message with changed accounts, buckets and storage classes, for a worker's copy. */
 export interface WorkerSettingsChange {
   /** The generation of the settings after this change. Undefined if more rows follow. */
   readonly generation: number | undefined;
@@ -54,7 +55,10 @@ function tablesOf(accounts: Source['accounts']): [TableName, Map<string, object>
   ];
 }
 
-/** The owner's side. A change replaces a row's object, so rows are compared by identity. */
+/**
+ * Finds, in the owner, the settings that one worker has yet to be sent. A change replaces a row's object, so rows are
+ * compared by identity.
+ */
 export class SettingsFeed {
   readonly #sent = new Map<TableName, Map<string, object>>();
   /**
@@ -101,7 +105,7 @@ class CopiedAccounts extends TableView<Tables> implements ServedAccounts {
   revision = 0;
 }
 
-/** The worker's side. */
+/** A worker's copy of the accounts, the buckets and the storage classes. */
 export class SettingsCopy implements ClassNames {
   readonly buckets = new Map<string, Bucket>();
   hasMirrors = false;

@@ -12,7 +12,7 @@ import { SLAB_BYTES, SLABS_MAX } from './limits.js';
 /** A range of the memory. It lies in one slab. */
 export type SharedMemoryRange = readonly [address: number, bytes: number];
 
-/** The memory as one process sees it. */
+/** The shared memory as one process sees it. A slab is one mapped piece of SLAB_BYTES. */
 export interface Slabs {
   /** Returns SLAB_BYTES, and the same array for each call. @throws OperatingError */
   slab(number: number): ArrayBuffer;
@@ -25,7 +25,10 @@ export interface Slabs {
   free(range: Uint8Array): void;
 }
 
-/** @throws OperatingError EPROTO if the worker has named no range of the memory */
+/**
+ * Returns a buffer over a range of the shared memory, without a copy.
+ * @throws OperatingError EPROTO if the worker has named no range of the memory
+ */
 export function viewSharedRange(slabs: Slabs, [address, bytes]: SharedMemoryRange): Buffer {
   const offset = address % SLAB_BYTES;
   const isWhole = Number.isInteger(address) && Number.isInteger(bytes);

@@ -5,6 +5,7 @@ import { isLoopbackHost } from '../../../base/net/proxies.js';
 import type { Provider } from '../../../engine/namespace/api/accounts.js';
 import { ACCOUNT } from '../policy/arns.js';
 
+/** The issuer in Google's tokens. */
 export const GOOGLE = 'https://accounts.google.com';
 export const DISCOVERY_PATH = '/.well-known/openid-configuration';
 

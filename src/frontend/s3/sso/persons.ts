@@ -70,6 +70,7 @@ export function selectClaims({ settings }: Provider, payload: object): ProviderC
   return claims;
 }
 
+/** Returns the values of a claim as a list, which is empty if the claim is absent. */
 export const claimValues = (claims: ProviderClaims, name: string): string[] =>
   name === '' ? [] : [claims.get(name) ?? []].flat();
 
@@ -142,8 +143,9 @@ export function personToUser(
 }
 
 /**
- * A person without any would still count as an authenticated user in ACLs, and a provider may know all the world. A
- * mapped group can be missing only after damage, and may have held a Deny.
+ * Whether a person has any group or policy, and all of those groups exist. A person without any would still count as an
+ * authenticated user in ACLs, and a provider may know all the world. A mapped group can be missing only after damage,
+ * and may have held a Deny.
  */
 export function hasRights(accounts: Pick<AccountView, 'group'>, { groups, policies }: User): boolean {
   return groups.length + policies.length > 0 && groups.every((name) => accounts.group(name) !== undefined);

@@ -50,6 +50,7 @@ const keySetSchema = v.pipe(
   v.object({ keys: v.pipe(v.array(v.looseObject({ kty: v.string() })), v.minLength(1)) }),
 );
 
+/** A provider's configuration and keys, as OpenID Connect discovery has found them. */
 export interface Discovered extends ProviderKeys {
   readonly configuration: oidc.Configuration;
 }
@@ -232,7 +233,7 @@ export class ProviderClient {
 /** Any change of a provider replaces its object, and so its client. */
 const clients = new WeakMap<Provider, ProviderClient>();
 
-/** @throws OperatingError ENOKEY */
+/** Returns the client of a provider, and creates it on first use. @throws OperatingError ENOKEY */
 export function getProviderClient(provider: Provider, clock: Clock): ProviderClient {
   if (provider.secrets === undefined) {
     throw new OperatingError('ENOKEY', `the secrets of the provider "${provider.name}" cannot be read`, {

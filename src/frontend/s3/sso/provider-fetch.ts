@@ -33,7 +33,7 @@ function responseOf({ statusCode: status = 0, headers }: IncomingMessage, body: 
   return new Response(body.toString(), { status, headers: kept });
 }
 
-/** @throws ProviderError */
+/** Sends one HTTP request to a provider. @throws ProviderError */
 export async function providerFetch(
   { settings }: Provider,
   clock: Clock,

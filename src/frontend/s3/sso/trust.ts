@@ -81,7 +81,7 @@ function parseStatement(json: unknown, refuse: Refuse): TrustStatement {
   return { effect, issuer, conditions, testsToken };
 }
 
-/** @throws PolicyError */
+/** Parses the JSON of a role's trust policy into its statements. @throws PolicyError */
 export function parseTrustPolicy(text: string): TrustStatement[] {
   const refuser =
     (place: string): Refuse =>
@@ -108,6 +108,7 @@ function statementsOf(policy: TrustPolicy): readonly TrustStatement[] | undefine
   return parsed.get(policy);
 }
 
+/** A person who asks to assume a role. */
 export interface Applicant {
   readonly provider: Provider;
   readonly claims: ProviderClaims;

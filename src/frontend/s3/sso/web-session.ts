@@ -9,6 +9,7 @@ import { hasRights, describePerson, personToUser } from './persons.js';
 import { mayAssume } from './trust.js';
 import type { WebToken } from './web-token.js';
 
+/** The lookups of accounts that a person's session needs. */
 export type WebDirectory = Pick<AccountView, 'provider' | 'group' | 'policy' | 'role' | 'trustPolicy'>;
 
 /** Returns the token's provider as it is now. A new provider with the name of a removed one does not count. */
@@ -18,8 +19,8 @@ export function presentProvider(accounts: Pick<AccountView, 'provider'>, { provi
 }
 
 /**
- * Returns undefined if the provider, the role, its trust, or one of the person's groups and policies is gone. It checks
- * no times.
+ * Returns the identity that a person's session token stands for. Returns undefined if the provider, the role, its
+ * trust, or one of the person's groups and policies is gone. Checks no times.
  * @param policies the documents of the session policies
  */
 export function webIdentity(

@@ -27,6 +27,7 @@ const TAG_BYTES = 16;
 const SECRET_CHARS = 40;
 const KEY_ID_ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
 
+/** What a person's session token says about the session. */
 export interface WebClaims {
   /** The temporary access key. */
   readonly keyId: string;
@@ -43,6 +44,7 @@ export interface WebClaims {
   readonly policyNames: readonly string[];
 }
 
+/** A person's session token, with what it stands for. */
 export interface WebToken {
   readonly text: string;
   /** The secret of the temporary access key. */
@@ -69,7 +71,10 @@ const cipherKey = (provider: Provider): Buffer => derive(provider, 'ostraka web 
 const secretOf = (provider: Provider, { keyId }: WebClaims): string =>
   derive(provider, 'ostraka web secret 1', keyId).toString('base64url').slice(0, SECRET_CHARS).replaceAll('-', '+');
 
-/** The caller must refuse a result that is longer than WEB_TOKEN_CHARS_MAX. */
+/**
+ * Returns a session token for a person, with the claims encrypted. The caller must refuse a result that is longer than
+ * WEB_TOKEN_CHARS_MAX.
+ */
 export function issueWebToken(provider: Provider, claims: WebClaims, random: Random): WebToken {
   const nonce = random.bytes(NONCE_BYTES);
   const cipher = createCipheriv('aes-256-gcm', cipherKey(provider), nonce);
@@ -79,7 +84,10 @@ export function issueWebToken(provider: Provider, claims: WebClaims, random: Ran
   return { text, secret: secretOf(provider, claims), claims, provider };
 }
 
-/** Returns undefined unless `issueWebToken` made this text for a provider that still exists. It checks no times. */
+/**
+ * Decrypts a person's session token. Returns undefined unless `issueWebToken` made this text for a provider that still
+ * exists. Checks no times.
+ */
 export function openWebToken(accounts: Pick<AccountView, 'provider'>, text: string): WebToken | undefined {
   const [, name = '', packed = ''] =
     (text.length > WEB_TOKEN_CHARS_MAX ? null : /^web\.([\w-]+)\.([\w-]+)$/.exec(text)) ?? [];

@@ -2,7 +2,7 @@
 import { KiB } from '../../../base/limits.js';
 
 /**
- * The body, which is read before its signature can be verified. It holds the longest parameters in any
+ * The largest body, which is read before its signature can be verified. The longest parameters fit in any
  * percent-encoding.
  */
 export const BODY_BYTES_MAX = 32 * KiB;

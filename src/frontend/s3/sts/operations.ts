@@ -169,7 +169,11 @@ export const STS_OPERATIONS: ReadonlyMap<
   ['GetCallerIdentity', { run: getCallerIdentity, parameters: [] }],
 ]);
 
-/** Returns only the element of the result, around which `answerSts` puts the document. @throws S3Error */
+/**
+ * Runs the STS operation that a request names. Returns only the element of the result, around which `answerSts` puts
+ * the document.
+ * @throws S3Error
+ */
 export async function runSts(context: StsContext, request: S3Request): Promise<S3Response> {
   const { query, identity, notes } = request;
   const action = query.get('Action');

@@ -19,8 +19,8 @@ const POLICY_ARN = new RegExp(`^arn:aws:iam::(?:${ACCOUNT})?:policy/(${NAME})$`)
 export const validationError = (message: string): S3Error => new S3Error('ValidationError', message);
 
 /**
- * A parameter that was ignored, such as the code of an MFA device, could make the client rely on a protection that it
- * lacks.
+ * Refuses any parameter that is not among the known ones. A parameter that was ignored, such as the code of an MFA
+ * device, could make the client rely on a protection that it lacks.
  */
 export function refuseOthers(parameters: Parameters, known: readonly string[]): void {
   for (const name of parameters.keys()) {
@@ -39,7 +39,10 @@ export function parseSessionDuration(
   throw validationError(`DurationSeconds must be a number from ${range.min} to ${range.max}.`);
 }
 
-/** @param isMinio gives the parameter `Policy` the meaning that it has in MinIO */
+/**
+ * Returns the inline policy and the names of the stored policies that are to restrict a session.
+ * @param isMinio gives the parameter `Policy` the meaning that it has in MinIO
+ */
 export function parseSessionPolicies(
   parameters: Parameters,
   accounts: AccountView,

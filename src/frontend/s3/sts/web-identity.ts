@@ -116,7 +116,10 @@ function authorise(
   throw new S3Error('AccessDenied', `Not authorized to perform sts:${WEB_IDENTITY_ACTION}.`);
 }
 
-/** Returns the children of the result. @throws S3Error */
+/**
+ * Exchanges a provider's token for temporary credentials, and returns the XML inside the result element.
+ * @throws S3Error
+ */
 export async function assumeRoleWithWebIdentity(context: Context, request: S3Request): Promise<string> {
   const { accounts, clock, random } = context;
   const { query, notes } = request;

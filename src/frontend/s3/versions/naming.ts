@@ -25,8 +25,8 @@ export function isSourceId({ settings, versioning }: Bucket, text: string | unde
 }
 
 /**
- * Translates an id from the source. An unknown one becomes that of no version, so that only an authorised sender learns
- * of it.
+ * Translates a version id from the source of a migration to this pool's id, and leaves any other as it is. An unknown
+ * one becomes the id of no version, so that only an authorised sender learns of it.
  */
 export async function ownId(
   store: SourceStore,
@@ -49,7 +49,10 @@ export function namedVersion(text: string | undefined, name = 'versionId'): Vers
   return version;
 }
 
-/** A bucket that never had versioning has only the version "null". @throws S3Error InvalidArgument */
+/**
+ * Parses the version id that a request names. A bucket that never had versioning has only the version "null".
+ * @throws S3Error InvalidArgument
+ */
 export function parseRequestedVersion(
   bucket: Bucket,
   text: string | undefined,

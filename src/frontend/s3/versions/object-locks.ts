@@ -26,7 +26,7 @@ const MODES = ['GOVERNANCE', 'COMPLIANCE'] as const;
 const modeNamed = (name: (typeof MODES)[number]): Retention['mode'] =>
   name === 'COMPLIANCE' ? 'compliance' : 'governance';
 
-/** @throws S3Error MalformedXML */
+/** Returns the retention mode in the `Mode` child of an element. @throws S3Error MalformedXML */
 export function modeOfXml(parent: XmlElement): Retention['mode'] {
   return modeNamed(parent.required('Mode').oneOf(MODES));
 }
@@ -78,8 +78,8 @@ export function wantedLock(call: BucketCall): ObjectLock | undefined {
 }
 
 /**
- * Some clients repeat an upload's headers with its parts or its completion. A lock that the upload lacks would not take
- * effect.
+ * Refuses a request whose lock headers ask for a lock that its upload does not have. Some clients repeat an upload's
+ * headers with its parts or its completion. A lock that the upload lacks would not take effect.
  */
 export function checkRepeatedLock(call: BucketCall, { lock }: MultipartUpload): void {
   const { retention, legalHold = false } = readLockHeaders(call) ?? {};
@@ -140,6 +140,7 @@ function retentionOfXml(document: XmlElement): Retention | undefined {
 const wantedRetention = async (call: BucketCall): Promise<Retention | undefined> =>
   retentionOfXml(await requiredDocument(call, 'Retention', 'ObjectLockRetention'));
 
+/** Describes the body of a PutObjectRetention to policies, as the headers of a PutObject would. */
 export async function retentionContent(call: BucketCall): Promise<WrittenContent> {
   const retention = await wantedRetention(call);
   return {
@@ -169,6 +170,7 @@ async function wantedStatus(call: BucketCall): Promise<'ON' | 'OFF'> {
     .oneOf(['ON', 'OFF'] as const);
 }
 
+/** Describes the body of a PutObjectLegalHold to policies, as the header of a PutObject would. */
 export async function legalHoldContent(call: BucketCall): Promise<WrittenContent> {
   return { headers: new Map([[LEGAL_HOLD, await wantedStatus(call)]]) };
 }

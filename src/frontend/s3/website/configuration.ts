@@ -62,7 +62,10 @@ function faultOf({ RedirectAllRequestsTo: all, ...others }: Website): string | u
   return undefined;
 }
 
-/** @throws S3Error InvalidArgument, or InvalidRequest for a routing rule */
+/**
+ * Validates a website configuration, and returns it.
+ * @throws S3Error InvalidArgument, or InvalidRequest for a routing rule
+ */
 export function validWebsite(given: unknown): Website {
   const { success, output, issues } = v.safeParse(websiteSchema, given);
   const fault = success ? faultOf(output) : `${v.getDotPath(issues[0])?.slice(0, 200) ?? 'it'} ${issues[0].message}`;
@@ -84,7 +87,7 @@ export function readWebsite({ settings }: Bucket): Website | undefined {
   return parsed.get(settings);
 }
 
-/** @throws S3Error NoSuchWebsiteConfiguration */
+/** Returns the website configuration of a bucket that must have one. @throws S3Error NoSuchWebsiteConfiguration */
 export function requiredWebsite(bucket: Bucket): Website {
   const website = readWebsite(bucket);
   if (website === undefined) {

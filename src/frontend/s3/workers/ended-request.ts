@@ -8,6 +8,7 @@ type ValuesOf<Names extends readonly (keyof EndedRequest)[]> = {
   readonly [At in keyof Names]: EndedRequest[Names[At]];
 };
 
+/** The fields of an `EndedRequest` as an array. */
 export type PackedRequest = ValuesOf<
   [
     ...['id', 'address', 'method', 'bucket', 'key', 'version', 'notes', 'claimedKeyId'],
@@ -38,7 +39,10 @@ export function packRequest(request: EndedRequest): PackedRequest {
   ];
 }
 
-/** The type of the result makes the compiler ask for every field, also for an optional one. */
+/**
+ * The inverse of `packRequest`. The type of the result makes the compiler ask for every field, also for an optional
+ * one.
+ */
 export function unpackRequest(packed: PackedRequest): EndedRequest & Record<keyof EndedRequest, unknown> {
   const [
     id,

@@ -6,13 +6,15 @@ import { MiB } from '../../../base/limits.js';
  * to the longest.
  */
 export const REPLACE_BACKOFF = { firstMs: 100, maxMs: 2000 } as const;
+/** A worker that has run for this long counts as having started well. */
 export const STEADY_MS = 10_000;
 /** A worker reports the progress of its requests this often. */
 export const PROGRESS_MS = 1000;
-/** Without requests, it sends a message this often. */
+/** A worker without requests sends a message this often. */
 export const HEARTBEAT_MS = 4000;
 /**
- * One that is silent for this many checks is killed. They are counted, so a stopped daemon does not blame its workers.
+ * The interval of the checks for a silent worker. One that is silent for SILENT_CHECKS_MAX of them is killed. Checks
+ * are counted, and not time, so a stopped daemon does not blame its workers.
  */
 export const SILENCE_CHECK_MS = 5000;
 export const SILENT_CHECKS_MAX = 4;

@@ -61,7 +61,7 @@ export interface DaemonCalls {
   confirm: () => Promise<void>;
 }
 
-/** @throws OperatingError */
+/** Maps a range of a file that the daemon and a worker share. @throws OperatingError */
 export function mapMemory(descriptor: number, offset: number, bytes: number, grows: boolean): ArrayBuffer {
   const memory = nativeIo().mapMemoryFile(descriptor, offset, bytes, grows);
   if (typeof memory !== 'number') return memory;

@@ -34,7 +34,7 @@ export interface WorkerProcessOptions extends Pick<
   readonly generation: () => number;
 }
 
-/** @throws OperatingError */
+/** Creates an anonymous file in memory, and returns its descriptor. @throws OperatingError */
 export function createMemoryFile(name: string): number {
   const descriptor = nativeIo().createMemoryFile(name);
   if (descriptor >= 0) return descriptor;

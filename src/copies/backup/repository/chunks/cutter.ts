@@ -10,6 +10,7 @@ import type { PackSealer } from '../packs/sealer.js';
 
 /** The keyed hash that names a chunk, with one character for each byte. */
 export type ChunkId = string;
+/** The length of a `ChunkId`. */
 export const ID_BYTES = 20;
 
 const CUT_BYTES_MIN = 256 * KiB;
@@ -21,6 +22,7 @@ const NAMED_BYTES_MIN = 128;
 /** A larger chunk is hashed in Node's thread pool. */
 const INLINE_BYTES_MAX = 64 * KiB;
 
+/** A piece of content between two cuts. Chunks are the unit in which a repository deduplicates. */
 export interface BackupChunk {
   bytes: number;
   /** The chunk's id. It is set by `take`, except for a tiny chunk. */

@@ -16,6 +16,7 @@ import { type ChunkId, ID_BYTES } from './cutter.js';
 /** An id, the size of the rest (u16), and extents. It has one character for each byte, and sorts by its id. */
 export type ChunkTableEntry = string;
 
+/** Where a table is stored in the packs, and its number of entries. */
 export interface ChunkTableReference {
   readonly count: number;
   readonly directory: PackExtent;
@@ -81,7 +82,10 @@ function passes(filter: string, id: ChunkId): boolean {
   return true;
 }
 
-/** Returns undefined if there are no entries. The table can be read once the writer has been flushed. */
+/**
+ * Writes sorted entries into packs as a table. Returns undefined if there are no entries. The table can be read once
+ * the writer has been flushed.
+ */
 export async function writeTable(
   writer: PackWriter,
   sorted: AsyncIterable<readonly ChunkTableEntry[]>,

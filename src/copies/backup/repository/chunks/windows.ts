@@ -23,6 +23,7 @@ interface HeldChange {
   readonly filled?: Buffer | undefined;
 }
 
+/** A batch of held changes, whose chunks are hashed and looked up together. */
 export interface Window {
   readonly changes: readonly HeldChange[];
   /** With those of earlier windows, these are all chunks of the changes. */

@@ -29,6 +29,7 @@ export interface ObjectOptions extends RetryOptions {
   readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
 }
 
+/** A listed object of a repository, with the ids of its versions. */
 export interface RepositoryObject extends ListedObject {
   /** The oldest version, if the bucket has versions. */
   readonly version?: string;

@@ -1,7 +1,8 @@
 /**
  * The names and the indexes of packs. A pack is a sequence of bytes, to which extents refer by offset. A later
  * generation of a pack keeps only some ranges of it, under the same offsets, so no tree changes when a pack is
- * rewritten.
+ * rewritten. A pack is one object of a repository, and unrelated to the packs of a pool. A run is the number of the
+ * first log record of the transfer that wrote the pack.
  */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../../base/async/clock.js';
@@ -11,11 +12,12 @@ import { READ_BYTES, WINDOW_CHANGES } from '../../limits.js';
 import type { Objects, RepositoryObject } from './objects.js';
 import { SALT_BYTES, tableBytes } from './sealer.js';
 
-/** Twenty hexadecimal digits: eight for the run that wrote the pack, and twelve random ones. */
+/** The name of a pack. Twenty hexadecimal digits: eight for the run that wrote the pack, and twelve random ones. */
 export type PackId = string;
 const ID_BYTES = 10;
 const FRAME_BYTES_MAX = 65_536;
 
+/** A range of bytes in a pack. */
 export interface PackExtent {
   readonly pack: PackId;
   readonly offset: number;
@@ -25,6 +27,7 @@ export interface PackExtent {
 /** The start and the end of each range in turn, ascending. Ranges do not touch. */
 export type PackRanges = readonly number[];
 
+/** The block at the start of a pack: its salt, the ranges that it keeps, and the table of its frames. */
 export interface PackIndex {
   readonly salt: Buffer;
   readonly frameBytes: number;
@@ -32,6 +35,7 @@ export interface PackIndex {
   readonly table: Buffer;
 }
 
+/** The object that holds one generation of a pack. */
 export interface PackObject extends RepositoryObject {
   readonly generation: number;
 }
@@ -45,10 +49,13 @@ export interface ListedPack {
 const hex8 = (value: number): string => value.toString(16).padStart(8, '0');
 export const newPackId = (run: number, random: Random): PackId =>
   hex8(run) + Buffer.from(random.bytes(ID_BYTES - 4)).toString('hex');
+/** Returns the lowest id that a pack of this run can have. */
 export const firstPackId = (run: number): PackId => hex8(run).padEnd(2 * ID_BYTES, '0');
 export const packRunNumber = (id: PackId): number => parseInt(id.slice(0, 8), 16);
 export const packRunPrefix = (run: number): string => `packs/${hex8(run)}/`;
+/** Returns the key prefix that all generations of a pack share. */
 export const packPrefix = (id: PackId): string => packRunPrefix(packRunNumber(id)) + id.slice(8);
+/** Returns the object key of one generation of a pack. */
 export const packKey = (id: PackId, generation: number): string => `${packPrefix(id)}-${hex8(generation)}`;
 
 /** Yields the packs in the order of their ids, a page at a time. It ignores other objects. */
@@ -76,7 +83,7 @@ export function putPackExtent(to: ByteWriter, { pack, offset, bytes }: PackExten
   return to.bytes(Buffer.from(pack, 'hex')).varint(offset).varint(bytes);
 }
 
-/** @throws DecodeError */
+/** Decodes an extent that `putPackExtent` has written. @throws DecodeError */
 export function getExtent(reader: ByteReader): PackExtent {
   return { pack: reader.bytes(ID_BYTES).toString('hex'), offset: reader.varint(), bytes: reader.varint() };
 }
@@ -95,6 +102,7 @@ export function* eachRange(ranges: PackRanges): Generator<readonly [start: numbe
   for (let at = 0; at < ranges.length; at += 2) yield [ranges[at] ?? 0, ranges[at + 1] ?? 0];
 }
 
+/** Returns the total length of the ranges. */
 export const rangeBytes = (ranges: PackRanges): number =>
   ranges.reduce((sum, bound, at) => sum + (at % 2 === 0 ? -bound : bound), 0);
 
@@ -103,6 +111,7 @@ export function coversPackRange(ranges: PackRanges, start: number, end: number):
   return at % 2 === 1 && end <= (ranges[at] ?? 0);
 }
 
+/** Whether `ranges` contain every byte of `needed`. */
 export const coversAll = (ranges: PackRanges, needed: PackRanges): boolean => subtract(needed, ranges).length === 0;
 
 /** Returns the parts of `ranges` that lie outside `others`. */
@@ -137,6 +146,7 @@ export function* groupPackReads(pack: PackId, ranges: PackRanges): Generator<rea
   if (group.length > 0) yield group;
 }
 
+/** Adds a range in place, and merges it with those that it overlaps or touches. */
 export function addRange(ranges: number[], start: number, end: number): void {
   const from = rank(ranges, start - 1);
   const to = rank(ranges, end);
@@ -156,7 +166,7 @@ export function encodeIndex({ salt, frameBytes, ranges, table }: PackIndex): Buf
   return to.bytes(table).view();
 }
 
-/** @throws DecodeError */
+/** Decodes the index of a pack. @throws DecodeError */
 export function decodeIndex(content: Buffer): PackIndex {
   const reader = new ByteReader(content);
   const salt = reader.bytes(SALT_BYTES);

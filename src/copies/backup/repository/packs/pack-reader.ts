@@ -64,6 +64,7 @@ export interface PackBytes {
 
 const bodyBytesOf = ({ indexBytes, offsets }: OpenPack): number => indexBytes + (offsets.at(-1) ?? 0);
 
+/** Whether an object has the size that its pack's index implies, with any amount of parity. */
 export const hasWholeSize = (pack: OpenPack, { bytes }: RepositoryObject): boolean =>
   isWholeSize(bodyBytesOf(pack), bytes);
 
@@ -77,12 +78,12 @@ function spanOf(pack: OpenPack, first: number, end: number): { frames: Frames; o
   return { frames: { key, frameBytes, first, contentBytes, table }, offset: pack.indexBytes + from, bytes: to - from };
 }
 
-/** Returns undefined for damage, and throws any other failure. */
+/** A rejection handler that returns undefined for damage (EBADMSG), and throws any other failure. */
 export function ignoreDamage(thrown: unknown): undefined {
   if (!isErrno(thrown, 'EBADMSG')) throw thrown;
 }
 
-/** Rejects with EBADMSG if a pack is missing or altered. */
+/** Reads and caches the content of packs. Its methods reject with EBADMSG if a pack is missing or altered. */
 export class PackReader {
   /** The packs in which a read has met damage. */
   readonly suspects = new Set<PackId>();

@@ -13,7 +13,7 @@ const CELL_BYTES = 4096;
 const MAGIC = Buffer.from('OSPARITY');
 const LABEL_BYTES = MAGIC.length + 9;
 
-/** Each parity shard adds 5 %. */
+/** Returns the number of parity shards for a percentage of parity. Each parity shard adds 5 %. */
 export const parityShards = (percent: number): number =>
   percent === 0 ? 0 : Math.max(1, Math.min(PARITY_SHARDS_MAX, Math.round((percent * DATA_SHARDS) / 100)));
 

@@ -27,6 +27,7 @@ export interface Frames {
 const shapeOf = ({ frameBytes, contentBytes, first }: Frames): Float64Array =>
   Float64Array.of(frameBytes, contentBytes, 0, first);
 
+/** Returns the size of the table of frames for this much content, at two bytes for each frame. */
 export const tableBytes = (contentBytes: number, frameBytes: number): number =>
   2 * Math.ceil(contentBytes / frameBytes);
 
@@ -53,7 +54,10 @@ export function frameOffsets({ frameBytes, contentBytes, table }: Frames): Uint3
 export const storedBytesMax = (contentBytes: number, frameBytes: number): number =>
   contentBytes + Math.ceil(contentBytes / frameBytes) * TAG_BYTES;
 
-/** `content` must not be empty, and must not change meanwhile. The stored frames are a view of `room`. */
+/**
+ * Compresses and seals content as frames, and returns them with their table. `content` must not be empty, and must not
+ * change meanwhile. The stored frames are a view of `room`.
+ */
 export async function encodeFrames(
   key: Buffer,
   frameBytes: number,
@@ -76,7 +80,7 @@ async function decodeInto(frames: Frames, stored: Buffer, out: Buffer): Promise<
   return 2 * good === frames.table.length;
 }
 
-/** Returns undefined unless all frames are complete and authentic. */
+/** Returns the content of stored frames. Returns undefined unless all frames are complete and authentic. */
 export async function decodeFrames(frames: Frames, stored: Buffer): Promise<Buffer | undefined> {
   const content = Buffer.allocUnsafeSlow(frames.contentBytes);
   return (await decodeInto(frames, stored, content)) ? content : undefined;

@@ -26,7 +26,7 @@ export interface OpenPoint {
 
 type Connect = (address: string) => Promise<BackupDestination>;
 
-/** Calls must not overlap, and `close` must come last. */
+/** Lists and opens the points at one address. Calls must not overlap, and `close` must come last. */
 export class BackupReader {
   readonly kind: DestinationKind;
   #destination: BackupDestination | undefined;

@@ -17,6 +17,7 @@ export const fileReportSchema = v.object({
 });
 export type FileReport = Infer<typeof fileReportSchema>;
 
+/** A file or directory of a point, with its path and attributes. */
 export interface PointEntry {
   /** The entry's path. It leads from the top of the point, begins with a slash, and has one character for each byte. */
   readonly path: string;

@@ -16,6 +16,7 @@ const VERSION_BYTES = 400;
 /** A search ends even if the points expire faster than it reads them. */
 const NEW_POINTS_MAX = 10;
 
+/** One version of a file, with the first and the last of the successive points that have it. */
 export interface BackupVersionReport extends FileReport {
   readonly first_point: string;
   readonly first_at: number;
@@ -23,6 +24,7 @@ export interface BackupVersionReport extends FileReport {
   readonly last_at: number;
 }
 
+/** What to search for and in which points, with the callbacks for the progress. */
 export interface Search {
   /** Without `point` and `at`, all points are searched. */
   readonly choice: PointChoice;

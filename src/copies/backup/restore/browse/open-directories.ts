@@ -14,6 +14,7 @@ interface Open<T> {
   children?: Set<Open<T>>;
 }
 
+/** Throws the error for changes that do not arrive depth first. */
 export const outOfOrder = (): never => refuse('EPROTO', 'the backup describes its files in an invalid order');
 
 export class OpenDirectories<T> {

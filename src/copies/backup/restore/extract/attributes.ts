@@ -20,11 +20,13 @@ import type { NodeAttributes } from '../../../../engine/namespace/api/tree-chang
 import { describeStatus, type DescriptorEntry, hasErrno } from './entries.js';
 import type { ExtractionTally } from './tally.js';
 
+/** The permission bits of the group and of others. */
 export const OTHERS_BITS = 0o077;
 const UNCHANGED = -1;
 /** chown takes this id for "unchanged", and succeeds. */
 const NO_ID = 2 ** 32 - 1;
 
+/** An extracted entry, with the attributes that it is to get. */
 export interface Described {
   /** The entry's path. It has one character for each byte, and is empty for the top. */
   readonly path: string;
@@ -39,7 +41,9 @@ interface Permissions {
 
 export const formatExtractedPath = ({ path }: Pick<Described, 'path'>): string => nameFromStored(path) || '/';
 
-/** New entries would inherit them. An ACL without entries removes the attribute. */
+/**
+ * Removes both ACLs of an open directory. New entries would inherit them. An ACL without entries removes the attribute.
+ */
 export function removeAcls(fd: number): void {
   for (const key of [DEFAULT_ACL, ACCESS_ACL]) nativeIo().setEntryXattr(fd, '', key, encodePosixAcl([]));
 }

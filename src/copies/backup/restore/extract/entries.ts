@@ -16,17 +16,19 @@ const writeAsync = promisify(write);
 
 export const PRIVATE_MODE = 0o700;
 
-/** With the empty name, it is the open file or directory itself. */
+/** A name in an open directory. With the empty name, it is the open file or directory itself. */
 export interface DescriptorEntry {
   readonly fd: number;
   readonly name: string;
 }
 
+/** Whether the status of a native call, which is a negative errno on failure, is one of these errors. */
 export const hasErrno = (status: number, ...codes: ErrnoName[]): boolean =>
   status < 0 && codes.includes(errnoName(-status));
 
 export const lacksRoom = ({ code }: OperatingError): boolean => code === 'ENOSPC' || code === 'EDQUOT';
 
+/** Returns the text for the negative errno of a native call. */
 export const describeStatus = (status: number): string => DESCRIPTIONS.get(status)?.[1] ?? errnoName(-status);
 
 /** Returns the result of a native call. @throws OperatingError */

@@ -9,6 +9,7 @@ import { type DescriptorEntry, hasErrno, succeeded, tryToCreateFile, writeToDesc
 import type { CreatedEntry, Names } from './names.js';
 
 const SYMLINK_SUFFIX = '.ostraka-symlink';
+/** The mode of the regular file that stands for a symbolic link which the file system refuses. */
 export const SYMLINK_TEXT_MODE = S_IFREG | 0o644;
 
 /** All that is needed to create a file, apart from its data. */
@@ -20,7 +21,10 @@ export interface CreatedFile extends CreatedEntry {
   readonly isSymlinkText?: boolean;
 }
 
-/** @throws OperatingError */
+/**
+ * Creates an empty regular file, a symbolic link or a special file, under the wanted name if possible.
+ * @throws OperatingError
+ */
 export function createAnyFile(names: Names, wanted: DescriptorEntry, attributes: FileAttributes): CreatedFile {
   if (isRegular(attributes.mode)) {
     const created = names.create(wanted, tryToCreateFile);

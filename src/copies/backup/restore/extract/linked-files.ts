@@ -23,6 +23,7 @@ const ZEROS = Buffer.alloc(COPY_BYTES);
 
 const readAsync = promisify(read);
 
+/** What is remembered of a file with several names, in order to create the further ones. */
 export interface LinkedFile {
   readonly attributes: FileAttributes;
   readonly xattrs: Map<string, Buffer> | undefined;

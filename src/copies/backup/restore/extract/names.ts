@@ -39,6 +39,7 @@ const ALTERABLE: readonly { readonly probe: string; readonly matches: NameTest }
 /** Creates an entry, and fails if the name exists. Returns the result of the native call. */
 type Create = (entry: DescriptorEntry) => number;
 
+/** An entry under the name that it really got, with the result of the call that created it. */
 export interface CreatedEntry {
   readonly entry: DescriptorEntry;
   readonly result: number;

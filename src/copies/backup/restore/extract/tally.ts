@@ -12,6 +12,7 @@ export type ExtractionProblem = Infer<typeof problemSchema>;
 const renamingSchema = v.object({ path: text, to: text, reason: text });
 export type Renaming = Infer<typeof renamingSchema>;
 
+/** The callbacks through which an extraction reports problems and changed names. */
 export interface Listeners {
   /** Gets each item that is left out or incomplete, as soon as that is known. */
   readonly onProblem: (problem: ExtractionProblem) => void;
@@ -29,9 +30,10 @@ export const totalsSchema = v.object({
   renamings: v.array(renamingSchema),
   notes: texts,
 });
+/** The counts, problems and changed names of a whole extraction. */
 export type Totals = Infer<typeof totalsSchema>;
 
-/** Paths are text, and lead from the top of the extraction. */
+/** The running totals of an extraction. Paths are text, and lead from the top of the extraction. */
 export class ExtractionTally {
   files = 0;
   directories = 0;

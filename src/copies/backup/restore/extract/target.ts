@@ -32,7 +32,9 @@ import {
 } from './entries.js';
 import { type ExtractionTally, type Totals, totalsSchema } from './tally.js';
 
+/** The name of the private directory into which the files are written first. */
 export const STAGING = '.ostraka-extract';
+/** The reason that is reported for an entry whose name exists in the target already. */
 export const TAKEN = 'the directory already has this name, and nothing is replaced';
 const OWNER_WRITE = 0o200;
 

@@ -78,7 +78,10 @@ function newFile(location: Location, created: CreatedFile, attributes: FileAttri
 
 const storedPathOf = ({ storedParent }: Location, { entry }: CreatedEntry): string => `${storedParent}/${entry.name}`;
 
-/** The other attributes are views that would keep a whole batch in memory. */
+/**
+ * Returns a copy of the attributes that are set once an entry is complete. The other attributes are views that would
+ * keep a whole batch in memory.
+ */
 export function keptAttributes({ mode, uid, gid, size, atime, mtime }: NodeAttributes): Described['attributes'] {
   return { mode, uid, gid, size, atime, mtime };
 }

@@ -19,6 +19,7 @@ import { PARTITIONS_MAX } from '../../../../pool/config/limits.js';
 /** Connects to the backup of a partition. A connection serves one download. */
 export type OpenPart = (partition: number) => Promise<BackupDestination>;
 
+/** A point of one partition, with what it records about the cluster. */
 export interface PartitionPoint {
   readonly partition: number;
   readonly point: PointReport;
@@ -35,6 +36,7 @@ export interface Share {
   readonly spans: readonly KeySpan[];
 }
 
+/** The points from which a cluster is restored, and the keys that each supplies. */
 export interface Parts {
   /** The point of the partition to which the choice refers. */
   readonly point: PointReport;
@@ -53,6 +55,7 @@ const POINTS_APART_SECONDS = 60;
 /** The errors that mean that an address has no backup. */
 const ABSENT = ['ENOENT', 'ENXIO'] as const;
 
+/** Opens the backup of a partition, calls `use` with it, and closes it. */
 export async function withPart<T>(
   open: OpenPart,
   partition: number,
@@ -69,6 +72,7 @@ function ifAbsent<T>(fallback: T): (thrown: unknown) => T {
   };
 }
 
+/** Returns the points of a partition's backup, or none if that backup does not exist. */
 export function pointsOfPart(open: OpenPart, partition: number): Promise<PointReport[]> {
   return withPart(open, partition, (destination) => destination.points()).catch(ifAbsent([]));
 }
@@ -177,7 +181,10 @@ async function earlierPoints(
   return found.sort((a, b) => b.point.at - a.point.at);
 }
 
-/** @param own the partition to whose points `choice` refers */
+/**
+ * Chooses a point of each partition, to go with the point that `choice` selects.
+ * @param own the partition to whose points `choice` refers
+ */
 export async function chooseParts(open: OpenPart, own: number, choice: PointChoice): Promise<Parts> {
   const ownList = await withPart(open, own, (destination) => listPointCandidates(destination, choice));
   const { point: chosen, history } = pickPoint(ownList, choice);

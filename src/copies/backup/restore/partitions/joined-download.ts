@@ -289,7 +289,10 @@ export async function findJoinedPathKind(open: OpenPart, parts: Parts, path: Pat
   return head && plan.kindAt(head.source, head.path);
 }
 
-/** @param notes gets what the changes show */
+/**
+ * Returns a download of one path of the tree that the chosen points form together.
+ * @param notes gets what the changes show
+ */
 export async function joinedDownload(
   open: OpenPart,
   parts: Parts,

@@ -58,6 +58,7 @@ interface Directory {
   top?: Directory | undefined;
 }
 
+/** A bucket in one of the downloads that are joined. */
 export interface PieceBucket {
   readonly name: string;
   /** From the top of the piece. */
@@ -68,7 +69,7 @@ export interface PieceBucket {
   readonly goesToTop: boolean;
 }
 
-/** One download. */
+/** One of the downloads that are joined, and its place in the joined tree. */
 export interface JoinedTreePiece {
   /** A name in the top of the joined tree that its top gets. Without it, it is the top. */
   readonly name?: string;
@@ -77,6 +78,7 @@ export interface JoinedTreePiece {
   readonly inside?: InBucket;
 }
 
+/** Returns where a sub-directory lies in the bucket, given where its parent does. */
 export function descendInBucket({ share, prefix, isEscaped }: InBucket, name: string): InBucket {
   if (isEscaped) {
     return { share, isEscaped, prefix: prefix + (name.endsWith(CONTINUED) ? name.slice(0, -1) : `${name}/`) };
@@ -86,9 +88,12 @@ export function descendInBucket({ share, prefix, isEscaped }: InBucket, name: st
     : { share, isEscaped, prefix: `${prefix}${name}/` };
 }
 
+/** Returns the object key of a file in a directory of a bucket. */
 export const joinedObjectKey = ({ prefix, isEscaped }: InBucket, name: string): string =>
   isEscaped ? unescapeKey(prefix + name) : prefix + name;
+/** Whether a key lies in the ranges that a point supplies. */
 export const supplies = ({ spans }: Share, key: string): boolean => spans.some((span) => holds(span, key));
+/** Returns the range of all keys with a prefix. */
 export const keysBelow = (prefix: string): { start: string; end: string } => ({
   start: prefix,
   end: prefix + KEYS_END,

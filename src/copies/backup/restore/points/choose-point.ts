@@ -32,6 +32,7 @@ export interface OwnBackup {
   readonly lastState?: string | undefined;
 }
 
+/** The options with which the operator selects a point. */
 export interface PointChoice {
   /** The newest point that is not later is taken. Infinity asks for the newest, whatever it holds. */
   readonly at?: number | undefined;
@@ -44,6 +45,7 @@ export interface PointChoice {
   readonly damaged?: readonly string[] | undefined;
 }
 
+/** The point that a choice leads to, before `vetPoint` has judged it. */
 export interface Picked {
   readonly point: PointReport;
   /** The points with which it is compared, oldest first. It is the last of them. */
@@ -63,9 +65,10 @@ const DOUBT_TEXTS: Readonly<Record<Doubt['kind'], string>> = {
   smaller: 'is far smaller than an earlier one',
 };
 
+/** Returns the first digits of a pool's id, as messages show them. */
 export const shortId = (pool: string): string => pool.slice(0, ID_DIGITS);
 
-/** The top directory counts as a file. */
+/** Whether a point is known to hold no files. The top directory counts as a file. */
 export const isEmpty = ({ files }: PointReport): boolean => typeof files === 'number' && files <= 1;
 
 const isMarked = ({ unconfirmed_since: since }: PointReport): boolean => since !== undefined;
@@ -264,7 +267,7 @@ export function vetPoint(history: readonly PointReport[], choice: PointChoice): 
   );
 }
 
-/** Gives the points the mark that only the pool has. */
+/** Marks the named points as damaged. Only the pool knows of that damage, and the destination does not. */
 export function withDamage(points: readonly PointReport[], damaged: readonly string[] = []): PointReport[] {
   return points.map((point) => (damaged.includes(point.point) ? { ...point, damaged: true } : point));
 }
@@ -274,6 +277,7 @@ export function listPointCandidates(destination: BackupDestination, { at, point 
   return listPoints(destination, point === undefined ? at : -Infinity);
 }
 
+/** Returns the point that a choice leads to, with notes for the operator, once `vetPoint` has accepted it. */
 export async function choosePoint(
   destination: BackupDestination,
   choice: PointChoice,

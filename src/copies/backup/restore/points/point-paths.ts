@@ -20,7 +20,7 @@ const UNKNOWN: PrivateAncestors = [''];
 
 export type PathKind = 'directory' | 'file';
 
-/** Returns undefined if the point lacks the path. */
+/** Returns whether a path of a point is a directory or a file, or undefined if the point lacks it. */
 export async function findPathKind(
   destination: BackupDestination,
   point: PointReport,
@@ -58,6 +58,7 @@ export async function spelledChoice(
   return choice;
 }
 
+/** Refuses more than one `--path` for the backup of a whole cluster. */
 export function refuseSeveralPaths(included: Included): void {
   if (included === undefined) return;
   refuse(

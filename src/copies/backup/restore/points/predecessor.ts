@@ -17,6 +17,7 @@ import type { BackupDestination } from '../../destinations/destination.js';
 import { isEmpty, formatRestorePoint, shortId, withDoubts } from './choose-point.js';
 import { listPoints } from './list-points.js';
 
+/** Another pool whose files a destination holds, such as the lost one that this pool replaces. */
 export interface Predecessor {
   /** The start of its id. */
   readonly source: string;
@@ -28,7 +29,10 @@ export interface Predecessor {
   readonly choice: PathChoice;
 }
 
-/** @param own the id of the pool that asks, if that exists yet */
+/**
+ * Returns the pool that wrote the newest point with files, unless the asking pool has such a point itself.
+ * @param own the id of the pool that asks, if that exists yet
+ */
 export function predecessorAmong(points: readonly PointReport[], own?: string): Predecessor | undefined {
   const filled = withDoubts(points).filter((point) => typeof point.pool === 'string' && !isEmpty(point));
   const point = filled.at(-1);
@@ -56,7 +60,10 @@ async function hasReceived(
   return false;
 }
 
-/** @param copied what this pool's backup copies */
+/**
+ * Returns the pool whose files a destination holds, unless this pool has restored them.
+ * @param copied what this pool's backup copies
+ */
 export async function findPredecessor(
   backupContext: BackupContext,
   destination: BackupDestination,
@@ -104,13 +111,19 @@ export function predecessorText({ source, point }: Predecessor): string {
   return `the destination holds the files of another pool, ${source} (${formatRestorePoint(point)})`;
 }
 
-/** @param from the backup's name, or its address */
+/**
+ * Returns the hint with the command that restores the earlier pool's files.
+ * @param from the backup's name, or its address
+ */
 export function restoreAdvice(predecessor: Predecessor, pool: string, from: string): string {
   const words = ['ostraka', 'backup', 'restore', pool, '--from', from, ...restoreWords(predecessor)];
   return `If this pool replaces that one, restore first: ${words.map(shellWordForMessage).join(' ')}`;
 }
 
-/** @throws OperatingError EEXIST */
+/**
+ * Throws the error for a destination that holds another pool's files, which should be restored first.
+ * @throws OperatingError EEXIST
+ */
 export function refuseBeforeRestore(predecessor: Predecessor, hint: string): never {
   throw new OperatingError('EEXIST', predecessorText(predecessor), { hint, subcode: SUBCODES.notRestored });
 }

@@ -4,8 +4,10 @@ import type { LostAmount, Baseline, GuardRecord, FolderLoss } from '../../common
 import * as limits from './limits.js';
 import type { GuardedFileLoss } from './lost-files.js';
 
+/** Adds two amounts, each a number of files and their size. */
 export const plus = (a: LostAmount, b: LostAmount): LostAmount => [a[0] + b[0], a[1] + b[1]];
 
+/** Returns the losses of a folder that has lost nothing. */
 export function noLoss(folder: Ino): FolderLoss {
   return { folder, gone: [0, 0], moved: [0, 0], old: [0, 0], rewritten: 0, deleted: [0, 0] };
 }

@@ -17,6 +17,7 @@ interface Suspicion {
   added: LostAmount;
 }
 
+/** A loss of most files of the backup or of one top folder, since one baseline. */
 export interface MassLoss {
   readonly ledger: LossLedger;
   /** The folder that has lost the files. Undefined for the whole backup. */

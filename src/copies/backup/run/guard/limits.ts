@@ -3,14 +3,23 @@ import { DAY_SECONDS, GiB } from '../../../../base/limits.js';
 
 const DAY_MS = 1000 * DAY_SECONDS;
 
-/** A loss is more than this share of the files, or of their bytes. Large files come and go more often. */
+/**
+ * A mass change loses more than this share of the files, or the next share of their bytes. Large files come and go more
+ * often.
+ */
 export const LOST_FILES_SHARE = 0.5;
 export const LOST_BYTES_SHARE = 0.75;
 /** A whole backup seldom shrinks by this share through the loss of old files, wherever those lie. */
 export const SHRUNK_BYTES_SHARE = 0.1;
-/** A few files that all change, such as the dumps of databases, are no cause for alarm. */
+/**
+ * The fewest lost files that count as a mass change. A few files that all change, such as the dumps of databases, are
+ * no cause for alarm.
+ */
 export const LOST_FILES_MIN = 50;
-/** Fewer count if they are large, or if a whole backup has nothing in their place. */
+/**
+ * The lower minimum that applies if the lost files have LARGE_BYTES_MIN together, or if a whole backup has nothing in
+ * their place.
+ */
 export const FEW_FILES_MIN = 10;
 export const LARGE_BYTES_MIN = 1 * GiB;
 /** Content is old once the pool has had it for this long, which no monthly dump reaches. */

@@ -18,6 +18,7 @@ import { hasName, type InodeRow } from '../../../../metadata/index/schema/inode-
 import { direntKey } from '../../../../metadata/index/schema/tables.js';
 import { CACHED_DIRECTORIES_MAX } from './limits.js';
 
+/** One file that a top folder has lost between two snapshots, and how. */
 export interface GuardedFileLoss {
   /** A file that is `moved` keeps its content, but leaves its top folder. One that is `changed` keeps its inode. */
   readonly fate: 'deleted' | 'replaced' | 'changed' | 'moved';
@@ -30,12 +31,15 @@ export interface GuardedFileLoss {
   readonly agedFromMs: number;
 }
 
-/** The guard counts only these, and no older versions. */
+/** Whether a link is a regular file's name in a directory. The guard counts only these, and no older versions. */
 export const isNamedFile = ({ type, place }: SavedLink): boolean => type === S_IFREG && place.kind === 'name';
 
 export const timeToMs = ({ seconds, nanoseconds }: Time): number => 1000 * seconds + nanoseconds / 1e6;
 
-/** A rename or a new link advances only the change time, and a program can set the other to the future. */
+/**
+ * Returns when a file was last written: the earlier of its mtime and its ctime. A rename or a new link advances only
+ * the ctime, and a program can set the mtime to the future.
+ */
 export const lastWrittenMs = ({ mtime, ctime }: InodeRow): number => Math.min(timeToMs(mtime), timeToMs(ctime));
 
 /** Finds the top folder in which a directory of a tree lies. That of the tree's own directory is itself. */
