@@ -1,14 +1,17 @@
 /** The limits of administration, each with the reason for its size. */
 
-/** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
+/**
+ * The longest message on the control socket. A longer request or answer closes the connection. The status of 256 disks
+ * takes about 100 KiB.
+ */
 export const CONTROL_LINE_BYTES_MAX = 1024 * 1024;
 
 /** The most connections that a daemon serves at once: enough for interactive commands and a few monitors. */
 export const CONTROL_CONNECTIONS_MAX = 32;
 
 /**
- * Further requests of the HTTP API wait. In a cluster each takes a control connection, and commands need some of those
- * too.
+ * The requests of the HTTP API that run at once. Further ones wait. In a cluster each takes a control connection, and
+ * commands need some of those too.
  */
 export const API_REQUESTS_MAX = CONTROL_CONNECTIONS_MAX / 2;
 
@@ -18,7 +21,10 @@ export const PAGE_ITEMS = 100;
 /** The most files in one request or answer of `ostraka lost`. Their longest paths fit in a line. */
 export const LOST_FILES_MAX = 100;
 
-/** A restore creates the directories that lead to its target. No path that the kernel accepts has more names. */
+/**
+ * The most names in the path to which a restore writes, and whose directories it creates. No path that the kernel
+ * accepts has more.
+ */
 export const RESTORE_DEPTH_MAX = 2048;
 
 /** The largest uid or gid. The next value means "unchanged" to chown(2). */
@@ -27,7 +33,10 @@ export const OWNER_ID_MAX = 2 ** 32 - 2;
 /** The last second of the year 9999. */
 export const SECONDS_MAX = 253_402_300_799;
 
-/** All tokens are in one row of the index, which every request of the HTTP API reads. This is room for about 200. */
+/**
+ * The size of all tokens together. They are in one row of the index, which every request of the HTTP API reads. This is
+ * room for about 200.
+ */
 export const TOKENS_BYTES_MAX = 48 * 1024;
 
 /** The most items that the HTTP API gathers from the steps of one request. They take a few MiB. */
@@ -41,7 +50,10 @@ export const IAM_ARCHIVE_BYTES_MAX = 750 * 1024;
 export const IAM_FILES_BYTES_MAX = 32 * 1024 * 1024;
 /** The items of all lists and objects in those files. A key has about 30, and parsing so many takes about 0.1 s. */
 export const IAM_ITEMS_MAX = 600_000;
-/** A valid file has 8 levels. JSON.stringify exhausts the stack at a few thousand. */
+/**
+ * The deepest nesting in a JSON file of MinIO's accounts. A valid file has 8 levels. JSON.stringify exhausts the stack
+ * at a few thousand.
+ */
 export const IAM_NESTING_MAX = 32;
 /** The bytes of a file that are examined before other work gets a turn, in about a millisecond. */
 export const IAM_STEP_BYTES = 128 * 1024;
@@ -57,6 +69,7 @@ export const PASSWORD_CHECKS_MAX = 8;
 export const FILE_ENTRIES_MAX = 10_000;
 /** The JSON of those entries, with their policies. Compressed, it must fit into one request. */
 export const FILE_CONTENTS_BYTES_MAX = 16 * 1024 * 1024;
+/** The size of that JSON after gzip. */
 export const PACKED_CONTENTS_BYTES_MAX = 750 * 1024;
 /** The earlier secrets of a key, and the earlier forms of a rule, that the record keeps. */
 export const PAST_VALUES_MAX = 10;

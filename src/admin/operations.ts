@@ -78,6 +78,7 @@ const ALL = [
 export const operations = new OperationTable<AdminOperation>(ALL);
 
 type ByVerb = { [Each in (typeof ALL)[number] as Each['name']]: Each };
+/** The name of an operation. */
 export type Verb = keyof ByVerb;
 
 /** A request with every field that has a default, because a daemon of an earlier version needs those. */
@@ -89,6 +90,7 @@ export type ControlRequest<V extends Verb = Verb> = {
 export type InputOf<V extends Verb> = Frozen<Input<ByVerb[V]['request']>>;
 type Input<Request extends v.ObjectEntries> = v.InferInput<v.StrictObjectSchema<Request, undefined>>;
 
+/** The type of an operation's answer. */
 export type AnswerOf<V extends Verb> = Infer<ByVerb[V]['answer']>;
 
 /** Sends a request, and resolves with its answer. @throws OperatingError */

@@ -26,6 +26,7 @@ export async function allItems<Position, Item>(
   return found;
 }
 
+/** Returns the items of all pages of a list that is sorted by name. */
 export function allPages<V extends ListVerb>(
   client: Pick<DaemonClient, 'request'>,
   verb: V,
@@ -35,12 +36,14 @@ export function allPages<V extends ListVerb>(
   );
 }
 
+/** Fetches the quotas of all directories. */
 export function directoryQuotas(client: Pick<DaemonClient, 'request'>): Promise<QuotaReport[]> {
   return allItems(0, (from) =>
     client.request({ verb: 'quota-list', from }).then(({ quotas, next }) => ({ items: quotas, next })),
   );
 }
 
+/** Sends the request that starts a paged task, and yields each of its pages. */
 export async function* taskPages<R extends ControlRequest<TaskVerb>>(
   client: Pick<DaemonClient, 'request'>,
   request: R,

@@ -26,6 +26,7 @@ import { Empty, ErrorState, Loaded, Loading } from './ui/states.js';
 import { chooseTheme, theme } from './ui/theme.js';
 import { runWithToast, Toasts } from './ui/toast.js';
 
+/** A page of the console, as the navigation lists and loads it. */
 export interface PageEntry {
   /** The first segment of the page's routes. */
   readonly id: string;

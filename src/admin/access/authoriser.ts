@@ -6,6 +6,7 @@ import type { Decision, RequestSender, Wanted } from '../../frontend/s3/access/r
 import type { S3Report } from '../monitoring/api/server-report.js';
 import type { ObjectStore } from '../../engine/namespace/api/object-store.js';
 
+/** What an access decision needs of a pool: its object store and the settings of its S3 server. */
 export interface AccessContext {
   readonly store: ObjectStore;
   /** Null if S3 is not enabled. */

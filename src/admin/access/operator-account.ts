@@ -24,7 +24,8 @@ const rowSchema = v.object({ ...accountSchema.entries, revoked: v.optional(v.arr
 const REVOKED_MAX = 16;
 
 /**
- * The rules are those of an access key, because a server's root user is one too. No message repeats a value.
+ * Validates the operator's user name and password. The rules are those of an access key, because a server's root user
+ * is one too. No message repeats a value.
  * @throws OperatingError EINVAL
  */
 export function checkOperator(name: string, password: string): void {

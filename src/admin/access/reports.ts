@@ -5,6 +5,7 @@ import { PRESIGNED_SECONDS_MAX } from '../../frontend/s3/protocol/limits.js';
 
 const optionalText = v.optional(text);
 
+/** The fields of the request for a presigned URL. */
 export const shareFields = {
   bucket: text,
   key: text,
@@ -37,6 +38,7 @@ export const shareReportSchema = v.object({
 });
 export type ShareReport = Infer<typeof shareReportSchema>;
 
+/** The answer to a policy test: whether the request is allowed, and what has decided that. */
 export const decisionReportSchema = v.object({
   allowed: flag,
   action: text,

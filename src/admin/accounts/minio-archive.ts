@@ -46,6 +46,7 @@ const serviceAccountSchema = v.object({
   sessionPolicy: v.nullish(v.looseObject({})),
   expiration: v.nullish(text),
 });
+/** One of MinIO's service accounts, which is an access key that belongs to the user `parent`. */
 export type ServiceAccount = Infer<typeof serviceAccountSchema>;
 
 const archiveSchema = v.object({
@@ -90,7 +91,7 @@ async function countItems(name: string, json: Buffer, clock: Clock): Promise<num
   return items;
 }
 
-/** @throws OperatingError EINVAL, EFBIG */
+/** Unpacks and validates an archive. @throws OperatingError EINVAL, EFBIG */
 export async function readMinioArchive(bytes: Buffer, clock: Clock): Promise<MinioArchive> {
   const names = Object.keys(archiveSchema.entries);
   const paths = names.map((name) => FOLDER + name);

@@ -418,7 +418,10 @@ class Importer {
   }
 }
 
-/** @throws OperatingError EINVAL, EEXIST, EROFS */
+/**
+ * Imports the accounts of an archive, or rehearses that on a copy, and returns the report.
+ * @throws OperatingError EINVAL, EEXIST, EROFS
+ */
 export async function importFromMinio(
   accounts: Accounts,
   clock: Clock,

@@ -4,13 +4,15 @@ import { texts } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { policyName } from '../../engine/objects/accounts/policy-names.js';
 
+/** The schema of an optional list of names in a request. */
 export const names = v.optional(texts);
 
-/**
- * What the declarations on accounts share. A change reads and writes in one transaction, so none loses another's
- * change.
- */
+/** The shared part of the declarations of operations that only read accounts. */
 export const reading = { access: 'console', changes: false, route: 'accounts' } as const;
+/**
+ * The shared part of the declarations of operations that change accounts. A change reads and writes in one transaction,
+ * so none loses another's change.
+ */
 export const changing = { ...reading, changes: true } as const;
 
 /** The root user of `ostraka server`. Its name is fixed, so its buckets keep their owner when its key changes. */
@@ -25,7 +27,10 @@ export { policyName };
 
 export const policyNames = (names: readonly string[] = []): string[] => [...new Set(names.map(policyName))];
 
-/** Returns the names without duplicates. @throws OperatingError E2BIG */
+/**
+ * Returns the names of the users, groups or roles that one request changes, without duplicates.
+ * @throws OperatingError E2BIG
+ */
 export function rowsToChange(names: readonly string[] = []): string[] {
   const distinct = [...new Set(names)];
   if (distinct.length > CHANGED_ROWS_MAX) {
@@ -54,7 +59,10 @@ export function alreadyExists(kind: string, name: string, hint: string): never {
   throw new OperatingError('EEXIST', `the ${kind} "${name}" exists`, { hint });
 }
 
-/** The shortest secret is that of MinIO. The message does not repeat the secret. @throws OperatingError EINVAL */
+/**
+ * Validates the secret of an access key. The minimum length is that of MinIO. The message does not repeat the secret.
+ * @throws OperatingError EINVAL
+ */
 export function checkSecret(secret: string): void {
   const bytes = new TextEncoder().encode(secret).length;
   if (bytes < SECRET_BYTES.min || bytes > SECRET_BYTES.max || /\p{Cc}/u.test(secret)) {

@@ -31,6 +31,7 @@ export const newKeyReportSchema = v.object({
 });
 export type NewKeyReport = Infer<typeof newKeyReportSchema>;
 
+/** The answer to the rotation of an access key: the new key with its secret, and the old key. */
 export const rotationReportSchema = v.object({
   ...newKeyReportSchema.entries,
   old_key: keyReportSchema,
@@ -103,6 +104,7 @@ export const policyReportSchema = v.object({
 });
 export type PolicyReport = Infer<typeof policyReportSchema>;
 
+/** The users, groups and roles to which a policy is attached. */
 export const holdersSchema = v.object({ users: texts, groups: texts, roles: texts });
 export type Holders = Infer<typeof holdersSchema>;
 
@@ -114,6 +116,7 @@ export const policyDetailsSchema = v.object({
 });
 export type PolicyDetails = Infer<typeof policyDetailsSchema>;
 
+/** The answer to attaching or detaching policies: the policies, and the users, groups and roles concerned. */
 export const attachmentReportSchema = v.object({ ...holdersSchema.entries, policies: texts });
 export type AttachmentReport = Infer<typeof attachmentReportSchema>;
 
@@ -164,7 +167,7 @@ function keyState(key: AccessKey, isUserDisabled: boolean, nowSeconds: number): 
   return isUserDisabled ? 'user-disabled' : 'active';
 }
 
-/** A key whose user is missing is still listed, so that it can be deleted. */
+/** Describes an access key. A key whose user is missing is still listed, so that it can be deleted. */
 export function keyReport({ view, nowSeconds }: AccountsAt, key: AccessKey): KeyReport {
   const { id, user, createdSeconds, expiresSeconds } = key;
   const { policies, groups, uid, gid, disabled } = view.user(user) ?? lostUser(user);

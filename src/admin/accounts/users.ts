@@ -23,21 +23,27 @@ import {
 } from './reports.js';
 
 const ownerId = v.optional(integer(0, OWNER_ID_MAX));
+/** The request fields for the uid and gid that own the files of an S3 user. */
 export const ownerFields = { uid: about('The owner of the files that are stored through S3.', ownerId), gid: ownerId };
 
+/** The request fields that give a user its policies, groups, uid and gid. */
 export const userFields = {
   admin: about('Attaches or detaches the policy "admin".', v.optional(flag)),
   policies: about('Policies to add to those that the user has.', names),
   groups: about('Groups to add to those that the user is in.', names),
   ...ownerFields,
 };
+/** The request field that lets a new user take the name of a deleted one. */
 export const reuseName = about(
   "Allows a deleted user's name, with the access that ACLs and policies give it.",
   v.optional(flag),
 );
 export type UserChange = Parsed<typeof userFields> & { readonly disabled?: boolean | undefined };
 
-/** A remote client must not create files that belong to root unless the operator asks for that. */
+/**
+ * Returns the uid and gid of a user for whom none are given: those of this process, unless it runs as root. A remote
+ * client must not create files that belong to root unless the operator asks for that.
+ */
 export function defaultOwner(): FileOwner {
   return ownUid() === 0
     ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID }

@@ -10,7 +10,10 @@ import { SUBCODES } from '../../base/subcodes.js';
 /** Each partition that is asked takes a connection to its leader. */
 const PARTITIONS_AT_ONCE = 16;
 
-/** The maps are in the order in which the partitions were given. */
+/**
+ * The outcome of work in several partitions, by partition: `covered` has the answers, and `missing` the failures. The
+ * maps are in the order in which the partitions were given.
+ */
 export interface PartitionCoverage<T> {
   readonly covered: Map<number, T>;
   /** The partitions that do not have what the request names, which is no failure. */
@@ -29,6 +32,7 @@ export interface FanOutOptions {
   readonly stopsAt?: (partition: number) => boolean;
 }
 
+/** Returns the numbers from 0 to `count` - 1. */
 export const numbersBelow = (count: number): number[] => Array.from({ length: count }, (_, number) => number);
 
 export const emptyPartitionCoverage = <T>(): PartitionCoverage<T> => ({
@@ -37,6 +41,7 @@ export const emptyPartitionCoverage = <T>(): PartitionCoverage<T> => ({
   missing: new Map(),
 });
 
+/** Returns true if an error only says that the partition does not have what the request names. */
 export const isNotHere = ({ subcode }: { readonly subcode?: string | undefined }): boolean =>
   subcode === SUBCODES.notHere;
 
@@ -71,6 +76,7 @@ export async function recordOutcome<T>(
   }
 }
 
+/** Runs `work` once for each partition, and returns the answers and the failures. */
 export async function fanOut<T>(
   { partitions, order, stopsAt }: FanOutOptions,
   work: (partition: number) => Promise<T>,

@@ -13,7 +13,11 @@ export async function probeDisksNow({ pool, clock }: Pick<OperationContext, 'poo
   await Promise.race([pool.diskSet.probeNow(), clock.sleep(PROBE_LIMIT_MS)]);
 }
 
-/** @param refusal says what cannot be done @throws OperatingError EROFS */
+/**
+ * Returns the service that changes the pool's members, which a read-only pool lacks.
+ * @param refusal says what cannot be done
+ * @throws OperatingError EROFS
+ */
 export function requireMembershipChanger(
   { members, readOnlyReason }: Pool,
   refusal: string,
@@ -23,7 +27,11 @@ export function requireMembershipChanger(
   throw new OperatingError('EROFS', `${refusal} while the pool is read-only`, { hint: readOnlyReason ?? hint });
 }
 
-/** @param name a disk's path, its number or a prefix of its id @throws OperatingError */
+/**
+ * Returns the member of the pool that the operator has named.
+ * @param name a disk's path, its number or a prefix of its id
+ * @throws OperatingError
+ */
 export function memberNamed({ diskSet }: Pool, name: string): PoolMember {
   return findMember(diskSet.membership, name, (number) => diskSet.disk(number)?.directory);
 }

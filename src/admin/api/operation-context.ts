@@ -38,6 +38,7 @@ import type { ClusterNameScope } from '../../pool/config/cluster-settings.js';
 import type { BucketLayout } from '../../base/data/bucket-layout.js';
 import type { PartitionsPage } from './partitions-page.js';
 
+/** The answer to `stop-progress`: how far the daemon is in stopping, and what it has yet to write. */
 export const stopProgressSchema = v.object({
   /** unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
   step: about(
@@ -59,11 +60,14 @@ export const stopProgressSchema = v.object({
 });
 export type StopProgress = Infer<typeof stopProgressSchema>;
 
+/** The answer to a request that stops the daemon. */
 export const stoppedSchema = v.object({ pid: count, stalled_disks: texts, durable: flag, served: flag });
 
+/** A link that signs the operator in to the console, and when it expires. */
 export const loginReportSchema = v.object({ url: text, expires_at: about('Seconds since 1970.', count) });
 export type LoginReport = Infer<typeof loginReportSchema>;
 
+/** Where a request comes from: its connection and its caller. */
 export interface Origin {
   /** Aborts when no further request will follow. */
   readonly connection: AbortSignal;
@@ -93,11 +97,13 @@ export interface ControlService {
   readonly server?: ServerControl;
 }
 
+/** Lists and changes the receivers of alerts. */
 export interface ReceiverStore {
   receivers(): Promise<{ items: (ReceiverReport & DeliveryReport)[] }>;
   changeReceivers(edit: ReceiverEdit): Promise<AlertReceiver>;
 }
 
+/** The steps with which `ostraka server` starts and reloads the servers of its daemon. */
 export interface ServerControl {
   /** Resolves with warnings. */
   start(user: string, password: string, options: ServerOptions): Promise<string[]>;

@@ -7,7 +7,9 @@ import { about, type Infer } from '../../base/data/schemas.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Origin, OperationContext, ControlService } from './operation-context.js';
 
+/** The fields of any request, by name. */
 export type RequestFields = Readonly<Record<string, unknown>>;
+/** A request of any operation. `verb` is the operation's name. */
 export type AnyRequest = RequestFields & { readonly verb: string };
 
 /**
@@ -26,7 +28,10 @@ export const ACCESS = {
 
 export const isOverHttp = ({ access }: { readonly access: keyof typeof ACCESS }): boolean => access !== 'socket';
 
-/** Every partition has a copy of a definition. The request must have the field in `scoped`. */
+/**
+ * How a cluster routes an operation on a definition, such as a setting, a class or a backup, of which every partition
+ * has a copy. The request must have the field in `scoped`.
+ */
 export interface DefinitionRoute<Request, Answer> {
   /** An operation on an `existing` definition skips the partitions that lack it. */
   readonly definition: 'new' | 'existing';
@@ -40,6 +45,7 @@ export interface DefinitionRoute<Request, Answer> {
   readonly merge?: (answers: readonly Answer[], request: Request) => Answer;
 }
 
+/** The request field that says whether a change of a definition concerns all partitions or one. */
 export const scoped = {
   partitions: about(
     'In a cluster: whether it concerns all partitions, or only the one that is asked. ' +
@@ -164,6 +170,7 @@ interface Signature<Name extends string, Request extends v.ObjectEntries, Answer
 export type OperationOn<On> = Signature<string, v.ObjectEntries, v.GenericSchema> &
   Declaration<On, RequestFields, unknown>;
 
+/** The type of a request with these fields after validation, with the defaults filled in. */
 export type Parsed<Request extends v.ObjectEntries> = v.InferOutput<v.StrictObjectSchema<Request, undefined>>;
 
 type Declare<On, Extra> = <const Name extends string, Request extends v.ObjectEntries, Answer extends v.GenericSchema>(
@@ -186,6 +193,7 @@ export const operation = declaring<OperationContext, { readonly on: 'pool' }>({ 
 /** Declares an operation on the process. In a cluster the node answers it. */
 export const serviceOperation = declaring<ControlService, { readonly on: 'service' }>({ on: 'service' });
 
+/** The declaration of an operation, on an open pool or on the process. */
 export type AdminOperation =
   | (OperationOn<OperationContext> & { readonly on: 'pool' })
   | (OperationOn<ControlService> & { readonly on: 'service' });
@@ -199,6 +207,7 @@ export interface OperationCall<Op = AdminOperation> extends Origin {
 /** A call without its origin. */
 export type ParsedRequest<Op = AdminOperation> = Pick<OperationCall<Op>, 'operation' | 'request'>;
 
+/** Returns true if the request changes something, as its operation declares. */
 export function isChange({ operation: { changes }, request }: ParsedRequest): boolean {
   return typeof changes === 'boolean' ? changes : changes(request);
 }

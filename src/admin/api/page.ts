@@ -8,6 +8,7 @@ export interface ListPage<T> {
   readonly next: string | null;
 }
 
+/** The request field that chooses a page. */
 export const pageFields = { after: about('The `next` of the previous page.', v.optional(text, '')) };
 
 export function pageSchema<Item extends v.GenericSchema>(

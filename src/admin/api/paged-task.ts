@@ -12,6 +12,7 @@ const PAGE_LENGTH = CONTROL_LINE_BYTES_MAX / 16;
 /** The longest wait for a page to fill, and so the interval at which the command learns of progress. */
 const PAGE_WAIT_MS = 200;
 
+/** One page of a task's results, with the state of its work. */
 export interface TaskPage<Item, State> {
   readonly items: readonly Item[];
   readonly state: State;

@@ -10,6 +10,7 @@ const partitionStepSchema = v.object({
   fields: about('The fields of the request that differ for this partition.', v.optional(v.record(text, v.unknown()))),
   next: about('A further item of this partition follows, which is an answer of this operation.', v.optional(text)),
 });
+/** One answer, or the error, of one partition. An operation with steps has several answers. */
 export type PartitionStep = Infer<typeof partitionStepSchema>;
 
 export const partitionsPageSchema = v.object({

@@ -16,12 +16,14 @@ import type { OperationContext } from './operation-context.js';
 import type { Parsed } from './operation.js';
 import { spelledInPool } from './spelled-paths.js';
 
+/** The bucket and the key under which S3 shows a path. */
 export const objectPlaceSchema = v.object({
   bucket: text,
   key: about("The object's key. Empty for the bucket's own directory.", text),
 });
 export type ObjectPlace = Infer<typeof objectPlaceSchema>;
 
+/** The request fields that name a file or directory, by its path or its inode number. */
 export const placeFields = {
   path: about('A path from the root of the pool. Symbolic links are not followed.', v.optional(text)),
   ino: about('An inode number, in place of `path`.', v.optional(integer(1))),
@@ -64,7 +66,10 @@ export async function lookUp(pool: Pool, path: string, what = 'file or directory
   return found;
 }
 
-/** @throws OperatingError EINVAL unless exactly one of the two fields is given */
+/**
+ * Returns the inode that a request names.
+ * @throws OperatingError EINVAL unless exactly one of the two fields is given
+ */
 export async function findPlace(pool: Pool, { ino, path }: FileReference): Promise<Pick<Found, 'ino' | 'name'>> {
   if (path !== undefined && ino !== undefined) refuse('EINVAL', 'the request has both "path" and "ino"');
   if (path !== undefined) return lookUp(pool, path);
@@ -73,8 +78,9 @@ export async function findPlace(pool: Pool, { ino, path }: FileReference): Promi
 }
 
 /**
- * Returns undefined if the path `rest` below the directory `ino` is in no bucket. The key has one character for each
- * byte. It is empty for the bucket's directory, and undefined if no key maps to the path.
+ * Returns the bucket and the key of the path `rest` below the directory `ino`, or undefined if it is in no bucket. The
+ * key has one character for each byte. It is empty for the bucket's directory, and undefined if no key maps to the
+ * path.
  */
 export async function placeInBucket(
   { index, namespace }: Pool,
@@ -99,8 +105,8 @@ export async function placeInBucket(
 }
 
 /**
- * A new directory with the name of another partition's bucket would pass for that bucket, although S3 does not show its
- * files.
+ * Refuses a path that would create a top-level directory with the name of another partition's bucket. The directory
+ * would pass for that bucket, although S3 does not show its files.
  * @throws OperatingError EXDEV
  */
 export async function refuseForeignBucket(

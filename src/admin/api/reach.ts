@@ -12,6 +12,7 @@ export const reachFields = {
   on_host: about('In a cluster: runs it on the store of this host, which is a pool of its own.', v.optional(text)),
 };
 
+/** Returns true if the operation accepts the field `all_partitions`. */
 export function takesAllPartitions({ route }: Pick<AdminOperation, 'route'>): boolean {
   return route === 'each' || (typeof route === 'object' && 'otherwise' in route && route.otherwise === 'each');
 }
@@ -24,12 +25,16 @@ export function listReachFields(operation: Pick<AdminOperation, 'route' | 'onSto
   return entries;
 }
 
+/** Returns the request without the fields in `reachFields`. */
 export function withoutReach(request: AnyRequest): AnyRequest {
   const fields = Object.entries(request).filter(([name]) => !Object.hasOwn(reachFields, name));
   return { ...Object.fromEntries(fields), verb: request.verb };
 }
 
-/** @param own the steps that the operation takes in one partition */
+/**
+ * Returns how the pages of a request for all partitions are fetched and joined.
+ * @param own the steps that the operation takes in one partition
+ */
 export function partitionSteps(own?: Steps<RequestFields, unknown>): Steps<RequestFields, PartitionsPage> {
   return {
     verb: 'partitions-more',

@@ -1,12 +1,16 @@
 /** Words what the replacement of a definition has done with the settings that it did not name (I20). */
 
+/** The earlier options that a replacement has not named, divided into those that stay and those that go. */
 export interface Unnamed {
   /** The options of the protections that stay. */
   readonly kept: readonly string[];
   readonly dropped: readonly string[];
 }
 
-/** @param command the one that changes single settings */
+/**
+ * Returns the warnings that name the dropped and the kept options.
+ * @param command the one that changes single settings
+ */
 export function replacementWarnings({ kept, dropped }: Unnamed, command: string): string[] {
   const warnings: string[] = [];
   if (dropped.length > 0) {

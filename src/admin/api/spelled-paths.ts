@@ -53,6 +53,7 @@ async function spelledIn(walks: readonly PathWalk[], name: string): Promise<stri
   return found;
 }
 
+/** Returns the names of a typed path as the pool's present files spell them. */
 export async function spelledInPool(pool: Pool, names: readonly string[]): Promise<string[]> {
   if (names.every(hasOneSpelling)) return [...names];
   const present = new PathWalk(pool);

@@ -6,6 +6,7 @@ import { asFields } from '../monitoring/audit/filter.js';
 import type { AdminOperation, ParsedRequest } from './operation.js';
 import { listReachFields } from './reach.js';
 
+/** The parts of a declaration that the table needs. */
 export type TableOperation = Pick<AdminOperation, 'name' | 'request' | 'route' | 'onStore'>;
 
 export class OperationTable<Op extends TableOperation = AdminOperation> {

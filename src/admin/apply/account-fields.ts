@@ -34,6 +34,7 @@ export const isUserAccess = ({ kind, field }: ConfigEntryName): boolean =>
 
 /** A key of the file has no secret if it is to keep the one that it has. */
 const keySchema = v.nullable(v.object({ secret: v.optional(text) }));
+/** The value of the entry of an access key: its secret, if that is given. Null means no key. */
 export type AccessKeyValue = v.InferOutput<typeof keySchema>;
 
 export function keyOwner(name: string, { pool }: Pick<PlanView, 'pool'>): string | undefined {
@@ -48,6 +49,7 @@ export function listOwnedBuckets(user: string, { pool: { values } }: Pick<PlanVi
   return values.names('bucket').filter((name) => values.get({ kind: 'bucket', name, field: 'owner' }) === user);
 }
 
+/** Returns the items that a list of a subject is to have, such as the policies of a user. */
 export function wantedItems(subject: Subject, list: string, view: Pick<PlanView, 'wanted'>): string[] {
   return v.parse(texts, view.wanted(sibling(subject, list)) ?? []);
 }
@@ -84,7 +86,10 @@ function describeAccess(user: string, { pool: { values } }: PlanView): string {
   return [...policies, ...groups].join(', ') || 'no policy';
 }
 
-/** A list records which items the file has. Its changes are those of the items. */
+/**
+ * The field for a whole list, such as the policies of a user. A list records which items the file has. Its changes are
+ * those of the items.
+ */
 export const listField = defineField({
   schema: v.nullable(texts),
   initial: () => null,

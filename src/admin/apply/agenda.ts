@@ -28,6 +28,7 @@ import type { PlanView } from './field.js';
 import { getField, isKnownField, isPoolWide, isInPool, recordedForm } from './fields.js';
 import type { PoolState } from './pool-state.js';
 
+/** An entry that a run examines, with the value that it is to get. */
 export interface AgendaItem extends ConfigEntryName {
   /**
    * Where the value comes from. `file`: the file states it. `list`: the file has the list, and this item is not in it.

@@ -6,6 +6,7 @@ import { describeSubject, EXISTS, subjectId, type ApplyFinding } from './entries
 import { onlyRestricts, type EntryChange } from './field.js';
 import { getField, recordedForm, storedForm } from './fields.js';
 
+/** A change that is refused, because another file has applied a different value to the entry. */
 export interface FileConflict {
   readonly change: EntryChange;
   readonly error: OperatingError;
@@ -28,11 +29,15 @@ function neededChange(item: AgendaItem, items: readonly AgendaItem[], agenda: Ag
   return { action: `set the ${item.field}`, requests: [], restricts: changes.every(onlyRestricts) };
 }
 
+/** Returns the entries among `items` that are the items of a list. */
 export function itemsOfList(list: AgendaItem, items: readonly AgendaItem[]): AgendaItem[] {
   return items.filter((each) => each.field === LIST_ITEMS[list.field] && subjectId(each) === subjectId(list));
 }
 
-/** A change that only takes access away is no conflict, and neither is an entry that a start has had before. */
+/**
+ * Returns the conflict if another file has applied a different value to the entry. A change that only takes access away
+ * is no conflict, and neither is an entry that a start has had before.
+ */
 export function findConflict(item: AgendaItem, items: readonly AgendaItem[], agenda: Agenda): FileConflict | undefined {
   const rival = findRival(item, agenda);
   if (rival === undefined || item.origin !== 'file') return undefined;

@@ -1,4 +1,7 @@
-/** The entries into which a file and a pool are divided, and the request and the results of `apply-config`. */
+/**
+ * The entries into which a file and a pool are divided, and the request and the results of `apply-config`. A subject is
+ * a user, a bucket or the like, and an entry is one of its values. The pool's record says what files have applied.
+ */
 import * as v from 'valibot';
 import { about, count, flag, integer, text, type Infer } from '../../base/data/schemas.js';
 import { crashOnBug } from '../../base/errors.js';
@@ -14,11 +17,13 @@ export const EXISTS = 'exists';
 const idPart = v.pipe(text, v.maxLength(256), v.regex(/^[^/]*$/));
 const subjectFields = { kind: v.picklist(SUBJECT_KINDS), name: idPart };
 
+/** Something that a file configures: a policy, group, user, bucket, key, setting or the snapshot schedule. */
 export interface Subject {
   readonly kind: SubjectKind;
   readonly name: string;
 }
 
+/** Identifies an entry, which is one value of a subject. */
 export interface ConfigEntryName extends Subject {
   readonly field: string;
   /** The policy, group or rule that the field is about. For a setting or a schedule it is the partition, if any. */
@@ -32,6 +37,7 @@ const fileEntrySchema = v.object({
   line: count,
   value: v.unknown(),
 });
+/** An entry as a file states it, with its value and its line. */
 export type ConfigEntry = Infer<typeof fileEntrySchema>;
 
 /** A mistake that the reader of the file has found in a subject. The entries with the mistake are left out. */
@@ -46,8 +52,10 @@ const subjectMistakeSchema = v.object({
   /** The lines are understood, but name a secret that cannot be used. */
   isInSecret: flag,
 });
+/** A mistake in a file that concerns only one subject. */
 export type SubjectMistake = Infer<typeof subjectMistakeSchema>;
 
+/** A file as the command sends it to the daemon: its entries and its mistakes. */
 export const fileContentsSchema = v.object({
   /** The name that the file gives itself, or an empty text. */
   name: text,
@@ -56,6 +64,7 @@ export const fileContentsSchema = v.object({
 });
 export type FileContents = Infer<typeof fileContentsSchema>;
 
+/** The request fields that say how a file is applied. */
 export const applyModeFields = {
   prune: about('Removes the entries that the file no longer has.', v.optional(flag, false)),
   dryRun: v.optional(flag, false),
@@ -67,6 +76,7 @@ export const applyModeFields = {
 };
 export type ApplyMode = Infer<v.ObjectSchema<typeof applyModeFields, undefined>>;
 
+/** What a run reports about one entry, such as a change, a failure or a left-over. */
 export const findingSchema = v.object({
   outcome: about(
     '`changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has ' +
@@ -83,6 +93,7 @@ export const findingSchema = v.object({
 });
 export type ApplyFinding = Infer<typeof findingSchema>;
 
+/** The counts of a run so far. */
 export const applyProgressSchema = v.object({
   total: about('The entries of the file, and the left-overs.', count),
   examined: count,
@@ -116,7 +127,10 @@ export function sibling({ kind, name }: Subject, field: string, item?: string): 
 export const partitionItem = (partition: ApplyMode['partition']): string | undefined =>
   partition === undefined || partition === 'all' || partition === 0 ? undefined : String(partition);
 
-/** The quota of a user stays when the user is deleted, because its files do. */
+/**
+ * Returns true for an entry that stays when its subject is deleted. The quota of a user stays when the user is deleted,
+ * because its files do.
+ */
 export const outlivesSubject = ({ kind, field }: ConfigEntryName): boolean =>
   kind === 'user' && field.startsWith('quota');
 

@@ -41,7 +41,10 @@ export async function settlePending(
   }
 }
 
-/** The record learns of a change before the pool gets it, so no crash can separate the two. */
+/**
+ * Returns the executor that changes the pool. The record learns of a change before the pool gets it, so no crash can
+ * separate the two.
+ */
 export function poolExecutor(
   context: OperationContext,
   send: ApplySender,

@@ -6,6 +6,7 @@ import { canonicalJson, parseDocument, type ApplyMode, type ConfigEntryName, typ
 import type { PoolState } from './pool-state.js';
 import type { ApplyRequest } from './requests.js';
 
+/** What a field may ask about the pool, the file and the record while its change is planned. */
 export interface PlanView {
   /** The state of the pool after the changes so far. */
   readonly pool: PoolState;
@@ -39,6 +40,7 @@ export interface EntryChange {
   readonly implies?: readonly (readonly [ConfigEntryName, unknown])[];
 }
 
+/** Defines one field of a subject: its values, and the requests that change it. */
 export interface EntryField<Value = unknown> {
   /** The values that a file can give. The pool's value may also be MIXED. */
   readonly schema: v.GenericSchema<unknown, Value>;
@@ -58,8 +60,10 @@ export interface EntryField<Value = unknown> {
 /** Checks the parts of a field against its schema. The planner passes them only what the schema has accepted. */
 export const defineField = <Value>(field: EntryField<Value>): EntryField => field;
 
+/** The shared part of the fields that are true or false, and false in a new pool. */
 export const switchField = { schema: v.boolean(), initial: () => false } as const;
 
+/** Returns true if a change takes access away and grants nothing. */
 export const onlyRestricts = ({ grants, restricts }: EntryChange): boolean => restricts === true && grants !== true;
 
 export const quoteNames = (names: readonly string[]): string => names.map((name) => `"${name}"`).join(', ');
@@ -75,6 +79,7 @@ export function hasAllow(document: unknown): boolean {
   return !hasDeny(document) || /"allow"/i.test(canonicalJson(parseDocument(document)));
 }
 
+/** Returns the field for one limit of the quota of a user or a bucket. */
 export function quotaField(unit: 'bytes' | 'inodes'): EntryField {
   const format = unit === 'bytes' ? formatBytes : String;
   return defineField({

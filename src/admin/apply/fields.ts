@@ -31,7 +31,10 @@ export const getField = (entry: ConfigEntryName): EntryField =>
 
 export const isPoolWide = ({ kind }: ConfigEntryName): boolean => kind === 'setting' || kind === 'snapshots';
 
-/** Users and keys let somebody sign in, so the pool remembers their deletion after a file has dropped them. */
+/**
+ * Returns true for the entry that says whether a user or a key exists. Both let somebody sign in, so the pool remembers
+ * their deletion after a file has dropped them.
+ */
 export const isCredential = ({ kind, field }: ConfigEntryName): boolean =>
   field === EXISTS && (kind === 'user' || kind === 'key');
 
@@ -52,10 +55,12 @@ export function recordedForm(entry: ConfigEntryName, value: unknown): string {
     .slice(0, DIGEST_CHARACTERS)}`;
 }
 
+/** Returns the `recordedForm` of the value that an entry has in a new pool. */
 export function initialForm(entry: ConfigEntryName, pool: PoolState): string {
   return recordedForm(entry, getField(entry).initial(entry, pool));
 }
 
+/** Returns the `recordedForm` of the value that an entry has in the pool now. */
 export function storedForm(entry: ConfigEntryName, pool: PoolState): string {
   return recordedForm(entry, pool.values.get(entry) ?? getField(entry).initial(entry, pool));
 }

@@ -3,7 +3,10 @@ import { asOperatingError } from '../../base/errors.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { createApplySender } from './requests.js';
 
-/** A failure is only logged, because the next run of `ostraka apply` tries again. */
+/**
+ * Completes or drops the records of interrupted changes. A failure is only logged, because the next run of
+ * `ostraka apply` tries again.
+ */
 export async function settleInterruptedApply(context: OperationContext): Promise<void> {
   if (!context.pool.index.writable) return;
   const ended = new AbortController();

@@ -5,6 +5,7 @@ import { EXISTS, type ConfigEntryName } from './entries.js';
 import { onlyRestricts, type EntryChange } from './field.js';
 import { getField, initialForm, storedForm } from './fields.js';
 
+/** What becomes of an entry that has left the file. */
 export type LeftOverVerdict =
   /** `gone`: the pool has nothing of the file's any more. `unnoticed`: the entry waits for its subject's removal. */
   | { readonly outcome: 'gone' | 'unnoticed' }
@@ -32,7 +33,10 @@ function reasonToKeep(item: AgendaItem, agenda: Agenda): string | false {
   return agenda.isSharedWithOtherFile(item, keys) && 'Another file manages a part of it.';
 }
 
-/** @param parent the entry of the subject or rule to which this one belongs, and which the pool has */
+/**
+ * Decides whether a left-over is gone, reported, kept or pruned.
+ * @param parent the entry of the subject or rule to which this one belongs, and which the pool has
+ */
 export function judgeLeftOver(item: AgendaItem, parent: ConfigEntryName | undefined, agenda: Agenda): LeftOverVerdict {
   const { applied } = agenda.history(item);
   const initial = initialForm(item, agenda.pool);

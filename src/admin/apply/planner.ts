@@ -23,6 +23,7 @@ import { getField, isCredential, isInPool, parentEntry, recordedForm, storedForm
 import type { ApplyLedger } from './ledger.js';
 import { judgeLeftOver } from './left-overs.js';
 
+/** A change that the planner has decided on. `state` says why the entry needs it. */
 export interface PlannedStep {
   readonly item: AgendaItem;
   readonly change: EntryChange;

@@ -68,6 +68,7 @@ export class EntryValues {
   }
 }
 
+/** What limits the changes of a bucket, apart from the values of its entries. */
 export interface BucketFacts {
   /** A file or directory at the top of the pool has the name of the bucket, which does not exist. */
   readonly isNameTaken?: boolean;
@@ -78,6 +79,7 @@ export interface BucketFacts {
   readonly areRulesHeld?: boolean;
 }
 
+/** The values that a pool has for the entries, and the facts that limit their changes. */
 export interface PoolState {
   readonly values: EntryValues;
   readonly buckets: ReadonlyMap<string, BucketFacts>;
@@ -236,7 +238,10 @@ async function readPoolWide(
   }
 }
 
-/** Reads only what the subjects need, so a partition that is down does not hold up a file with accounts alone. */
+/**
+ * Reads the state of a pool. It reads only what the subjects need, so a partition that is down does not hold up a file
+ * with accounts alone.
+ */
 export async function readPoolState(
   context: OperationContext,
   send: ApplySender,

@@ -14,12 +14,13 @@ import { operation } from '../api/operation.js';
 import { FACT_HALF_CHARACTERS, FILE_FACTS_MAX, RECORDED_FACTS_MAX } from '../limits.js';
 
 const fact = v.pipe(text, v.regex(new RegExp(`^[\\w-]{${2 * FACT_HALF_CHARACTERS}}$`)));
+/** Returns the first half of a fact, which is the digest of its topic. */
 export const factTopic = (each: string): string => each.slice(0, FACT_HALF_CHARACTERS);
 
 /** Sealing may need a transaction of its own, so the row cannot be read and written in one. */
 const changing = new Mutex();
 
-/** Returns undefined if the row is damaged, or if the pool has lost the key of its secrets. */
+/** Returns the recorded facts, or undefined if the row is damaged or the pool has lost the key of its secrets. */
 export async function readFacts({ index, secrets }: Pool): Promise<string[] | undefined> {
   const row = await index.get(appliedFactsKey());
   if (row === undefined) return [];

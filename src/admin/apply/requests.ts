@@ -31,6 +31,7 @@ type UsedOperation =
 type UsedByVerb = { [Each in UsedOperation as Each['name']]: Each };
 type RequestFields<Entries extends v.ObjectEntries> = Frozen<v.InferInput<v.StrictObjectSchema<Entries, undefined>>>;
 
+/** A request of one of the operations through which a file is applied. */
 export type ApplyRequest = {
   [Verb in keyof UsedByVerb]: { readonly verb: Verb } & RequestFields<UsedByVerb[Verb]['request']>;
 }[keyof UsedByVerb];

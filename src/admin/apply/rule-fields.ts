@@ -10,7 +10,10 @@ import type { ApplyRequest } from './requests.js';
 
 const schema = v.nullable(ruleSchema);
 
-/** Clients that add a rule write the filters of the others back in a form of their own. */
+/**
+ * Returns the form in which rules are compared: without the status, and with a normalised filter. Clients that add a
+ * rule write the filters of the others back in a form of their own.
+ */
 export function ruleMeaning(rule: Rule | null): object | null {
   return rule && { ...rule, Status: undefined, Prefix: undefined, Filter: ruleFilter(rule) };
 }

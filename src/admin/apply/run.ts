@@ -22,6 +22,7 @@ import { readPoolState } from './pool-state.js';
 import { adoptReleasedFacts } from './released-facts.js';
 import { createApplySender, type ApplySender } from './requests.js';
 
+/** Receives the progress and the findings of a run, and can cancel it. */
 export interface ApplyObserver {
   readonly progress: ApplyProgress;
   report(finding: ApplyFinding): void;
@@ -176,7 +177,10 @@ async function refusesFirstStart(
   return failures.length + file.mistakes.length > 0;
 }
 
-/** @throws OperatingError if the pool's state cannot be read, or if the run is cancelled */
+/**
+ * Applies a file to the pool, or rehearses that in a dry run. The observer gets the findings.
+ * @throws OperatingError if the pool's state cannot be read, or if the run is cancelled
+ */
 export async function applyFile(
   context: OperationContext,
   origin: Origin,

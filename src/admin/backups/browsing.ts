@@ -47,7 +47,10 @@ async function withPoint<T>(
   }
 }
 
-/** The point stays open until the result is closed, or the daemon stops. */
+/**
+ * Opens the selected paths of a restore point, for a download as an archive. The point stays open until the result is
+ * closed, or the daemon stops.
+ */
 export async function openSelection(
   backups: BackupService,
   { backup: name, point, paths }: BackupSelection,

@@ -12,7 +12,10 @@ import type { DerivedKey, KeyQuestion, KeyReply } from './key-thread.js';
 /** A derivation needs 64 MiB or more, so only one runs at a time. */
 const threads = new Semaphore(1);
 
-/** @throws OperatingError as `unlockRepository` does */
+/**
+ * Makes the key of a new repository, or unlocks that of an existing one, in a thread.
+ * @throws OperatingError as `unlockRepository` does
+ */
 export function deriveKey(workerData: KeyQuestion, signal: AbortSignal): Promise<DerivedKey> {
   return threads.run(async () => {
     signal.throwIfAborted();

@@ -10,7 +10,7 @@ import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { diskOnSameDrive } from '../../pool/members/devices.js';
 import type { OperationContext } from '../api/operation-context.js';
 
-/** No path here has symbolic links. */
+/** The mounts of this machine, and the disks of the pool. No path here has symbolic links. */
 export interface MachineLayout {
   readonly mounts: readonly MountEntry[];
   /** The mount points of fstab and of mount units. */

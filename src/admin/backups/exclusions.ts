@@ -22,6 +22,7 @@ export const exclusionFields = {
   excludeCaches: about('Leaves out the contents of directories with a CACHEDIR.TAG.', v.optional(flag)),
 };
 
+/** Returns the exclusions that a backup has after a request. */
 export function exclusionsAfter(old: Excluding, request: Parsed<typeof exclusionFields>): Excluding {
   const { exclude: added = [], clearExcludes, excludeCaches = old.excludesCaches } = request;
   checkPatterns(added);
@@ -30,7 +31,11 @@ export function exclusionsAfter(old: Excluding, request: Parsed<typeof exclusion
   return { exclude: patterns.length > 0 ? patterns : undefined, excludesCaches: excludeCaches || undefined };
 }
 
-/** @throws OperatingError EINVAL, E2BIG */
+/**
+ * Refuses invalid patterns, those that exclude a whole chosen directory, and any exclusion in the backup of a whole
+ * cluster.
+ * @throws OperatingError EINVAL, E2BIG
+ */
 export function checkExclusions(settings: BackupSettings): void {
   const exclusions = backupExclusions(settings);
   if (exclusions === undefined) return;

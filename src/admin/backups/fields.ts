@@ -12,14 +12,18 @@ import type { OperationContext } from '../api/operation-context.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';
 
-/** The audit log records an address, so one that may contain a secret must not get that far. */
+/**
+ * The address of a destination. The audit log records an address, so one that may contain a secret must not get that
+ * far.
+ */
 export const address = about(
   '/DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL',
   v.pipe(text, v.check(isValidDestination, 'the address is not valid')),
 );
 /**
- * The daemon reads and writes a directory with its own rights, so every operation that takes an `address` needs this.
- * So does one that takes a `keyFile`.
+ * The further scope that a token needs for a request that names a directory or a key file of the server. The daemon
+ * reads and writes a directory with its own rights, so every operation that takes an `address` needs this. So does one
+ * that takes a `keyFile`.
  */
 export const directoryScope = {
   name: 'backup-directory',
@@ -44,8 +48,10 @@ export const paths = about(
   'Several paths, in place of `path`.',
   v.optional(v.pipe(v.array(path), v.nonEmpty(), v.maxLength(INCLUDED_PATHS_MAX))),
 );
+/** A flag that is false by default. */
 export const off = v.optional(flag, false);
 
+/** The shared part of the declarations of operations that start a transfer, whose progress `backup-more` fetches. */
 export const transfer = {
   answer: transferPageSchema,
   steps: {
@@ -56,7 +62,7 @@ export const transfer = {
   },
 };
 
-/** @throws OperatingError EINVAL */
+/** Splits a path from the root of the pool into its names. @throws OperatingError EINVAL */
 export function splitBackupPath(given: string): string[] {
   // An unset variable must not stand for the whole pool.
   if (given === '') refuse('EINVAL', 'the path is empty', 'Write / for the entire pool.');
@@ -64,7 +70,7 @@ export function splitBackupPath(given: string): string[] {
   return names.includes('..') ? refuse('EINVAL', `${given} contains ".."`, 'Give the path from the top.') : names;
 }
 
-/** @throws OperatingError EINVAL */
+/** Returns the names of each path that a request gives in `path` or `paths`. @throws OperatingError EINVAL */
 export function parseBackupPaths(request: {
   readonly path: string;
   readonly paths?: readonly string[] | undefined;
@@ -73,6 +79,7 @@ export function parseBackupPaths(request: {
   return (request.paths ?? [request.path]).map(splitBackupPath);
 }
 
+/** Throws EROFS if the pool is read-only. */
 export function needWritable({ pool }: OperationContext): void {
   if (pool.readOnlyReason !== undefined) refuse('EROFS', `the pool is read-only: ${pool.readOnlyReason}`);
 }

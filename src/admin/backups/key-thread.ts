@@ -6,6 +6,7 @@ import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { RepositoryHeader, RepositoryKey } from '../../copies/backup/repository/api.js';
 import { newRepositoryKey, unlockRepository } from '../../copies/backup/repository/keys.js';
 
+/** The input of the thread. */
 export interface KeyQuestion {
   /** The header of the repository, if that exists already. */
   readonly header: Pick<RepositoryHeader, 'id' | 'slots'> | undefined;
@@ -13,12 +14,13 @@ export interface KeyQuestion {
   readonly secret: string | Uint8Array | null;
 }
 
-/** Only a new repository has a header. */
+/** The key of a repository. Only a new repository has a header. */
 export interface DerivedKey {
   readonly key: RepositoryKey;
   readonly header?: RepositoryHeader;
 }
 
+/** The answer of the thread. */
 export type KeyReply = DerivedKey | { readonly error: Pick<OperatingError, 'code' | 'message' | 'hint'> };
 
 async function derive({ header, secret: text }: KeyQuestion): Promise<KeyReply> {

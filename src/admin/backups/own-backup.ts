@@ -4,6 +4,7 @@ import type { Backup, DestinationAccess } from '../../copies/backup/common/defin
 import type { BackupContext } from '../../copies/backup/common/backup-context.js';
 import type { OwnBackup } from '../../copies/backup/restore/points/choose-point.js';
 
+/** Returns the pool's id, and the state that the backup has copied last. */
 export const ownBackup = ({ id }: BackupContext, { lastState }: Backup): OwnBackup => ({ pool: id, lastState });
 
 /** Returns the points of a destination that the checks of this pool have found incomplete. */

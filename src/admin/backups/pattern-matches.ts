@@ -108,7 +108,10 @@ async function searchTogether(
   }
 }
 
-/** Each pattern is taken by itself, within the directories that the backup copies. */
+/**
+ * Returns what each exclusion pattern matches. Each pattern is taken by itself, within the directories that the backup
+ * copies.
+ */
 export async function patternMatches(
   backupContext: BackupContext,
   settings: Pick<BackupSettings, 'path' | 'included' | 'exclude'>,

@@ -25,6 +25,7 @@ export const recoverySchema = v.object({
 });
 export type BackupRecoveryInfo = Infer<typeof recoverySchema>;
 
+/** Returns the environment variables on which the access to a destination depends. A secret has the value null. */
 export function neededVariables(
   { address, credentials }: DestinationAccess,
   environment: NodeJS.ProcessEnv,

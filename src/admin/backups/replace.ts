@@ -18,6 +18,7 @@ type Named = Readonly<
   >
 >;
 
+/** Returns the paths that the old settings copy, and the new ones do not name. */
 export function droppedPaths(old: BackupSettings, wanted: BackupSettings): string[] {
   const paths = chosenPaths(wanted).map(shown);
   return chosenPaths(old)
@@ -25,6 +26,7 @@ export function droppedPaths(old: BackupSettings, wanted: BackupSettings): strin
     .filter((path) => !paths.includes(path));
 }
 
+/** Returns a warning if the new settings begin to delete the restore points of a backup that has kept them all. */
 export function expiryWarnings(old: BackupSettings, { keep }: BackupSettings): string[] {
   if (old.keep !== undefined || keep === undefined) return [];
   return [
@@ -34,8 +36,9 @@ export function expiryWarnings(old: BackupSettings, { keep }: BackupSettings): s
 }
 
 /**
- * The schedule, the accounts, and more parity or verification than the default are protections. So are the paths and
- * patterns, if the repository is not encrypted.
+ * Returns the settings of a backup that replaces `old`, with warnings. The old protections that the request does not
+ * name stay: the schedule, the accounts, and more parity or verification than the default. The paths and patterns stay
+ * too, if the repository is not encrypted.
  */
 export function replacing(
   old: Backup,

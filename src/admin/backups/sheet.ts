@@ -7,6 +7,7 @@ import type { BackupRecoveryInfo } from './recovery.js';
 
 const KEY_FILE = 'backup.key';
 
+/** A recovery sheet, which says how to restore a backup on a new machine. */
 export interface Sheet extends Pick<BackupRecoveryInfo, 'address' | 'path' | 'key_fingerprint'> {
   /** The lines of a shell script. */
   readonly commands: readonly string[];

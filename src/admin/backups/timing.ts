@@ -23,6 +23,7 @@ export const timingFields = {
   ),
 };
 
+/** Returns the timing that a backup has after a request. */
 export function timingAfter(
   old: Timing,
   { every, at, away }: Parsed<typeof timingFields> & { readonly every?: number | null | undefined },
@@ -35,7 +36,7 @@ export function timingAfter(
   };
 }
 
-/** @throws OperatingError EINVAL */
+/** Refuses a timing that contradicts itself or does not suit the destination. @throws OperatingError EINVAL */
 export function checkTiming({ target, everySeconds, timeOfDay, awaySeconds }: BackupSettings): void {
   if (timeOfDay !== undefined && (everySeconds === undefined || everySeconds % DAY_SECONDS !== 0)) {
     refuse('EINVAL', 'a time of day needs an interval of whole days', 'Give --every 1d, or --at off.');

@@ -31,6 +31,7 @@ const outcomeSchema = v.object({
 });
 export type TransferOutcome = Infer<typeof outcomeSchema>;
 
+/** One answer about a transfer: its progress and, at the end, its outcome. */
 export const transferPageSchema = v.object({
   progress: transferProgressSchema,
   done: flag,
@@ -41,8 +42,10 @@ export const transferPageSchema = v.object({
 });
 export type TransferPage = Infer<typeof transferPageSchema>;
 
+/** The schema of raw bytes, which only the control socket can carry. */
 export const bytes = v.custom<Buffer[]>(isPieces);
 
+/** The answer to a request that exchanges the bytes of a transfer with the command. */
 export const exchangedSchema = v.object({
   progress: transferProgressSchema,
   data: v.optional(bytes),

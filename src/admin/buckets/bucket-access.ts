@@ -12,7 +12,7 @@ import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import { type AccessContext, createAuthoriser } from '../access/authoriser.js';
 import type { BucketReport, BucketAccessReport } from './reports.js';
 
-/** An omitted value is unchanged. */
+/** A change of the access settings of a bucket. An omitted value is unchanged. */
 export interface AccessChange {
   /** Null removes the policy. */
   readonly policy?: string | null | undefined;
@@ -28,6 +28,7 @@ function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketAcce
   return usesObjectAcls ? 'objects' : 'no';
 }
 
+/** Returns for each bucket how far it is open to the public. */
 export async function exposures(
   context: AccessContext,
   buckets: readonly Bucket[],

@@ -13,6 +13,7 @@ const spanFields = {
   end: about('The first key after the range, or null for none.', v.nullable(text)),
 };
 
+/** Which partition owns each range of a bucket's keys, and the move that is in progress. */
 export const rangesReportSchema = v.object({
   bucket: text,
   ranges: v.array(v.object({ ...spanFields, partition: count })),

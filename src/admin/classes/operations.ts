@@ -20,6 +20,7 @@ import { memberNamed, requireMembershipChanger } from '../api/members.js';
 import { type Parsed, operation, nothing, never, scoped } from '../api/operation.js';
 import { placeFields, findPlace } from '../api/paths.js';
 
+/** The answer to a request that creates or changes a storage class. */
 export const classChangeSchema = v.object({
   ...classDescriptionSchema.entries,
   created: flag,
@@ -28,9 +29,11 @@ export const classChangeSchema = v.object({
 });
 export type ClassChange = Infer<typeof classChangeSchema>;
 
+/** The answer to a request that changes the group of disks. */
 export const groupChangeSchema = v.object({ group: v.nullable(text), disks: v.array(count), converting: flag });
 export type GroupChange = Infer<typeof groupChangeSchema>;
 
+/** The storage class of a file or directory, and the state of its conversion. */
 export const pathClassSchema = v.object({
   class: classDescriptionSchema,
   converting: about(

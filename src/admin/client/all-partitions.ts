@@ -5,13 +5,16 @@ import type { PartitionStep } from '../api/partitions-page.js';
 import type { AnswerOf, DaemonClient, ControlRequest } from '../operations.js';
 import { PartitionAnswers } from '../partition-answers.js';
 
-/** @throws OperatingError the partition's error */
+/** Returns the answer of a partition. @throws OperatingError the partition's error */
 export function unwrapPartitionAnswer({ answer, error }: PartitionStep): unknown {
   if (error !== undefined) throw reviveError(error);
   return answer;
 }
 
-/** For an operation without steps. @throws OperatingError unless all partitions answer */
+/**
+ * Sends a request to all partitions, and returns their answers. The operation must have no steps.
+ * @throws OperatingError unless all partitions answer
+ */
 export async function allAnswers<R extends ControlRequest>(
   node: DaemonClient,
   request: R,

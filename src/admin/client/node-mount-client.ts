@@ -46,7 +46,10 @@ async function askMountpoint(client: ControlClient, verb: 'status' | 'writers'):
   }
 }
 
-/** @throws OperatingError EBUSY if a partition of the cluster is mounted on this node */
+/**
+ * Checks that no partition of a cluster is mounted on this node.
+ * @throws OperatingError EBUSY if a partition of the cluster is mounted on this node
+ */
 export async function refuseNodeMounts(folders: Folders, cluster: string): Promise<void> {
   const defined = await definedPools(folders);
   for (let partition = 0; defined.includes(partitionName(cluster, partition)); partition++) {

@@ -65,7 +65,10 @@ async function underLock<T>({ folders, definition }: OpenAheadOptions, turn: () 
   return turn();
 }
 
-/** @throws OperatingError EBUSY if the pool is mounted or served, or stays in use; and whatever `open` throws */
+/**
+ * Calls `open` when it is the daemon's turn to open the pool.
+ * @throws OperatingError EBUSY if the pool is mounted or served, or stays in use; and whatever `open` throws
+ */
 export async function openAheadOfCommands<T>(options: OpenAheadOptions, open: () => Promise<T>): Promise<T> {
   for (;;) {
     const outcome = await underLock(options, () => takeTurn(options, open));

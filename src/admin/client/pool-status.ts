@@ -75,7 +75,8 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
 }
 
 /**
- * A command calls this before it changes a whole pool without going through a daemon.
+ * Checks that the pool is not in use. A command calls this before it changes a whole pool without going through a
+ * daemon.
  * @param staysOpen the caller will mount or serve the pool. Its daemon waits for commands, so they are no obstacle.
  * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or
  * open for a command
@@ -177,7 +178,8 @@ async function offlineStatus(folders: Folders, definition: PoolDefinition): Prom
 }
 
 /**
- * No other process may open the pool between two daemons of a mount, or the mount would be lost.
+ * Refuses a pool whose mount waits for its next daemon. No other process may open the pool between two daemons of a
+ * mount, or the mount would be lost.
  * @throws OperatingError EBUSY
  */
 export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinition): Promise<void> {
@@ -193,8 +195,8 @@ export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinitio
 }
 
 /**
- * A command that found no daemon calls this before it reports the pool as closed, because a daemon may run out of its
- * reach.
+ * Checks that no process has the pool open. A command that found no daemon calls this before it reports the pool as
+ * closed, because a daemon may run out of its reach.
  * @throws OperatingError EBUSY if a process has locked the pool's disks
  */
 export async function refuseOpenPool(definition: PoolDefinition): Promise<void> {

@@ -9,14 +9,18 @@ import { isInMemory, type MountEntry, findMountOfPath, mountTable } from '../../
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { diskOnSameDrive } from '../../pool/members/devices.js';
 
-/** The image and most runtimes set this variable. A shell in a development container may well use its own files. */
+/**
+ * Returns true if this process is the first of a container, or the variable `container` is set, as the image and most
+ * runtimes do. A shell in a development container may well use its own files.
+ */
 export const isContainer = (): boolean => process.pid === 1 || Boolean(process.env.container);
 
 const isNoVolume = (mounts: readonly MountEntry[], path: string): boolean =>
   isContainer() && (findMountOfPath(mounts, path)?.mountpoint ?? '/') === '/';
 
 /**
- * A disk on a bare mount point, or in a container's own files, would hide the real one and be lost.
+ * Refuses directories on a mount point whose file system is not mounted, or among a container's own files. A disk there
+ * would hide the real one and be lost.
  * @throws OperatingError ENXIO
  */
 export async function refuseBareDirectories(

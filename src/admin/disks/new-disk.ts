@@ -7,7 +7,10 @@ import { isSameDiskPlace, refuseOverlap, notAStore, tryStores } from '../../pool
 import { claimForOwner } from '../../pool/offline/pool-owner.js';
 import type { Pool } from '../../pool/pool.js';
 
-/** A dry run makes no trial writes. @throws OperatingError if the directory is unsuitable */
+/**
+ * Checks that a directory or store can join the pool, and returns warnings. A dry run makes no trial writes.
+ * @throws OperatingError if the directory is unsuitable
+ */
 export async function checkNewDisk(
   pool: Pool,
   path: string,

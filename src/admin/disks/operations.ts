@@ -27,6 +27,7 @@ const diskAnswerSchema = v.object({
   gone: about('For a removal: the disk has left the pool. Otherwise it leaves once no blob has a shard on it.', flag),
   warnings: texts,
 });
+/** The answer to a change of the pool's disks. */
 export type DiskAnswer = Infer<typeof diskAnswerSchema>;
 
 const disk = about("The disk's number, its path or a prefix of its id.", text);

@@ -28,8 +28,10 @@ import { ignoreAsUnknown } from '../../base/expected-errors.js';
 const CLOSE_LIMIT_MS = 35_000;
 const CLOSE_POLL_MS = 20;
 
+/** The fields that identify a disk in an answer. */
 export const diskFields = v.pick(diskReportSchema, ['number', 'id', 'role', 'voter', 'path']).entries;
 
+/** The answer to a request that takes a disk offline or brings it back. */
 export const outageAnswerSchema = v.object({
   disk: v.object({
     ...diskFields,
@@ -43,7 +45,10 @@ export const outageAnswerSchema = v.object({
 });
 export type OutageAnswer = Infer<typeof outageAnswerSchema>;
 
-/** @throws OperatingError EBUSY if the pool needs the disk; EROFS if it is to go offline while the pool is read-only */
+/**
+ * Takes a disk offline, or brings it back.
+ * @throws OperatingError EBUSY if the pool needs the disk; EROFS if it is to go offline while the pool is read-only
+ */
 export async function changeOutage(context: OperationContext, name: string, offline: boolean): Promise<OutageAnswer> {
   const { pool } = context;
   const { diskSet } = pool;

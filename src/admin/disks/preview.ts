@@ -8,7 +8,10 @@ import type { Pool } from '../../pool/pool.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
 import { checkNewDisk } from './new-disk.js';
 
-/** @throws OperatingError if the directory is unsuitable */
+/**
+ * Returns the space that the pool would have with the disk, and warnings.
+ * @throws OperatingError if the directory is unsuitable
+ */
 export async function previewNewDisk(
   pool: Pool,
   added: Pick<ForecastDisk, 'directory' | 'zone' | 'group'>,

@@ -23,6 +23,7 @@ import { HEADROOM_TEXT, type RebuildObstacle } from '../../pool/members/rebuild-
 import type { DoctorCheck } from './report.js';
 import type { Threat } from './threats.js';
 
+/** The facts about a pool from which the checks of `ostraka doctor` are judged. */
 export interface DoctorEvidence {
   readonly status: StatusReport;
   /** Seconds since 1970, like the other times. */
@@ -68,7 +69,7 @@ export interface DoctorEvidence {
   readonly excluded?: readonly string[];
 }
 
-/** A dismissal lasts while the check has the same `cause`. */
+/** The result of one check, with its cause. A dismissal lasts while the check has the same `cause`. */
 export type DoctorFinding = DoctorCheck & { readonly cause: string };
 
 type Verdict = Pick<DoctorFinding, 'state' | 'message' | 'command' | 'action' | 'cause'>;
@@ -77,6 +78,7 @@ const PERIOD_DAYS: Readonly<Record<Period, number>> = { hourly: 1 / 24, daily: 1
 /** Ransomware may work for days before anyone notices. */
 const HISTORY_DAYS_MIN = 13;
 const NAMED_PATHS_MAX = 20;
+/** The options of the snapshot schedule that `ostraka doctor` suggests. */
 export const SUGGESTED_SCHEDULE = ['--hourly', '24', '--daily', '30', '--monthly', '12'] as const;
 
 const covered = (message: string): Verdict => ({ state: 'covered', message, command: null, action: null, cause: '' });

@@ -10,6 +10,7 @@ import type { Folders } from '../../pool/config/folders.js';
 import { definedPools, readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
+/** The other pools of this machine that share a file system with this one. */
 export interface Neighbours {
   /** The names of the other pools, sorted. */
   readonly pools: readonly string[];
@@ -37,7 +38,10 @@ async function fileSystemFinder(): Promise<FileSystemFinder> {
   };
 }
 
-/** @param members those of the pool with this id */
+/**
+ * Finds the pools that share a file system with these members.
+ * @param members those of the pool with this id
+ */
 export async function findNeighbours(folders: Folders, poolId: string, members: Members): Promise<Neighbours> {
   const others: PoolDefinition[] = [];
   for (const name of await definedPools(folders)) {

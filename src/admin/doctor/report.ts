@@ -14,6 +14,7 @@ const actionSchema = v.picklist([
   'alerts',
 ]);
 
+/** One check of `ostraka doctor`, with its result and its remedy. The API calls it a point. */
 export const pointSchema = v.object({
   id: about('The id of the point, such as "snapshots" or "backup:usb". Later versions may add points.', text),
   threat: v.picklist(Object.keys(THREATS) as Threat[]),

@@ -1,6 +1,6 @@
 /** Names the ways to lose files. The console shares this file, so it needs nothing of Node. */
 
-/** In the order in which they are shown. */
+/** The ways to lose files, with their headings, in the order in which they are shown. */
 export const THREATS = {
   disk: 'A disk fails',
   deletion: 'Files are deleted by mistake',

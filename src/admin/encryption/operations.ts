@@ -21,6 +21,7 @@ const action = about(
   'The kind of change to the key slots, for the audit log.',
   v.picklist(['add-key', 'remove-key', 'change-passphrase', 'replace-recovery-key']),
 );
+/** The kind of a change to the key slots. */
 export type SlotAction = Infer<typeof action>;
 
 export const encryptionOperations = [

@@ -58,7 +58,7 @@ function diskPaths(pool: Pool): Map<number, string> {
   );
 }
 
-/** @throws OperatingError ESTALE */
+/** Returns one page of a file's blobs, with the disks that hold their shards. @throws OperatingError ESTALE */
 export async function whereIs(pool: Pool, ino: number, from: number): Promise<WhereAnswer> {
   const page = await pool.namespace.placement(ino, from);
   const { metadataStore } = pool.namespace;

@@ -51,6 +51,7 @@ export async function repairSharers(pool: Pool, repairs: SharedRepairs): Promise
   for await (const id of findFilesByExtent(pool, extentsIn(repairs.blobs))) await repair(id).catch(ignoreUntilRetry);
 }
 
+/** Gives up the lost data of these files for good, and returns its size. */
 export function giveUpFiles(pool: Pool, ids: readonly LostFileId[]): Promise<{ readonly bytes: number }> {
   return changeLostFiles(pool, async (open) => {
     await awaitSearch(pool);
@@ -68,6 +69,7 @@ async function awaitSearch({ services }: Pool): Promise<void> {
   });
 }
 
+/** Runs `work`, which repairs lost files or gives their data up, and then makes its changes durable. */
 export async function changeLostFiles<T>(
   pool: Pool,
   work: (open: (id: LostFileId) => Promise<LostFile>) => Promise<T>,
@@ -135,6 +137,7 @@ export async function* findFilesByExtent(
   if (last !== undefined) yield last;
 }
 
+/** Returns one page of the files that have extents which `filter` chooses. */
 export async function list(
   pool: Pool,
   filter: ExtentFilter | undefined,

@@ -58,6 +58,7 @@ function differs(what: string): never {
 }
 
 /**
+ * Restores the lost ranges of a file from the copy at `path`.
  * @param unverified accepts a copy although nothing proves that its lost bytes are the original ones
  * @throws OperatingError EINVAL if the copy differs; EALREADY if nothing is lost; EPERM if `unverified` is needed
  */

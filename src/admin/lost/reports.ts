@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { integer, about, text, count, type Infer, flag } from '../../base/data/schemas.js';
 import { SAVED_GENERATION } from '../../metadata/index/schema/snapshot-rows.js';
 
+/** Identifies a file in the present tree or in a snapshot. */
 export const fileIdSchema = v.strictObject({
   ino: integer(1),
   snapshot: about('The id of the snapshot that holds it.', v.optional(integer(1, SAVED_GENERATION - 1))),
@@ -20,11 +21,13 @@ const listedLossSchema = v.object({
     v.optional(v.array(count), []),
   ),
 });
+/** A file with data that cannot be read. */
 export type ListedLoss = Infer<typeof listedLossSchema>;
 
 export const lostListSchema = v.object({ files: v.array(listedLossSchema), more: about('The list is cut off.', flag) });
 export type LostList = Infer<typeof lostListSchema>;
 
+/** The outcome of restoring a file's lost data from a copy. */
 export const putBackSchema = v.object({
   bytes: about('The bytes that were lost and are back.', count),
   verified_by: about(

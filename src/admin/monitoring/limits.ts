@@ -8,8 +8,8 @@ import { BLOB_BYTES_MAX, MiB } from '../../base/limits.js';
 export const PROBE_WAIT_MS = 5000;
 
 /**
- * A disk needs a few new files at a time (segment, log, replica, index backup), and frees and reuses single inodes all
- * the time.
+ * The free inodes that a disk's file system should have. A disk needs a few new files at a time (segment, log, replica,
+ * index backup), and frees and reuses single inodes all the time.
  */
 export const FREE_INODES_MIN = 16;
 

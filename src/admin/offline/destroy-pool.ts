@@ -67,7 +67,10 @@ export interface DestroyOptions {
   readonly progress: (doneFiles: number, totalFiles: number) => void;
 }
 
-/** @throws OperatingError ENOENT if the pool is unknown; EBUSY if it is in use; ENOTSUP if it needs a newer release */
+/**
+ * Deletes a pool from its disks and from this machine, once the caller has confirmed that.
+ * @throws OperatingError ENOENT if the pool is unknown; EBUSY if it is in use; ENOTSUP if it needs a newer release
+ */
 export async function destroyPool(options: DestroyOptions): Promise<DestroyResult> {
   const { folders, name } = options;
   const known = await findDefinition(folders, name);

@@ -36,6 +36,7 @@ export interface PoolImportOptions {
   readonly staysOpen?: boolean;
 }
 
+/** The result of importing a pool. */
 export interface Imported {
   readonly definition: PoolDefinition;
   /** The last known directories of the members that were not given. */
@@ -43,6 +44,7 @@ export interface Imported {
 }
 
 /**
+ * Finds the pool in these directories, and writes its definition on this machine.
  * @throws OperatingError ENOENT or EBADMSG if a directory is not a disk; EINVAL if the disks belong to several pools;
  * EIO if there are too few; EEXIST if another pool has the name; EBUSY if the pool is mounted; ESTALE if a disk is from
  * another history of the pool

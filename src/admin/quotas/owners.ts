@@ -15,6 +15,7 @@ import { nothing, operation, type Parsed } from '../api/operation.js';
 import { pageFields, buildPage, pageSchema, type ListPage } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
 
+/** The request field for one limit of a quota. */
 export const limitField = about(
   'Null means no limit, and an omitted limit is unchanged.',
   v.nullish(integer(0, Number.MAX_SAFE_INTEGER - 1)),

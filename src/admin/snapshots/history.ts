@@ -14,6 +14,7 @@ import { fileTypeSchema, restoreFields } from './reports.js';
 import { steps, taskPageSchema } from './task-pages.js';
 import { formatSnapshotPath, typeName } from './tasks.js';
 
+/** The request fields that name a path in the pool. */
 export const pathFields = {
   path: about('The names from the root of the pool.', v.pipe(texts, v.maxLength(HISTORY_PATH_DEPTH_MAX))),
   escaped: restoreFields.escaped,

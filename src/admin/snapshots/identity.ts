@@ -2,7 +2,10 @@
 import { scheduledIdentity } from '../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotReport } from './reports.js';
 
-/** The schedule's snapshots of an earlier release get the identity that it gives them now. */
+/**
+ * Returns the id that the parts of a cluster's snapshot share, if the snapshot has one. The schedule's snapshots of an
+ * earlier release get the identity that it gives them now.
+ */
 export function snapshotIdentity({ cluster, scheduled, created_at: at }: SnapshotReport): string | undefined {
   return cluster?.identity ?? (scheduled ? scheduledIdentity(at) : undefined);
 }

@@ -41,6 +41,7 @@ export async function holdsWhole(
   return isBucket && snapshot.part?.hadSplitBuckets === false;
 }
 
+/** Plans a new snapshot, whose parts all get the same name and identity. */
 export function planCreation({ name }: { readonly name?: string | undefined }): Promise<Plan> {
   const fields = {
     name: name ?? timeName(systemClock.now().seconds, never),
@@ -78,7 +79,7 @@ function noSuchSnapshot(name: string): OperatingError {
   });
 }
 
-/** A deletion concerns the parts that are left. */
+/** Plans the deletion of a snapshot, which concerns the parts that are left. */
 export async function planDeletion({ name }: { readonly name: string }, partitions: Partitions): Promise<Plan> {
   const lists = await listEverywhere(partitions);
   const parts = partsNamed(lists, name);
@@ -142,7 +143,7 @@ interface ReadingPlan extends Plan {
   readonly lacking: ReadonlyMap<number, OperatingError>;
 }
 
-/** For a request that reads a snapshot. It needs every part that may have had files at its path. */
+/** Plans a request that reads a snapshot. The request needs every part that may have had files at its path. */
 export async function planReading(reading: Reading, partitions: Partitions): Promise<ReadingPlan> {
   const { name } = reading;
   const lists = await listEverywhere(partitions);
@@ -169,13 +170,16 @@ export async function planReading(reading: Reading, partitions: Partitions): Pro
   };
 }
 
-/** A hold that lacks a part protects only some of the files. */
+/** Plans a request that holds a snapshot. A hold that lacks a part protects only some of the files. */
 export async function planHold({ name }: { readonly name: string }, partitions: Partitions): Promise<Plan> {
   const { fieldsFor } = await planReading({ name }, partitions);
   return { fieldsFor };
 }
 
-/** @throws OperatingError if a part is lacking, because the rollback of the others would mix two states */
+/**
+ * Plans a rollback, which gives each partition the name of its own part of the snapshot.
+ * @throws OperatingError if a part is lacking, because the rollback of the others would mix two states
+ */
 export async function planRollback(reading: Reading, partitions: Partitions): Promise<Plan> {
   const plan = await planReading(reading, partitions);
   const [first] = plan.lacking;
@@ -193,6 +197,7 @@ function missingPart(name: string): OperatingError {
   });
 }
 
+/** Plans a diff, which gives each partition the names of its own parts of the snapshots. */
 export async function planDiff(
   { from, to }: { readonly from: string; readonly to?: string | undefined },
   partitions: Partitions,

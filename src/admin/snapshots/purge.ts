@@ -41,6 +41,7 @@ const copySchema = v.object({
   ),
   starts_over: about("True if the backup's base is changed, so its next run reads all files again.", flag),
 });
+/** A backup that covers the purged path, and whose copies the purge does not change. */
 export type PurgedCopy = Infer<typeof copySchema>;
 
 const outcomeSchema = v.object({
@@ -55,6 +56,7 @@ const outcomeSchema = v.object({
   copies: about('The backups that cover the path. A purge changes none of their copies.', v.array(copySchema)),
   changes_sent: about('A snapshot from which "ostraka send" continues is changed.', flag),
 });
+/** What a purge frees, and where the path remains. */
 export type PurgeOutcome = Infer<typeof outcomeSchema>;
 
 const purgeStateSchema = v.object({
@@ -63,6 +65,7 @@ const purgeStateSchema = v.object({
   is_recorded: about('The purge is in the index, and completes even if the command ends.', flag),
   outcome: about('Null until everything is examined.', v.nullable(outcomeSchema)),
 });
+/** The progress of a purge and, at the end, its outcome. */
 export type PurgeState = Infer<typeof purgeStateSchema>;
 
 const purgedSnapshotSchema = v.object({
@@ -70,6 +73,7 @@ const purgedSnapshotSchema = v.object({
   kept: about('Why the snapshot keeps the path.', v.nullable(v.picklist(['held', 'base', 'mirror']))),
   backup: about('The backup whose next run replaces the snapshot.', v.optional(text)),
 });
+/** A snapshot that a purge concerns, with the reason if it keeps the path. */
 export type PurgedSnapshot = Infer<typeof purgedSnapshotSchema>;
 
 interface Choice {

@@ -42,6 +42,7 @@ export const gapFields = {
   ),
 };
 
+/** A snapshot in a list, with what it lacks and what its deletion would free. */
 export const listedSnapshotSchema = v.object({
   ...snapshotReportSchema.entries,
   ...gapFields,
@@ -109,6 +110,7 @@ export const restoreOmissionSchema = v.object({
 });
 export type RestoreOmission = Infer<typeof restoreOmissionSchema>;
 
+/** The progress of the deletion of a snapshot. */
 export const deletionStateSchema = v.object({
   deleted: about('The snapshot is gone, and its data is being freed.', flag),
   base_of: baseOf,

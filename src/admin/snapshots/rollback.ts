@@ -27,6 +27,7 @@ export const rollbackSummarySchema = about(
 );
 export type RollbackSummary = Infer<typeof rollbackSummarySchema>;
 
+/** The progress of a rollback. */
 export const rollbackStateSchema = v.object({
   present: about('The name of the snapshot that holds the state before the rollback.', v.nullable(text)),
   restored: about(
@@ -41,6 +42,7 @@ export const rollbackStateSchema = v.object({
 });
 export type RollbackState = Infer<typeof rollbackStateSchema>;
 
+/** A path that a rollback has failed to restore, or has left as it is on purpose. */
 export const rollbackItemSchema = v.object({
   path: text,
   reason: text,
@@ -64,6 +66,7 @@ async function topOf(
   );
 }
 
+/** Returns the task that counts what a rollback would change. */
 export function summaryTask(
   context: OperationContext,
   request: Parsed<typeof rollbackFields>,

@@ -10,6 +10,7 @@ export function taskPageSchema<Item, State>(
   return v.object({ items: v.array(item), state, done: about('True for the last page.', flag) });
 }
 
+/** How the further pages of a task are fetched and joined. */
 export const steps = {
   verb: 'snapshot-more',
   next: ({ done }: TaskPage<unknown, unknown>) => (done ? undefined : {}),

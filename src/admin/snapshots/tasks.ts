@@ -29,12 +29,16 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
   [S_IFLNK]: 'symlink',
 };
 
+/** Returns the name of a file type, as the reports give it. */
 export const typeName = (type: number): DifferenceReport['type'] => TYPES[type] ?? 'special';
 
 export const formatSnapshotPath = (names: readonly string[]): string =>
   `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
 
-/** @param escaped the names come from a listing, and are exact. Otherwise a person has typed them. */
+/**
+ * Returns the stored names of a path in a snapshot (`saved`), and in the present files.
+ * @param escaped the names come from a listing, and are exact. Otherwise a person has typed them.
+ */
 export async function storedPaths(
   { pool }: OperationContext,
   snapshot: Snapshot,
@@ -55,7 +59,7 @@ function differenceReport({ change, type, path, from }: Difference): DifferenceR
   };
 }
 
-/** @throws OperatingError ENOENT */
+/** Returns the snapshot with this name. @throws OperatingError ENOENT */
 export function snapshotNamed({ pool }: OperationContext, name: string): Snapshot {
   const snapshot = pool.namespace.snapshots.get(name);
   if (snapshot !== undefined) return snapshot;
@@ -81,7 +85,7 @@ export async function listSnapshotGaps(
   };
 }
 
-/** The state is the number of snapshots. */
+/** Returns the task that lists the snapshots. Its state is their number. */
 export function listTask(
   { pool, clock, backups }: OperationContext,
   sizes: boolean,

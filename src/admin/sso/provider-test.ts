@@ -14,7 +14,11 @@ import { getProviderClient } from '../../frontend/s3/sso/provider-client.js';
 import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
 import type { ProviderTestReport } from './settings.js';
 
-/** @throws OperatingError */
+/**
+ * Fetches a provider's configuration and keys, and reports them with warnings. With a token, it also reports the person
+ * for whom that stands.
+ * @throws OperatingError
+ */
 export async function testProvider(
   accounts: AccountView,
   clock: Clock,

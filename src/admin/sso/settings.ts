@@ -148,7 +148,7 @@ export function defaultSettings(name: string, issuer: string): Settings {
 const distinct = (list: readonly string[]): string[] =>
   [...new Set(list.map((each) => each.trim()))].filter((each) => each !== '');
 
-/** A field that the change lacks keeps its value. @throws OperatingError EINVAL */
+/** Returns the settings after a change. A field that the change lacks keeps its value. @throws OperatingError EINVAL */
 export function changedSettings(before: Settings, change: ProviderSettingsChange): Settings {
   const textOf = (field: 'clientId' | 'label' | 'nameClaim' | 'groupsClaim' | 'policyClaim'): string => {
     const value = (change[field] ?? before[field]).trim();

@@ -1,4 +1,4 @@
-/** Makes the definition of a target from a request and the present one (I20). */
+/** Makes the definition of a target from a request and the present one. No setting is dropped in silence (I20). */
 import * as v from 'valibot';
 import { about, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
@@ -10,6 +10,7 @@ import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import type { Parsed } from '../api/operation.js';
 import { replacementWarnings } from '../api/replacement.js';
 
+/** The fields of the request that adds or replaces a target. */
 export const addFields = {
   name: text,
   ...accessFields,
@@ -23,6 +24,7 @@ export const addFields = {
   ),
 };
 
+/** The fields of the request that changes single settings of a target. Null removes a setting. */
 export const setFields = {
   name: text,
   kind: v.optional(accessFields.kind),
@@ -37,6 +39,7 @@ export const setFields = {
   backlog: v.nullish(addFields.backlog),
 };
 
+/** The complete settings of a target. */
 export type Definition = Parsed<typeof addFields>;
 type Present = NonNullable<ReturnType<TargetService['definitionOf']>>;
 
@@ -45,7 +48,10 @@ function serverOf(access: TargetAccess): string {
   return access.kind === 'webhook' && URL.canParse(access.url) ? new URL(access.url).origin : access.url;
 }
 
-/** @throws OperatingError EINVAL if another server would get the token */
+/**
+ * Returns the definition of a target after a change of single settings.
+ * @throws OperatingError EINVAL if another server would get the token
+ */
 export function withTargetChange({ row, access }: Present, change: Parsed<typeof setFields>): Definition {
   const old = access();
   const wanted = {
@@ -82,7 +88,10 @@ function accessIfReadable({ access }: Present): TargetAccess | undefined {
   }
 }
 
-/** The list of buckets and a larger backlog stay. So does what secures the connection, if the server is the same. */
+/**
+ * Returns the definition that replaces the present one, with warnings. The list of buckets and a larger backlog stay.
+ * So does what secures the connection, if the server is the same.
+ */
 export function replaced(present: Present, request: Definition): { wanted: Definition; warnings: string[] } {
   const { buckets, backlogMax } = present.row;
   const old = accessIfReadable(present);

@@ -7,7 +7,10 @@ import { TOKEN_USER } from '../monitoring/audit/caller.js';
 import { requestRefusal, scopeRefusal } from './scope.js';
 import { readTokens } from './token-store.js';
 
-/** @throws OperatingError EACCES if the caller is a token that could not send this change itself */
+/**
+ * Checks a request that one operation sends to another against the scope of the caller's token.
+ * @throws OperatingError EACCES if the caller is a token that could not send this change itself
+ */
 export async function checkDelegatedCall(index: IndexStore, table: OperationTable, call: OperationCall): Promise<void> {
   const user = call.caller?.user;
   if (user?.startsWith(TOKEN_USER) !== true || !isChange(call)) return;

@@ -12,6 +12,7 @@ const OF_POLICIES: Implied = { 'policy-attach': ['policies'] };
 /** Whoever controls a provider gets credentials with any policy. */
 const OF_PROVIDER: Implied = { 'key-create': [], 'policy-attach': [] };
 
+/** For each operation, the other operations whose work it also does. */
 export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'user-import': {
     'key-create': [],

@@ -21,7 +21,11 @@ export function scopeNames({ all }: OperationTable): ReadonlyMap<string, boolean
   return names;
 }
 
-/** A typing error would otherwise show only when the token is refused. @throws OperatingError EINVAL */
+/**
+ * Checks that each pattern of a scope matches an operation. A typing error would otherwise show only when the token is
+ * refused.
+ * @throws OperatingError EINVAL
+ */
 export function checkScope(scope: readonly string[], names: ReturnType<typeof scopeNames>): void {
   for (const pattern of scope) {
     if (!names.has(pattern) && ![...names].some(([name, byPattern]) => byPattern && matches(pattern, name))) {

@@ -23,7 +23,7 @@ export type AdminToken = Infer<typeof storedSchema>[number];
 /** Anyone can have the row read, so it is parsed only when it has changed. */
 let last: { readonly json: string; readonly tokens: readonly AdminToken[] } | undefined;
 
-/** @throws DecodeError */
+/** Returns the stored tokens. @throws DecodeError */
 export async function readTokens(view: Pick<IndexStore, 'get'>): Promise<readonly AdminToken[]> {
   const value = await view.get(tokensKey());
   const json = value === undefined ? '[]' : decodeSetting(value);

@@ -33,7 +33,7 @@ export const versionReportSchema = v.object({
 });
 export type VersionReport = Infer<typeof versionReportSchema>;
 
-/** The next page begins after the last item. An empty page is the last. */
+/** One page of the versions of a file. The next page begins after the last item. An empty page is the last. */
 export const versionPageSchema = v.object({ items: v.array(versionReportSchema) });
 export type VersionPage = Infer<typeof versionPageSchema>;
 

@@ -55,7 +55,7 @@ export function printClassTable(output: Output, classes: readonly ClassReport[])
   output.table(['CLASS', 'CODE', 'COMPRESSION', 'DISKS', 'STORED', 'FREE', 'SURVIVES', 'NOW'], rows, [4, 5, 6, 7]);
 }
 
-/** Returns undefined if there are no unfinished uploads. */
+/** Summarises the unfinished uploads. Returns undefined if there are none. */
 export function uploadsText(uploads: UploadsSummary | undefined): string | undefined {
   const { count = 0, bytes = 0, oldest_at: oldest = null } = uploads ?? {};
   return oldest === null
@@ -102,14 +102,14 @@ export function printCopies(
   for (const target of targets ?? []) output.field('target', `${prefix}${target.name}: ${backlogText(target)}`);
 }
 
-/** "24 hourly, 30 daily" */
+/** Describes a snapshot schedule, as in "24 hourly, 30 daily". */
 export function scheduleText(schedule: Schedule): string {
   return activePeriods(schedule)
     .map((period) => `${schedule[period]} ${period}`)
     .join(', ');
 }
 
-/** "All 12345 blobs are intact, counted 3 min ago." */
+/** Describes the last count of the blobs, as in "All 12345 blobs are intact, counted 3 min ago." */
 export function countText(
   found: Pick<HealResult, 'whole' | 'blobs' | 'endangeredBlobs' | 'outBlobs' | 'damagedRows' | 'countedAt'>,
 ): string {

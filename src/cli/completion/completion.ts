@@ -12,7 +12,10 @@ async function poolNames(folders: Folders): Promise<string[]> {
   return own.length > 0 ? own : definedPools(resolveUserFolders(process.env, 0)).catch(orElse([]));
 }
 
-/** @param wholeProgram builds the command with all verbs */
+/**
+ * Declares `ostraka completion`.
+ * @param wholeProgram builds the command with all verbs
+ */
 export const completion = (wholeProgram: () => Promise<Command>): Declared =>
   command('completion', 'print the script with which a shell completes commands, options, pools and paths', {
     takes: {

@@ -52,6 +52,7 @@ export async function readSavedBytes(file: string, what: string): Promise<Buffer
   throw new OperatingError('EINVAL', `${what} is larger than 1 MiB`, { path: pathOfFile(file) });
 }
 
+/** Throws the error for a file whose encoding is not supported. */
 export function refuseEncoding(file: string, what: string): never {
   throw new OperatingError('EINVAL', `${what} is not text in UTF-8 or UTF-16`, {
     path: pathOfFile(file),
@@ -91,7 +92,10 @@ const STAND_INS: readonly (readonly [RegExp, string])[] = [
   [/^(undefined|<(no value|sensitive|redacted|secret)>|\[object Object\]|\*{8,})\s*$/i, 'a program that lacks it'],
 ];
 
-/** @throws OperatingError EINVAL if the text is an encrypted secret, or a reference to one */
+/**
+ * Refuses a text that only stands in for a secret.
+ * @throws OperatingError EINVAL if the text is an encrypted secret, or a reference to one
+ */
 export function refuseSecretPlaceholder(text: string, what: string, path?: string): void {
   const [, tool] = STAND_INS.find(([pattern]) => pattern.test(text)) ?? [];
   if (tool === undefined) return;

@@ -9,9 +9,13 @@ import { ignoreOptionalStep } from '../../base/expected-errors.js';
 /** The placeholders of the parameters whose values may be paths. */
 const PATH_PLACEHOLDER = /\b(DIR|NEWDIR|DIRECTORY|FILE|PATH|MOUNTPOINT|DISK|OLD|ARCHIVE|COPY)\b|<ADDRESS>/;
 
+/** Returns true if the spelling of an argument or option has a placeholder for a path. */
 export const takesPath = (spelling: string): boolean => PATH_PLACEHOLDER.test(spelling);
 
-/** A shell leaves `~` alone in quotes and after `--option=`. A directory that really has that name comes first. */
+/**
+ * Replaces a leading `~` with the home directory. A shell leaves `~` alone in quotes and after `--option=`. A directory
+ * that really has that name comes first.
+ */
 export function expandHome(path: string): string {
   if (!/^~(\/|$)/.test(path) || existsSync('~')) return path;
   return homedir() + path.slice(1);
@@ -52,7 +56,10 @@ export function pathsInAnswer(answer: string): string[] {
   return words.map(expandHome);
 }
 
-/** A single path may be quoted, but its spaces and apostrophes need no quotes. */
+/**
+ * Returns the one path that an answer gives. A single path may be quoted, but its spaces and apostrophes need no
+ * quotes.
+ */
 export function pathInAnswer(answer: string): string {
   const [only, other] = splitWords(answer) ?? [];
   const hasApostrophe = /\p{L}'\p{L}/u.test(answer) && !answer.includes('"');

@@ -12,7 +12,7 @@ import { findServiceManager } from '../../pool/process/service-manager.js';
 const START_EXTENSION_MS = 60_000;
 
 /**
- * A service waits for etcd, which may start later than this machine.
+ * Reads the superblock of a cluster from etcd. A service waits for etcd, which may start later than this machine.
  * @throws OperatingError EINVAL for a partition other than 0
  */
 export async function readClusterSuperblock({ name, partition, etcd }: ClusterSettings): Promise<Superblock> {

@@ -21,7 +21,7 @@ const TYPED_ATTEMPTS = 3;
 
 type Pool = Pick<PoolDefinition, 'name' | 'poolId' | 'encryption'>;
 
-/** Only `unlockPool` calls this. */
+/** Returns the keys of an encrypted pool from the first source that has them. Only `unlockPool` calls this. */
 export async function findKey(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys> {
   const { poolId } = definition;
   const lists = collectSlotLists(await readEncryptedDisks(context.folders, definition));

@@ -54,7 +54,7 @@ export async function readNewKeyFile(context: KeyContext, file: string): Promise
   return secret;
 }
 
-/** @throws OperatingError EACCES if nothing is entered */
+/** Asks for a passphrase on the terminal, without showing it. @throws OperatingError EACCES if nothing is entered */
 export async function askPassphrase({ output }: KeyContext, question: string): Promise<Secret> {
   nativeIo().forbidCoreDumps();
   const secret = new Secret((await output.askSecret(question)) ?? '');
@@ -212,6 +212,7 @@ export async function firstSecrets(
   ];
 }
 
+/** Returns the directories of a pool's disks, and its last mount point. */
 export function listPoolPlaces({ members, lastMountpoint }: PoolDefinition): PoolPlaces {
   return { directories: members.map(({ directory }) => directory), mountpoint: lastMountpoint };
 }

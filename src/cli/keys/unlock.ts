@@ -25,6 +25,7 @@ import { findOwnPool } from '../../pool/pool-disks.js';
 /** The most slots that are tried: those in force, and as many from older or damaged lists. */
 const ATTEMPTS_MAX = 2 * KEY_SLOTS_MAX;
 
+/** The keys of a pool that a secret has unlocked. */
 export interface Unlocked {
   readonly keys: PoolKeys;
   /** The slot that the secret opened. */
@@ -57,8 +58,9 @@ export function collectSlotLists(superblocks: readonly Superblock[]): KeySlotLis
 }
 
 /**
- * A list can be authenticated only once a slot is open. Older lists are therefore tried too, so that one damaged list
- * that claims to be the newest locks no key out. A slot counts only if it is also in the newest authentic list.
+ * Unlocks a pool with a secret and the lists of key slots on its disks. A list can be authenticated only once a slot is
+ * open. Older lists are therefore tried too, so that one damaged list that claims to be the newest locks no key out. A
+ * slot counts only if it is also in the newest authentic list.
  * @throws OperatingError EACCES if the secret opens no slot in force; EBADMSG if no list is authentic
  */
 export async function openKeySlots(

@@ -37,7 +37,10 @@ interface Shown {
   readonly exitCode: number;
 }
 
-/** A missing partition matters most, and a fault that remains in one more than a repair in another. */
+/**
+ * Returns the one exit code that stands for all partitions. A missing partition matters most, and a fault that remains
+ * in one more than a repair in another.
+ */
 export function exitCodeOfPartitions(
   { covered, missing }: PartitionCoverage<Pick<Shown, 'exitCode'>>,
   hasGaps: boolean,
@@ -188,7 +191,10 @@ export async function forPartitions(
   report.finish(coverage, gaps);
 }
 
-/** For work that the command does itself, such as a repair while all nodes are stopped. */
+/**
+ * Runs `work` for each partition that the command covers, in turn. This is for work that the command does itself, such
+ * as a repair while all nodes are stopped.
+ */
 export async function inEachPartition(
   session: CommandSession,
   work: (session: CommandSession) => Promise<unknown>,

@@ -11,6 +11,7 @@ import type { Output } from './output.js';
 
 export type HealthSummary = Pick<StatusReport, 'health' | 'problems'>;
 
+/** Returns the name of a state of health, in its colour. */
 export function healthWord({ colours }: Output, health: PoolHealth): string {
   if (health === 'unknown') return health;
   return health === 'good' ? colours.green(health) : colours.red(health);

@@ -30,6 +30,7 @@ export async function hasUsed(folders: Folders, name: string, feature: OptionalF
 }
 
 /**
+ * Refuses a pool that has locked files or held snapshots.
  * @param verb the command, which has the option --ignore-locks
  * @throws OperatingError EPERM if a lock or a hold is in force, or if the pool has had locks and cannot be opened
  */

@@ -95,26 +95,36 @@ type Absent<K, P> = K extends `<${string}` | `[${string}...]`
     : undefined;
 type Values<T> = { [K in keyof T]: Converted<K, T[K]> | Absent<K, T[K]> };
 
+/** The argument that names the pool. */
 export const POOL = { '<NAME>': 'the pool' } as const;
 
+/** Adds a value of a repeated option to the earlier ones. */
 export const append = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];
 
-/** The names of policies, groups and operations contain no commas, so one word may list several. */
+/**
+ * Splits a word at its commas. The names of policies, groups and operations contain no commas, so one word may list
+ * several.
+ */
 export const splitNames = (word: string): string[] => word.split(',').map((name) => name.trim());
 
 type Collected = CommandParameter & { readonly collect: typeof append };
 
+/** Declares an option that may be repeated, and whose values form a list. */
 export const repeated = (about: string): Collected => ({ about: `${about}; may be repeated`, collect: append });
+/** Works like `repeated`, and also splits each value at its commas. */
 export const names = (about: string): Collected => ({
   ...repeated(about),
   collect: (word, earlier = []) => [...earlier, ...splitNames(word)],
 });
 
+/** Declares an option that may be repeated. The command then runs once for each value. */
 export const forEach = (about: string) => ({ about: `${about}; may be repeated`, repetition: 'each' }) as const;
+/** Declares an option that must not be repeated. */
 export const onlyOne = (about: string) => ({ about, repetition: 'refused' }) as const;
+/** Declares an argument or option whose value is a path in a pool. */
 export const poolPath = (about: string) => ({ about, inPool: true }) as const;
 
-/** @throws OperatingError EINVAL */
+/** Throws the error for an invalid value of an option. @throws OperatingError EINVAL */
 export function refuseValue(option: string, text: string, hint: string): never {
   refuse('EINVAL', `"${text}" is not a valid value for ${option}`, hint);
 }
@@ -141,6 +151,7 @@ export function parseSwitch(text: string, name: string): boolean {
   return /^(false|off|no|0|disabled)$/i.test(text) ? false : refuseValue(name, text, 'Give true or false.');
 }
 
+/** Parses the number of most recent items to show. */
 export function parseLast(text: string): number {
   return parseCount(text) ?? refuse('EINVAL', `"${text}" is not a valid count`, 'Give a whole number, such as 100.');
 }
@@ -151,6 +162,7 @@ export function parseUidOrGid(text: string, option: string): number {
   return refuseValue(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "${idCommand}" prints it.`);
 }
 
+/** Returns the error of a command that does nothing without `--yes`. */
 export function needsConfirmation(what: string): OperatingError {
   return new OperatingError('EALREADY', `${what} Nothing was changed.`, {
     hint: 'To proceed, run the command again with --yes.',

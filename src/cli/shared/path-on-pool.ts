@@ -101,7 +101,10 @@ export async function withPath(
   return forPartitions(session, request, show, { quiet: request });
 }
 
-/** The mount point of another machine means nothing here. */
+/**
+ * Returns where the pool was last mounted. Returns undefined with `--endpoint`, because the mount point of another
+ * machine means nothing here.
+ */
 export async function lastMountpoint({ folders, pool, remote }: CommandSession): Promise<string | undefined> {
   if (remote !== undefined) return undefined;
   const definition = await readDefinition(folders, pool);

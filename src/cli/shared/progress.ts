@@ -38,7 +38,7 @@ function joined(parts: readonly string[], message: string | null | undefined): s
   return [parts.join(', '), message ?? ''].filter((text) => text !== '').join(': ');
 }
 
-/** "42 %, 3 min 5 s left, 1.2 GiB of 3.0 GiB, 180 MiB/s: disk 2" */
+/** Describes progress in one line, as in "42 %, 3 min 5 s left, 1.2 GiB of 3.0 GiB, 180 MiB/s: disk 2". */
 export function describeProgress(progress: ProgressBarState): string {
   return joined(partsOf(progress), progress.message);
 }

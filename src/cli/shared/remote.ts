@@ -8,7 +8,10 @@ import { isLoopbackHost } from '../../base/net/proxies.js';
 import { trimInvisible } from '../../base/values/text.js';
 import type { Output } from './output.js';
 
-/** @throws OperatingError EINVAL if the endpoint or the token is not valid */
+/**
+ * Returns a function that gives a client for a pool at the endpoint. The token comes from OSTRAKA_TOKEN.
+ * @throws OperatingError EINVAL if the endpoint or the token is not valid
+ */
 export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => DaemonClient {
   const token = trimInvisible(process.env.OSTRAKA_TOKEN ?? '');
   if (!token) refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');

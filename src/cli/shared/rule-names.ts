@@ -20,7 +20,10 @@ export function siblingWarnings(name: string, rules: readonly NamedRule[], given
   ];
 }
 
-/** A filter that has a rule already keeps it, so the order of the options does not matter. */
+/**
+ * Returns the id of the rule for one filter, with warnings. A filter that has a rule already keeps it, so the order of
+ * the options does not matter.
+ */
 export function chooseRule(
   { turn }: CommandSession,
   name: string,

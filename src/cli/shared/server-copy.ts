@@ -13,6 +13,10 @@ export async function warnOfImportedServer({ folders, output, pool }: CommandSes
   );
 }
 
+/**
+ * Stores the settings of `ostraka server` on the pool's disks, if the pool is that of a server. A failure only causes a
+ * warning.
+ */
 export async function storeOnDisks(session: CommandSession): Promise<void> {
   const { folders, output, pool, send } = session;
   const { server } = await readDefinition(folders, pool);

@@ -1,4 +1,4 @@
-/** Applies the options of a command to the earlier options of a definition (I20). */
+/** Applies the options of a command to the earlier options of a definition. None is dropped in silence (I20). */
 import { replacementWarnings } from '../../admin/api/replacement.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import type { CommandSession } from './command.js';
@@ -6,10 +6,12 @@ import { refuseValue, names } from './parameters.js';
 
 type Options = Readonly<Record<string, unknown>>;
 
+/** The option `--unset`. */
 export const UNSET = { '--unset <OPTION>': names('remove this option, which is named without its dashes') } as const;
 
 const nameOf = (key: string): string => key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 
+/** Fails with a usage error if no option changes anything. */
 export function needsChange({ usage }: CommandSession, change: Options, example: string): void {
   if (Object.values(change).every((value) => value === undefined)) {
     usage(`give an option to change, such as ${example}`);
@@ -30,7 +32,10 @@ export function unsetKeys<Key extends string>(
   });
 }
 
-/** @param old has a key for every option, also for those without a value */
+/**
+ * Returns the earlier options with the given ones applied, and without those that `--unset` names.
+ * @param old has a key for every option, also for those without a value
+ */
 export function changedOptions<T extends Options>(
   session: CommandSession,
   old: T,

@@ -2,6 +2,7 @@
 import stringWidth from 'string-width';
 import { printable } from '../../base/printable.js';
 
+/** The part of an output stream that the command uses. */
 export interface TextSink {
   write(text: string, done?: () => void): unknown;
   readonly writableNeedDrain?: boolean;

@@ -46,6 +46,7 @@ interface Results {
 }
 type Kind = keyof Results;
 
+/** The state and the earlier runs of a job, with the type of result that its kind has. */
 export interface JobOf<K extends Kind> {
   readonly job: JobStatus & { readonly result: Results[K] | null };
   readonly history: readonly (JobRun & { readonly result: Results[K] | null })[];
@@ -66,7 +67,10 @@ export function requestJob<K extends Kind>(
   return client.request({ verb: 'job', kind, action, options }) as Promise<JobOf<K>>;
 }
 
-/** @throws OperatingError EIO with the job's message if the job failed; ECANCELED if it was cancelled */
+/**
+ * Checks that a job has neither failed nor been cancelled.
+ * @throws OperatingError EIO with the job's message if the job failed; ECANCELED if it was cancelled
+ */
 export function refuseFailed({ job }: JobAnswer): void {
   if (job.state === 'failed') refuse('EIO', `${job.kind} failed: ${job.message ?? 'no reason given'}`);
   if (job.state === 'cancelled') refuse('ECANCELED', `${job.kind} was cancelled`);
@@ -100,6 +104,7 @@ export async function watchJob<K extends Kind>(
   }
 }
 
+/** The option `--priority` of a job. */
 export const PRIORITY = {
   '--priority <LEVEL>': {
     about: 'how far the job gives way to users; also changes a running job',
@@ -117,7 +122,7 @@ and slows down to ${leastPercent} % of the time as they get busier. With --prior
 never slows down. With --priority low it gives way to every request.`;
 }
 
-/** The value is in bytes per second, and 0 means no limit. */
+/** The option `--rate` of a job. The value is in bytes per second, and 0 means no limit. */
 export const RATE = {
   '--rate <RATE>': { about: 'limit the rate, such as 50M or 50MB/s; 0 means no limit', convert: convertRate },
 } as const;
@@ -130,6 +135,7 @@ function convertRate(text: string): number {
   return rate;
 }
 
+/** The values of the options that control a job. */
 export type Controls = Partial<Record<'pause' | 'resume' | 'cancel' | 'status' | 'watch', boolean>> & {
   readonly rate?: number;
   readonly priority?: Priority;
@@ -224,7 +230,7 @@ export function describeJob(job: JobStatus): string {
   return describeProgress(progressOf(job));
 }
 
-/** "done 3 h ago, took 12 min" */
+/** Describes the last run of a job, as in "done 3 h ago, took 12 min". */
 export function lastRunText({ state, started_at: startedAt, finished_at: finishedAt, message }: JobReport): string {
   if (startedAt === null || finishedAt === null) return state;
   const took = `${state} ${formatSince(finishedAt)}, took ${formatDuration(finishedAt - startedAt)}`;

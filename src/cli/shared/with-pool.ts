@@ -34,6 +34,7 @@ export interface OpenedPool {
   readonly unmounted: boolean;
 }
 
+/** What a command does while it is connected to a pool's daemon. */
 export type PoolWork<T> = (client: DaemonClient, pool: OpenedPool) => Promise<T>;
 
 export interface WithPoolOptions {

@@ -4,6 +4,7 @@
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 
+/** A key in etcd, with its value and its revisions. */
 export interface StoredValue {
   readonly key: string;
   readonly value: Buffer;
@@ -15,7 +16,7 @@ export interface StoredValue {
 export type RevisionCondition =
   { readonly key: string; readonly createRevision: number } | { readonly key: string; readonly modRevision: number };
 
-/** With `end`, an operation applies to the keys from its own up to `end`, exclusive. */
+/** One operation of a transaction. With `end`, an operation applies to the keys from its own up to `end`, exclusive. */
 export type KeyValueOperation =
   | { readonly put: string; readonly value: Uint8Array; readonly lease?: Lease }
   | { readonly delete: string; readonly end?: string }
@@ -63,16 +64,17 @@ export interface EndpointStatus {
   readonly alarms: readonly string[];
 }
 
+/** The hint for an etcd that has used up its quota. */
 export const FULL_HINT =
   'Run "etcdctl compact", "etcdctl defrag" and "etcdctl alarm disarm", or raise --quota-backend-bytes.';
 export const COMPACTION_HINT =
   "Start etcd with --auto-compaction-retention=5m, or give the nodes' user etcd's root role.";
 
 /**
- * Every call has a time limit, moves to another endpoint if one fails or hangs, and rejects with an OperatingError:
- * EACCES for refused credentials or certificates, ENOSPC if etcd's quota is used up, and ENOTCONN if no member answers
- * or the members lack a majority. After ENOTCONN or ENOSPC a transaction may or may not have taken effect. Reads work
- * while the quota is used up.
+ * A client of etcd. Every call has a time limit, moves to another endpoint if one fails or hangs, and rejects with an
+ * OperatingError: EACCES for refused credentials or certificates, ENOSPC if etcd's quota is used up, and ENOTCONN if no
+ * member answers or the members lack a majority. After ENOTCONN or ENOSPC a transaction may or may not have taken
+ * effect. Reads work while the quota is used up.
  */
 export interface KeyValueStore {
   /**
@@ -118,6 +120,7 @@ export interface LogEtcdRecord {
   readonly partitions: readonly number[];
 }
 
+/** The clients of the further etcds, which hold the logs of some partitions. */
 export interface LogEtcds {
   /** Returns the further etcd that holds a partition's log, or undefined if the first one does. */
   of(partition: number): Awaitable<KeyValueStore | undefined>;

@@ -1,4 +1,4 @@
-/** The right of one process to write to one partition (I9). */
+/** The right of one process to write to one partition. No other process may write to it meanwhile (I9). */
 import type { OperatingError } from '../../base/errors.js';
 import type { RevisionCondition, KeyValueOperation, KeyValueOutcome } from './key-value.js';
 

@@ -15,14 +15,14 @@ const logEtcdSchema = v.looseObject({
   partitions: v.array(integer(0)),
 });
 
-/** @throws OperatingError EBADMSG */
+/** Decodes the list of further etcds. An absent key is an empty list. @throws OperatingError EBADMSG */
 export function decodeLogEtcds(stored: StoredValue | undefined): LogEtcdRecord[] {
   if (stored === undefined) return [];
   const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), v.array(logEtcdSchema)), stored.value.toString());
   return parsed.success ? parsed.output : refuse('EBADMSG', `the key ${stored.key} in etcd is damaged`);
 }
 
-/** Returns undefined if the partition's log is in the first etcd. */
+/** Returns the further etcd that holds a partition's log, or undefined if the first etcd does. */
 export function findLogEtcd(
   records: readonly LogEtcdRecord[] | undefined,
   partition: number,

@@ -4,6 +4,7 @@ import { crashOnBug, isErrno } from '../../base/errors.js';
 import { ETCD_RETRY_PAUSE_MS, STEADY_READ_MS, WATCH_RETRY_MS } from '../limits.js';
 import type { KeyValueStore } from './key-value.js';
 
+/** Runs a periodic read of etcd, but skips most of them while the connection is steady. */
 export class RegularRead {
   #readMs = -Infinity;
 
@@ -32,6 +33,7 @@ export class RegularRead {
   }
 }
 
+/** A range of keys to watch, from `start` up to `end`. */
 export interface WatchedKeys {
   readonly kv: Pick<KeyValueStore, 'transact' | 'watch'>;
   readonly clock: Pick<Clock, 'sleep'>;

@@ -9,6 +9,7 @@ import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
 export type { EtcdMember };
 
+/** The size of the database file of a member of etcd, and how much of it is in use. */
 export interface MemberSpace {
   readonly fileBytes: number;
   readonly usedBytes: number;

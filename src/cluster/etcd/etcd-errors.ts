@@ -38,6 +38,7 @@ export function isAuthenticationOff(failure: EtcdFailure): boolean {
   return failure.reason.includes('authentication is not enabled');
 }
 
+/** Returns the error for a failed TLS handshake with a member. */
 export function refusedCertificate(url: string, reason: string): EtcdFailure {
   return new HandshakeFailure('EACCES', `the TLS handshake with etcd at ${url} failed: ${reason}`, {
     summary: 'a certificate for the connection to etcd is not valid',
@@ -82,7 +83,10 @@ function describe(url: string, reason: string): EtcdFailure {
   return new EtcdFailure('ENOTCONN', `${url}: ${reason}`, { summary: NO_MAJORITY });
 }
 
-/** @param thrown an error of gRPC, or the reason as text */
+/**
+ * Converts an error of the member at `url` into an `EtcdFailure`.
+ * @param thrown an error of gRPC, or the reason as text
+ */
 export function etcdFailure(url: string, thrown: unknown): EtcdFailure {
   if (thrown instanceof EtcdFailure) return thrown;
   crashOnBug(thrown);

@@ -86,8 +86,9 @@ class FencedLeadership implements PartitionLeadership {
 }
 
 /**
- * The leadership confirms itself regularly until it is lost or closed. That alone does not keep the process alive. A
- * caller that watches etcd should confirm it when the registry changes.
+ * Returns a leadership that the revision of the leader's key guards. The leadership confirms itself regularly until it
+ * is lost or closed. That alone does not keep the process alive. A caller that watches etcd should confirm it when the
+ * registry changes.
  */
 export function fencedLeadership(options: LeadershipOptions): PartitionLeadership & { close(): void } {
   return new FencedLeadership(options);

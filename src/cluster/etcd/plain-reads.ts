@@ -23,7 +23,8 @@ function holds(
 }
 
 /**
- * The first read decides the revision of the others.
+ * Evaluates the conditions and the reads of a transaction at one revision. The first read decides the revision of the
+ * others.
  * @throws OperatingError ESTALE if that revision was compacted meanwhile
  */
 export async function readPlainly(

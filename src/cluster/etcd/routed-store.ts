@@ -35,6 +35,7 @@ export function listTouchedKeys(
   ];
 }
 
+/** Returns the error for a transaction whose keys are in different etcds. */
 export const mixedKeys = (keys: readonly string[]): OperatingError =>
   new OperatingError('EINVAL', `these keys are not in the same etcd: ${keys.join(', ')}`);
 
@@ -161,7 +162,7 @@ class LogEtcdClients implements LogEtcds {
   }
 }
 
-/** The calls without a key concern the first etcd. */
+/** A client that sends each request to the etcd that holds its keys. The calls without a key concern the first etcd. */
 export class RoutedStore extends ForwardingStore {
   readonly logEtcds: LogEtcdClients;
 

@@ -138,7 +138,7 @@ class Connection {
   }
 }
 
-/** @throws OperatingError if the socket cannot be created */
+/** Listens on a Unix socket for the calls of mounts. @throws OperatingError if the socket cannot be created */
 export async function serveFiles(options: FileServerOptions): Promise<FileServer> {
   const connections = new Set<Connection>();
   const server = createServer((socket) => {

@@ -3,7 +3,7 @@ import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 
 /** The calls that one mount has in flight. Each holds at most one kernel request's data on both sides. */
 export const FILE_CALLS_MAX = 32;
-/** The largest message is a full read or write. */
+/** The largest message between a mount and its leader, which is a full read or write. */
 export const FILE_MESSAGE_BYTES_MAX = FUSE_IO_BYTES_MAX + 256 * KiB;
 /** The entries in one answer to a listing. The kernel usually asks for a page, which holds at most 128. */
 export const LISTED_ENTRIES_MAX = 128;

@@ -16,9 +16,11 @@ import type {
 } from '../../engine/namespace/api/namespace.js';
 import { type SerialisedError } from '../../base/serialised-error.js';
 
+/** The peer service that carries the calls of mounts. */
 export const FILES_SERVICE = 'files';
 export const FILES_VERSION = 1;
 
+/** What a mount tells the leader about the process that has made a call. */
 export type SentCaller = Pick<FileCaller, 'uid' | 'gid' | 'pid' | 'umask' | 'contexts' | 'writesFromCache'>;
 
 /** The first call on a connection. */

@@ -23,7 +23,10 @@ async function runningOutside(list: HostList, address: string): Promise<string[]
   return failure === undefined ? [endpoint] : [];
 }
 
-/** @throws OperatingError EBUSY if a host of the old cluster runs, ENXIO if the missing ones could run it */
+/**
+ * Checks that the old cluster does not run, and cannot, before it is recovered.
+ * @throws OperatingError EBUSY if a host of the old cluster runs, ENXIO if the missing ones could run it
+ */
 export async function checkClusterIsLost(kv: KeyValueStore, found: SurveyedPartition): Promise<void> {
   const { list } = (await findHosts(kv)) ?? {};
   if (list?.plan.recovers !== true) return;

@@ -40,7 +40,10 @@ export function writeMoves({ files }: Host, moves: readonly HostMove[]): Promise
   return updateFile(files.moves, JSON.stringify(v.parse(v.array(moveSchema), moves)));
 }
 
-/** Debian resolves a machine's own name to a loopback address, so a host with a name listens on all addresses. */
+/**
+ * Returns the address on which a host listens. Debian resolves a machine's own name to a loopback address, so a host
+ * with a name listens on all addresses.
+ */
 export async function chooseBindAddress(host: string): Promise<string> {
   if (isIP(host) !== 0) return host;
   const found = await lookup(host, { all: true }).catch(ignoreAsUnknown);
@@ -90,6 +93,7 @@ function following<T extends HostAddress>(listener: T, before: HostAddress, afte
   return listener.host === before.host ? { ...listener, host: after.bind } : listener;
 }
 
+/** Returns the settings of a host after a change of its address. */
 export async function movedHost(host: Host, { from, to }: HostMove): Promise<Host> {
   const moved = {
     ...host,

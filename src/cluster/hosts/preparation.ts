@@ -42,6 +42,7 @@ import { configureStore } from './machine/pools.js';
 import { findProcess } from './machine/processes.js';
 import { disksOfStore, importStore, refuseWithoutData } from './returning.js';
 
+/** The host that the options of `cluster create` or `cluster join` describe. */
 export interface WantedHost extends HostAddress {
   readonly cluster: string;
   readonly name: string;
@@ -203,7 +204,7 @@ export async function prepareFounder(
   return { host, store: await ensureStore(host, wanted) };
 }
 
-/** @throws OperatingError EEXIST */
+/** Refuses an invitation if this machine belongs to another cluster of the same name. @throws OperatingError EEXIST */
 export async function checkSameCluster({ files, cluster }: Host, invitation: Invitation): Promise<void> {
   const authority = await readFile(files.authority, 'utf8').catch(ignoreAbsent);
   if (authority !== undefined && authority !== invitation.authority) {

@@ -25,7 +25,7 @@ interface Wanted {
   readonly withNodes?: boolean;
 }
 
-/** Waiting is of no use in a halted cluster. */
+/** Throws if the cluster is halted after a rollback of etcd, because waiting is then of no use. */
 export function refuseHalted(rollback: ClusterRegistry['rollback']): void {
   if (rollback !== undefined) throw rollbackError(rollback);
 }
@@ -36,7 +36,8 @@ function whileEtcdStarts(check: () => Promise<void>): Promise<void> {
 }
 
 /**
- * The supervisor cannot report this while etcd has no majority. It gets some time, because its PATH may differ.
+ * Checks that this host's member of etcd runs or can start. The supervisor cannot report this while etcd has no
+ * majority. It gets some time, because its PATH may differ.
  * @throws OperatingError with the reason why the installed etcd is not started on the member's data
  */
 export function checkEtcdStarts(connection: HostConnection): Promise<void> {
@@ -64,7 +65,10 @@ async function joinWarnings({ kv }: HostConnection): Promise<string[]> {
   return [`this host cannot become a member of etcd: ${failure.message}`];
 }
 
-/** A host serves through the other members if it has none, or if its own has crashed. */
+/**
+ * Returns warnings if this host's member of etcd is not ready. A host serves through the other members if it has none,
+ * or if its own has crashed.
+ */
 export async function memberWarnings(connection: HostConnection): Promise<string[]> {
   const { host, kv } = connection;
   if (!(await hasEtcdData(host))) return joinWarnings(connection);

@@ -41,6 +41,9 @@ async function release(connection: HostConnection, old: HostRecord, isDead: bool
   return isDead || member.isLearner ? etcd.remove(member) : removeVoter(etcd, member);
 }
 
+/**
+ * Checks that a host is dead, and throws EEXIST if it runs. Returns what to wait for while it still reports to etcd.
+ */
 export async function checkDead(connection: HostConnection, old: HostRecord): Promise<Waiting | void> {
   const { cluster } = connection.host;
   const connectFailure = await tryPort(old.host, servicePort(old, 'admission'), PORT_MS);

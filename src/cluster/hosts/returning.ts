@@ -32,6 +32,7 @@ export async function awaitsRecovery({ kv }: HostConnection, list: HostList): Pr
   return list.plan.recovers === true && (await findRegistry(kv)) === undefined;
 }
 
+/** Throws the error for disks that hold no data of the cluster. */
 export function refuseWithoutData(cluster: string): never {
   refuse(
     'ENOENT',
@@ -49,6 +50,7 @@ export async function disksOfStore(cluster: string, disks: readonly string[]): P
   return marked.every(Boolean) ? [] : found;
 }
 
+/** Imports the pool of a host's store from its disks. Each of `disks` must be among `oldDisks`. */
 export async function importStore(
   { folders, cluster }: Host,
   disks: readonly string[],

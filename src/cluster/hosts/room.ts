@@ -29,7 +29,10 @@ async function shardBytesOn(
   return store?.used_bytes ?? partitions.reduce((sum, each) => sum + (findHostStore(each, other)?.shard_bytes ?? 0), 0);
 }
 
-/** @throws OperatingError EINVAL if a zone would hold more shards of a blob than the code can lose */
+/**
+ * Checks that the cluster still survives the loss of a zone without the host `name`.
+ * @throws OperatingError EINVAL if a zone would hold more shards of a blob than the code can lose
+ */
 export function checkZones(code: Code, staying: readonly Pick<HostRecord, 'zone'>[], name: string): void {
   // The partitions refuse too few stores in their own words.
   if (staying.length < code.k + code.m) return;
@@ -45,7 +48,10 @@ export function checkZones(code: Code, staying: readonly Pick<HostRecord, 'zone'
   }
 }
 
-/** The figures are in the terms of the standard class. @throws OperatingError ENOSPC, EBUSY */
+/**
+ * Checks that the other hosts have room for the data of `old`. The figures are in the terms of the standard class.
+ * @throws OperatingError ENOSPC, EBUSY
+ */
 export async function checkHostRoom(
   connection: HostConnection,
   partitions: readonly StatusReport[],

@@ -139,7 +139,7 @@ function hasSameNameOrAddress(host: Host, other: HostRecord): boolean {
   return other.name === host.name || isSameAddress(other, host);
 }
 
-/** @throws OperatingError unless a machine with empty disks may join */
+/** Checks whether a new host may join now. @throws OperatingError unless a machine with empty disks may join */
 export async function checkNewcomer(connection: HostConnection, replaces: string | undefined): Promise<void> {
   const { host } = connection;
   const { list } = await connection.hosts();

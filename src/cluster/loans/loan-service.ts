@@ -24,7 +24,10 @@ export interface LoanServiceOptions {
   readonly socketOf: (service: string) => string;
 }
 
-/** @throws OperatingError if the socket cannot be created */
+/**
+ * Connects a partition's loans with the other partitions, and answers their calls.
+ * @throws OperatingError if the socket cannot be created
+ */
 export async function serveLoans({
   pool,
   leadership,

@@ -41,7 +41,8 @@ export async function applyBatch(options: CatchUpOptions, batch: StoredValue): P
 }
 
 /**
- * Resolves with the state of etcd that the replica has reached.
+ * Applies the log to the replica, after a checkpoint if it needs one. Resolves with the state of etcd that the replica
+ * has reached.
  * @throws OperatingError ENOENT if etcd lacks the log; EBADMSG if the log is damaged; EIO if no checkpoint can be read;
  *   ESTALE if etcd has gone back in time
  */

@@ -11,13 +11,17 @@ import { manifestSchema, type CheckpointManifest } from './layout.js';
 import { CHECKPOINT_PART_BYTES } from './limits.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
+/** Opens a client for the store at an address. */
 export type ConnectStore = (address: string) => Promise<ObjectClient>;
 
 const PREFIX = 'checkpoints/';
 const manifestKey = (name: string): string => `${PREFIX}${name}/manifest`;
 const partKey = (name: string, part: number): string => `${PREFIX}${name}/${String(part).padStart(6, '0')}`;
 
-/** Names sort by age. An epoch has one leader, which never uses a serial number twice. */
+/**
+ * Returns the name of a run of a checkpoint. Names sort by age. An epoch has one leader, which never uses a serial
+ * number twice.
+ */
 export const runName = (epoch: number, serial: number): string =>
   `${String(epoch).padStart(7, '0')}-${String(serial).padStart(10, '0')}`;
 
@@ -77,7 +81,7 @@ export function readPart(client: ObjectClient, name: string, part: number, signa
   return get(client, partKey(name, part), signal);
 }
 
-/** The manifest is written last, and makes the copy complete. */
+/** Writes the manifest of a run to a store. The manifest is written last, and makes the copy complete. */
 export function writeManifest(client: ObjectClient, manifest: CheckpointManifest): Promise<void> {
   return put(client, manifestKey(manifest.name), encodeRegistryRecord(manifest));
 }

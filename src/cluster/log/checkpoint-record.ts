@@ -55,7 +55,10 @@ export const hasRun = (runs: readonly CheckpointRun[], { name }: Pick<Checkpoint
 /** The last log entry that the checkpoint holds, or 0. */
 export const checkpointPosition = ({ runs }: LogCheckpoint): number => runs.at(-1)?.point.position ?? 0;
 
-/** Returns false if keys of the runs were changed or deleted in etcd. */
+/**
+ * Returns whether the runs of a checkpoint form a chain that covers the trimmed part of the log. They do not if keys of
+ * the runs were changed or deleted in etcd.
+ */
 export function isCheckpointComplete(checkpoint: LogCheckpoint): boolean {
   const { runs, trimmed } = checkpoint;
   return (
@@ -64,10 +67,11 @@ export function isCheckpointComplete(checkpoint: LogCheckpoint): boolean {
   );
 }
 
+/** Returns the error for a checkpoint whose runs do not form a chain. */
 export const incompleteError = (): OperatingError =>
   new OperatingError('EBADMSG', "the list of the checkpoint's runs in etcd has a gap");
 
-/** @throws OperatingError EBADMSG, and the errors of etcd */
+/** Reads the record of a partition's checkpoint from etcd. @throws OperatingError EBADMSG, and the errors of etcd */
 export async function readCheckpoint({
   kv,
   partition,

@@ -30,6 +30,7 @@ export function storesNeeded(
   return Math.max(1, Math.min(m + 1, active.length - Math.max(m, missing)));
 }
 
+/** The options of `writeCheckpointRun`. */
 export interface CheckpointRunWriting extends CheckpointRunAccess {
   readonly name: string;
   readonly content: CheckpointRunContent;
@@ -41,7 +42,9 @@ export interface CheckpointRunWriting extends CheckpointRunAccess {
   readonly keep?: (address: string, client: ObjectClient) => void;
 }
 
-/** Resolves with the run, whose `stores` are those that have all of it. There may be none. */
+/**
+ * Writes a run to the stores. Resolves with the run, whose `stores` are those that have all of it. There may be none.
+ */
 export async function writeCheckpointRun(options: CheckpointRunWriting): Promise<CheckpointRun> {
   const { name, content, membership, connect, clock, signal, failed, keep = (_, client) => client.close() } = options;
   const { from, point, level, seconds, logBytes } = content;

@@ -62,6 +62,7 @@ export interface CheckpointerOptions extends CheckpointStoresOptions, Pick<Catch
   readonly nodesReadIncrements: () => Promise<boolean>;
 }
 
+/** The options of a full run, which is a copy of the whole index. */
 export interface FullRunRequest {
   /** The members that may get a copy. The default is the current membership. */
   readonly members?: readonly PoolMember[];

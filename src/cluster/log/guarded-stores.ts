@@ -10,7 +10,10 @@ import type { PartitionLeadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { CONFIRMATION_MS_MAX, STORE_GRACE_MS } from './limits.js';
 
-/** @param before each call waits for this, and fails with it */
+/**
+ * Returns a client of a store that calls `before` ahead of each request.
+ * @param before each call waits for this, and fails with it
+ */
 export function guarded(
   client: ObjectClient,
   before: (call: 'create' | 'delete' | 'read') => Promise<void> | undefined,

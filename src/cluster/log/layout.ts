@@ -14,20 +14,28 @@ import type { PartitionLeadership } from '../api/leadership.js';
 import { decodeRegistryRecord } from '../registry/records.js';
 import { BATCH_ENTRIES_MAX, READ_BATCHES_MAX, READ_BYTES } from './limits.js';
 
+/** Returns the key of the record of a log's last point. */
 export const headKey = (partition: number): string => `${partitionPrefix(partition)}head`;
+/** Returns the key that says up to which run of the checkpoint the log is trimmed. */
 export const checkpointsKey = (partition: number): string => `${partitionPrefix(partition)}checkpoints`;
+/** Returns the key that lists the last points of earlier epochs. */
 export const endsKey = (partition: number): string => `${partitionPrefix(partition)}ends`;
-/** The key exists if the log continued after a rollback, before the cluster was halted. */
+/** Returns the key that exists if the log continued after a rollback, before the cluster was halted. */
 export const forkedKey = (partition: number): string => `${partitionPrefix(partition)}forked`;
 export const batchPrefix = (partition: number): string => `${partitionPrefix(partition)}log/`;
 export const checkpointRunsPrefix = (partition: number): string => `${partitionPrefix(partition)}runs/`;
 
-/** A batch is named after its last entry, so the first key at or after a position holds that position. */
+/**
+ * Returns the key of a batch of log entries. A batch is named after its last entry, so the first key at or after a
+ * position holds that position.
+ */
 export const batchKey = (partition: number, position: number): string =>
   batchPrefix(partition) + String(position).padStart(16, '0');
+/** Returns the key that describes the checkpoint's run which ends at this position. */
 export const runKey = (partition: number, position: number): string =>
   checkpointRunsPrefix(partition) + String(position).padStart(16, '0');
 
+/** A log point as JSON, with its checksum in hexadecimal. */
 export const pointSchema = v.object({
   position: integer(0),
   epoch: integer(0, EPOCH_MAX),
@@ -82,10 +90,12 @@ export type CheckpointManifest = v.InferOutput<typeof manifestSchema>;
 /** A run of a checkpoint: its manifest, and the stores that hold a copy. */
 export type CheckpointRun = v.InferOutput<typeof runSchema>;
 
+/** Converts a log point to its JSON form. */
 export function storedPoint({ position, epoch, chain }: LogPoint): StoredLogPoint {
   return { position, epoch, chain: Buffer.from(chain).toString('hex') };
 }
 
+/** Converts a log point back from its JSON form. */
 export function logPoint({ position, epoch, chain }: StoredLogPoint): LogPoint {
   return { position, epoch, chain: Buffer.from(chain, 'hex') };
 }
@@ -113,6 +123,7 @@ export interface PartitionLogState {
 }
 
 /**
+ * Reads the state of a partition's log at one revision.
  * @param after if given, the first batches with entries after this position are read too
  * @param limit the most batches to read
  * @throws OperatingError ENOENT if etcd does not hold the log of this pool
@@ -163,7 +174,7 @@ export function nextLimit(batches: readonly StoredValue[], limit: number): numbe
   return Math.max(1, Math.min(READ_BATCHES_MAX, 4 * limit, Math.floor(READ_BYTES / largest)));
 }
 
-/** @throws OperatingError EBADMSG */
+/** Returns the log entries of a batch. @throws OperatingError EBADMSG */
 export function decodeBatch({ key, value }: StoredValue, cipher: MessageCipher | undefined): LogRecord[] {
   const records: LogRecord[] = [];
   for (let at = 0; at < value.length;) {

@@ -128,7 +128,10 @@ async function verifyShared(
     : [...parts, { part: 'replica', disk: witness, state: 'unverified', message: failure }];
 }
 
-/** A full run repairs any damage, because it replaces all others and the log. */
+/**
+ * Verifies the parts of a partition's index, and repairs them on request. A full run repairs any damage, because it
+ * replaces all others and the log.
+ */
 export async function auditLog(
   options: CheckpointerOptions,
   checkpointer: Checkpointer,

@@ -8,11 +8,12 @@ import type { StoredLogPoint } from './layout.js';
 
 const markPrefix = (poolId: string): string => `high-water/${poolId}/`;
 
-/** The keys of one history sort by age. */
+/** Returns the key of the high-water mark for a point. The keys of one history sort by age. */
 export function markKey(poolId: string, { epoch, position, chain }: StoredLogPoint): string {
   return `${markPrefix(poolId)}${String(epoch).padStart(7, '0')}-${String(position).padStart(16, '0')}-${chain}`;
 }
 
+/** The high-water marks in one store. */
 export interface StoredMarks {
   /** The oldest first. */
   readonly keys: readonly string[];

@@ -144,7 +144,8 @@ export function continuesReplica({ from, point: end }: CheckpointRun, point: Log
 }
 
 /**
- * The first of the runs must continue the replica, which is at `point`. @throws OperatingError as `readCheckpointRun`
+ * Applies runs of a checkpoint to a replica. The first of the runs must continue the replica, which is at `point`.
+ * @throws OperatingError as `readCheckpointRun`
  */
 export async function applyIncrements(
   options: ReplicaRestoreOptions,
@@ -155,7 +156,8 @@ export async function applyIncrements(
 }
 
 /**
- * Afterwards the log in etcd continues the replica, unless it was trimmed meanwhile.
+ * Applies the runs of the checkpoint that the replica lacks. Afterwards the log in etcd continues the replica, unless
+ * it was trimmed meanwhile.
  * @throws OperatingError as `readCheckpointRun`
  */
 export async function restoreReplica(

@@ -25,6 +25,7 @@ export interface SeenLogPoint {
   saved(): Promise<void>;
 }
 
+/** A log, with the latest point of it that this node has seen. */
 export interface CheckedLogSource extends PartitionLogSource {
   readonly seen: SeenLogPoint;
 }

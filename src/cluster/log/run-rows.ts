@@ -98,7 +98,10 @@ export function exportRun(
   return exportPages(stored(), about, () => pause(access), access.ciphers.export);
 }
 
-/** @throws OperatingError EIO if no store has a part intact; EBADMSG if the parts hold something else */
+/**
+ * Yields the rows of a run from the stores, page by page.
+ * @throws OperatingError EIO if no store has a part intact; EBADMSG if the parts hold something else
+ */
 export async function* readCheckpointRun(
   access: CheckpointRunAccess,
   run: CheckpointRun,
@@ -122,7 +125,7 @@ export async function* readCheckpointRun(
   }
 }
 
-/** @throws OperatingError as `readCheckpointRun` */
+/** Reads a whole run to verify it. @throws OperatingError as `readCheckpointRun` */
 export async function verifyCheckpointRun(access: CheckpointRunAccess, run: CheckpointRun): Promise<void> {
   // Reading a page verifies it.
   const pages = readCheckpointRun(access, run);
@@ -183,7 +186,10 @@ export function mergedContent(
   };
 }
 
-/** The view must be durable, or the best that a recovery has. */
+/**
+ * Returns the content of a full run, which has all rows of a view of the index. The view must be durable, or the best
+ * that a recovery has.
+ */
 export function fullContent(view: ReplicaView, clock: Clock, logBytes = 0): CheckpointRunContent {
   return {
     point: storedPoint(view.point),

@@ -15,7 +15,10 @@ import {
 } from '../../pool/config/pool-definition.js';
 import { readPartition } from './partition/read-partition.js';
 
-/** @throws OperatingError EEXIST if `present` is the definition of another pool */
+/**
+ * Checks that a definition on this machine is that of the wanted partition.
+ * @throws OperatingError EEXIST if `present` is the definition of another pool
+ */
 export function checkSamePool(present: PoolDefinition, wanted: PoolDefinition): void {
   if (present.cluster === undefined) throw nameTaken(present.name);
   if (present.poolId === wanted.poolId) return;

@@ -37,7 +37,7 @@ export interface BucketLocator {
 /** Returns the primary partition. */
 export const parsePrimaryPartition = ({ value }: StoredValue): number =>
   Number.parseInt(value.toString('latin1', 0, 8), 10);
-/** The layout of a split bucket follows on a second line. */
+/** Returns true if an entry of the bucket map has a layout. The layout of a split bucket follows on a second line. */
 export const hasLayout = ({ value }: StoredValue): boolean => value.includes('\n');
 
 /** Reads the map. */
@@ -116,6 +116,7 @@ export class BucketMap {
   }
 }
 
+/** A copy of the bucket map that follows the changes in etcd. */
 export class WatchedBuckets extends BucketMap implements BucketLocator {
   readonly #closed = new AbortController();
   readonly #partitions = new Map<string, number>();
@@ -198,7 +199,7 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
   }
 }
 
-/** @throws OperatingError as `KeyValueStore` */
+/** Loads the bucket map, and keeps the copy current. @throws OperatingError as `KeyValueStore` */
 export async function watchBuckets(options: BucketMapOptions & { readonly log: Log }): Promise<WatchedBuckets> {
   const buckets = new WatchedBuckets(options);
   await buckets.load();

@@ -17,6 +17,7 @@ import { reviveError, serialiseError, type SerialisedError } from '../../base/se
 import { MessageStream } from '../../base/async/message-stream.js';
 import { ignoreDisconnect } from '../../base/expected-errors.js';
 
+/** The peer service that carries the calls between the leaders of partitions. */
 export const CALL_SERVICE = 'partition';
 
 /** Functions by their names. Each takes one argument. */
@@ -36,7 +37,7 @@ export interface CallServer {
   close(): Promise<void>;
 }
 
-/** @throws OperatingError if the socket cannot be created */
+/** Answers calls of `methods` on a Unix socket. @throws OperatingError if the socket cannot be created */
 export async function serveCalls<M extends Methods<M>>(
   path: string,
   methods: M,
@@ -107,6 +108,7 @@ export function callsOver<M extends Methods<M>>(socket: Socket): Calling<M> {
   return (name, argument) => exchange(messages, name, argument).then(resultOf) as Promise<never>;
 }
 
+/** Calls the leaders of other partitions, and keeps idle connections to them. */
 export class PartitionCaller<M extends Methods<M>> {
   /** For each partition, the idle connections, each with the cancellation of its expiry. */
   readonly #idle = new Map<number, Map<Socket, () => void>>();

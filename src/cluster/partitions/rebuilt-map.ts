@@ -11,8 +11,8 @@ export interface RebuiltMap {
 }
 
 /**
- * The newest layout counts. A checkpoint of each owner has its keys, because a move waits for that before it changes
- * the layout.
+ * Returns the layout of each bucket, and the copies of buckets that it leaves out. The newest layout counts. A
+ * checkpoint of each owner has its keys, because a move waits for that before it changes the layout.
  */
 export function rebuiltMap(
   partitions: readonly { readonly buckets: readonly string[]; readonly layouts: readonly BucketLayout[] }[],

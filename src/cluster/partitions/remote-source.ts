@@ -69,6 +69,7 @@ class SourceServer {
   }
 }
 
+/** The calls with which one partition reads an object of another. */
 export interface SourceMethods {
   head(name: Name): Promise<ObjectInfo | undefined>;
   marker(name: Name): ReturnType<SourceStore['versions']['marker']>;
@@ -78,6 +79,7 @@ export interface SourceMethods {
   read(range: Opened & { readonly start: number; readonly end: number }): Promise<Buffer>;
 }
 
+/** Answers the calls of `SourceMethods` from this partition's objects. */
 export function sourceMethods(store: ObjectStore): SourceMethods {
   const server = new SourceServer(store);
   return {
@@ -117,7 +119,10 @@ async function* readRanges(
   }
 }
 
-/** @param copies bounds the readers that hold ranges */
+/**
+ * Returns the source of a copy that reads through calls to another partition.
+ * @param copies bounds the readers that hold ranges
+ */
 export function remoteSource(source: SourceMethods, copies: Semaphore): SourceStore {
   return {
     head: (bucket, key, version) => source.head(nameOf(bucket, key, version)),

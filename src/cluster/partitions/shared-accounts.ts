@@ -19,6 +19,7 @@ import { ignoreReportedElsewhere, ignoreUntilRetry } from '../../base/expected-e
 
 const ACCOUNTS_KEY = `${partitionPrefix(0)}accounts`;
 
+/** The accounts at one revision, as partition 0 sends them to the others. */
 export interface AccountsCopy {
   readonly revision: number;
   readonly tables: Tables;

@@ -10,6 +10,7 @@ import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 const POLL_MS = 1000;
 
+/** The call with which one partition asks another for more parity of its index. */
 export interface ParityService {
   /** Resolves when the partition's index has at least the parity of this code. */
   raiseParity(code: Code): Promise<void>;

@@ -11,15 +11,17 @@ import type { QuotaCount } from '../../engine/namespace/transactions/quotas.js';
 import { USAGE_CALLS_PER_POLL, USAGE_POLL_MS } from './limits.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
+/** The usage of each owner with a quota, in one partition. */
 export type PartitionUsage = ReadonlyMap<OwnerId, QuotaCount>;
 
+/** Returns this partition's share of the usage of owner quotas. */
 export function ownUsage(quotas: OwnerQuotas): PartitionUsage {
   return new Map([...quotas.rows.keys()].map((owner) => [owner, quotas.localUsage(owner)]));
 }
 
 /**
- * A partition that does not answer keeps its last figures, and does not delay the others. Without owner quotas, nothing
- * is asked.
+ * Polls the other partitions for the usage of owner quotas, until it is cancelled. A partition that does not answer
+ * keeps its last figures, and does not delay the others. Without owner quotas, nothing is asked.
  */
 export function followUsage(
   quotas: OwnerQuotas,

@@ -6,7 +6,10 @@ import { ClusterError, findClusterSummary } from '../../frontend/s3/api/partitio
 import type { ClusterView } from '../api/cluster-view.js';
 import { BACKOFF, HOLD_MS, NO_ETCD_MS, NO_LEADER_MS } from './limits.js';
 
-/** An S3 client learns only `what`, or the summary of the cause, because the cause's message may name addresses. */
+/**
+ * Returns the error for a request that cannot reach a leader. An S3 client learns only `what`, or the summary of the
+ * cause, because the cause's message may name addresses.
+ */
 export function unreachable(what: string, cause: OperatingError | string): ClusterError {
   const { message, hint } = typeof cause === 'string' ? { message: cause, hint: undefined } : cause;
   return new ClusterError('ENOTCONN', message === what ? what : `${what}: ${message}`, {

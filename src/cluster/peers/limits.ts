@@ -14,7 +14,7 @@ export const HANDSHAKES_MAX = 1024;
 export const PEER_CONNECTIONS_MAX = 16_384;
 /** The kernel probes a connection that was silent for this long, so that the connections of a dead machine end. */
 export const KEEP_ALIVE_MS = 10_000;
-/** The first line names a partition and a service. */
+/** The longest first line of a connection, which names a partition and a service. */
 export const FIRST_LINE_BYTES_MAX = 64;
 /** The listener logs at most one refused stranger in this time. */
 export const STRANGER_LOG_MS = 60_000;

@@ -156,7 +156,7 @@ class Listener implements PeerListener {
   }
 }
 
-/** @throws OperatingError if the address cannot be used */
+/** Starts a node's listener for other nodes. @throws OperatingError if the address cannot be used */
 export async function listenForPeers(options: PeerListenerOptions): Promise<PeerListener> {
   const listener = new Listener(options);
   await listener.listen();

@@ -7,16 +7,21 @@ import { ignoreDisconnect } from '../../base/expected-errors.js';
 
 /** OpenSSL's SSL_OP_NO_TICKET. With a session ticket, a removed node could connect without the current secret. */
 const NO_TICKETS = 0x4000;
-/** TLS 1.3 combines a pre-shared key with a Diffie-Hellman exchange. OpenSSL ties such a key to SHA-256. */
+/**
+ * The TLS settings of both ends. TLS 1.3 combines a pre-shared key with a Diffie-Hellman exchange. OpenSSL ties such a
+ * key to SHA-256.
+ */
 export const TLS_OPTIONS = {
   minVersion: 'TLSv1.3',
   ciphers: 'TLS_AES_128_GCM_SHA256',
   secureOptions: NO_TICKETS,
 } as const;
 export const PSK_IDENTITY = 'ostraka-peer-1';
+/** The listener's answer when it has joined the connection with the service. */
 export const ACCEPTED = 'ok';
+/** The listener's answer when this node does not serve what was asked for. */
 export const NOT_SERVED = 'absent';
-/** The listener itself offers this service. It sends a byte at regular intervals. */
+/** The service that sends a byte at regular intervals, to show that the node runs. The listener itself offers it. */
 export const HEARTBEAT_SERVICE = 'heartbeat';
 
 /**

@@ -61,7 +61,10 @@ async function send(
   await Promise.all([call(to, 'finish', transfer), dependencies.objects.settled()]);
 }
 
-/** Calls for one bucket must not overlap. */
+/**
+ * Sends the next keys of a bucket's move to their new partition, if this one owns them. Calls for one bucket must not
+ * overlap.
+ */
 export async function handOver(context: RangeContext, name: string): Promise<void> {
   const { dependencies, layouts, call, partition, stepFiles } = context;
   const { splitBuckets, features } = dependencies.metadataStore;

@@ -22,6 +22,7 @@ function withDraft<T>(
   });
 }
 
+/** Answers the calls of `KeyCalls` from this partition's objects. */
 export function keyCalls(context: RangeContext): KeyCalls {
   const { objects } = context.dependencies;
   const { versions, uploads, buckets } = objects;

@@ -50,6 +50,7 @@ async function join<
   return { items, prefixes, last: undefined };
 }
 
+/** Builds one page of a bucket's objects from the listings of its ranges. */
 export async function joinObjects(
   options: api.ObjectListOptions,
   list: ListRange<api.ObjectListOptions, api.ObjectListing>,
@@ -58,6 +59,7 @@ export async function joinObjects(
   return { objects: items, prefixes, next: last?.key };
 }
 
+/** Works like `joinObjects`, for versions. */
 export async function joinVersions<T extends api.ObjectListOptions>(
   options: T,
   list: ListRange<T, api.VersionListing>,
@@ -66,6 +68,7 @@ export async function joinVersions<T extends api.ObjectListOptions>(
   return { versions: items, prefixes, next: last && { key: last.key, version: last.item?.version } };
 }
 
+/** Works like `joinObjects`, for multipart uploads. */
 export async function joinUploads<T extends api.ObjectListOptions>(
   options: T,
   list: ListRange<T, api.UploadListing>,

@@ -22,7 +22,10 @@ type Argument<Name extends keyof MoveCalls> = Parameters<MoveCalls[Name]>[0];
 const sum = (all: readonly QuotaCount[]): QuotaCount =>
   all.reduce((a, b) => ({ bytes: a.bytes + b.bytes, inodes: a.inodes + b.inodes }), NOTHING);
 
-/** An index that may be older than the data neither gives keys away nor deletes any (I14). */
+/**
+ * Throws EBUSY while the partition is undecided after a recovery. An index that may be older than the data neither
+ * gives keys away nor deletes any (I14).
+ */
 export async function checkDecided({ dependencies, partition }: RangeContext): Promise<void> {
   if ((await undecidedEpoch(dependencies.metadataStore.index)) === 0) return;
   refuse(

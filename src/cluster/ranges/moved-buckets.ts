@@ -13,7 +13,10 @@ import type { RangeContext } from './protocol.js';
 
 const withoutAcl = (metadata: Metadata): Metadata => new Map([...metadata].filter(([name]) => name !== ACL_ENTRY));
 
-/** @param bucketIn returns a partition's copy of a bucket */
+/**
+ * Returns the means with which a restore writes objects whose keys have moved to other partitions.
+ * @param bucketIn returns a partition's copy of a bucket
+ */
 export function movedBuckets(
   context: RangeContext,
   bucketIn: (partition: number, name: string) => Promise<Bucket | undefined>,

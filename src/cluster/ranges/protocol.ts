@@ -20,12 +20,15 @@ import type { SourceMethods } from '../partitions/remote-source.js';
 import type { Layouts } from './layouts.js';
 import { BACKOFF } from './limits.js';
 
-/** The revision of the bucket's entry identifies one attempt to send a span. */
+/**
+ * Identifies one attempt to send a span of keys, by the bucket's name and the revision of its entry in the bucket map.
+ */
 export interface RangeTransfer {
   readonly name: string;
   readonly revision: number;
 }
 
+/** The calls with which partitions move a bucket's keys, and keep its settings the same. */
 export interface MoveCalls {
   admit(wanted: { readonly name: string; readonly classes: readonly string[]; readonly isNew: boolean }): Promise<void>;
   backups(name: string): Promise<BucketBackup[]>;
@@ -65,13 +68,18 @@ export interface MoveCalls {
   newestSnapshot(nothing: undefined): Promise<{ readonly name: string; readonly ageMs: number } | undefined>;
 }
 
+/** The part of a call that names its bucket. */
 export interface OnBucket {
   readonly bucket: Pick<api.Bucket, 'name' | 'owner'>;
 }
 type OnKey = OnBucket & { readonly key: string };
+/** The content of an object that is not published yet, as the partition `from` sends it to the owner of the key. */
 export type SentDraft = MovedDraft & { readonly from: number; readonly epoch: number };
 
-/** Each is answered by the partition itself, and fails with KeyMoved if that does not own the keys. */
+/**
+ * The calls that read and change the objects of a split bucket. Each is answered by the partition itself, and fails
+ * with KeyMoved if that does not own the keys.
+ */
 export interface KeyCalls extends SourceMethods {
   list(wanted: OnBucket & api.ObjectListOptions): Promise<api.ObjectListing>;
   listVersions(wanted: OnBucket & Parameters<api.BucketVersions['list']>[1]): Promise<api.VersionListing>;
@@ -99,6 +107,7 @@ export interface KeyCalls extends SourceMethods {
   configure(wanted: OnBucket & { readonly setting: string; readonly value: string | undefined }): Promise<void>;
 }
 
+/** All calls between the partitions of a split bucket. */
 export type RangeCalls = MoveCalls & KeyCalls;
 
 /** Calls the leader of a partition, which may be the caller. */
@@ -108,6 +117,7 @@ export type RangeCall = <Name extends keyof RangeCalls>(
   argument: Parameters<RangeCalls[Name]>[0],
 ) => Promise<Awaited<ReturnType<RangeCalls[Name]>>>;
 
+/** What the parts of this folder share in the leader of one partition. */
 export interface RangeContext {
   readonly partition: number;
   readonly dependencies: RangeDependencies;

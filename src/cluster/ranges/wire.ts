@@ -30,7 +30,8 @@ export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([
 ] as const);
 
 /**
- * A call waits only for those of a lower rank. Each rank has its own queue, so full queues cannot wait for each other.
+ * The ranks of the calls that wait for other calls. A call waits only for those of a lower rank. Each rank has its own
+ * queue, so full queues cannot wait for each other.
  */
 export const RANKS: Partial<Record<keyof RangeCalls, number>> = {
   configure: 3,
@@ -53,7 +54,10 @@ export async function encodeRangeAnswer(result: Promise<unknown>, classes: Class
   }
 }
 
-/** @throws OperatingError */
+/**
+ * Returns the result of a call with this partition's numbers for storage classes, or throws its failure.
+ * @throws OperatingError
+ */
 export function decodeRangeAnswer(answer: RangeCallAnswer, classes: ClassSet): unknown {
   if ('failure' in answer) throw reviveFailure(answer.failure);
   const renumber = (value: unknown): void => {

@@ -20,6 +20,7 @@ const SECRET_BYTES = 32;
 
 const newSecret = (random: Random): string => Buffer.from(random.bytes(SECRET_BYTES)).toString('hex');
 
+/** Returns the error for a cluster that etcd holds already. */
 export function clusterExists(name: string): OperatingError {
   return new OperatingError('EEXIST', `etcd already holds a cluster named "${name}"`, {
     hint: `Add this machine to it with "ostraka cluster join ${name}", or choose another name.`,
@@ -90,7 +91,7 @@ export async function registerNode(kv: KeyValueStore, name: string, record: Node
   }
 }
 
-/** @throws OperatingError ENOENT unless the cluster has this node */
+/** Checks that a node has joined the cluster. @throws OperatingError ENOENT unless the cluster has this node */
 export function checkNode({ nodes, config }: ClusterRegistry, name: string): void {
   if (!nodes.has(name)) {
     throw new OperatingError('ENOENT', `cluster "${config.name}" has no node "${name}"`, {

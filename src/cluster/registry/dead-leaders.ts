@@ -28,6 +28,7 @@ const ANSWER_SHARE_MIN = 1 / 5;
 /** Any other error may have its cause on this machine. */
 const ABSENT: ReadonlySet<string | undefined> = new Set(['ECONNREFUSED', 'EHOSTUNREACH']);
 
+/** Returns the interval between the heartbeats of a node. */
 export const heartbeatMs = (leaseSeconds: number): number => (1000 * leaseSeconds) / HEARTBEATS_PER_LEASE;
 
 export interface DeadLeaderOptions {

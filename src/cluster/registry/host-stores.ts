@@ -7,7 +7,10 @@ export const STORE_BUCKET = 'shards';
 export const isHostStore = (address: string, hostId: string): boolean =>
   address.startsWith(`s3://${STORE_BUCKET}/${hostId}/`);
 
-/** A store that was replaced in place shares its address with its successor, which comes later. */
+/**
+ * Returns the disks of a partition that are the store of a host. A store that was replaced in place shares its address
+ * with its successor, which comes later.
+ */
 export const listHostStores = ({ disks }: Pick<StatusReport, 'disks'>, { id }: Pick<HostRecord, 'id'>): DiskReport[] =>
   disks.filter(({ path }) => isHostStore(path, id));
 

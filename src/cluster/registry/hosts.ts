@@ -11,7 +11,9 @@ import { textPrefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_KEY } from '../api/keys.js';
 import { decodeRegistryRecord, LEASE_SECONDS } from './records.js';
 
-/** A host that rewrites the list keeps the fields that it does not know. */
+/**
+ * The fields that describe a host in the list. A host that rewrites the list keeps the fields that it does not know.
+ */
 export const hostEntries = {
   /** The host's id. It is also the serial number of the host's certificates, and the id of its key for the stores. */
   id: uuid,
@@ -37,7 +39,7 @@ const hostSchema = v.looseObject({
   disks: v.array(v.string()),
 });
 
-/** The cluster is formed when this many hosts have joined. The lease is in seconds. */
+/** How the cluster is to be formed. That happens when `hosts` hosts have joined. The lease is in seconds. */
 export const planSchema = v.object({
   hosts: integer(1),
   code: v.string(),
@@ -47,7 +49,10 @@ export const planSchema = v.object({
   recovers: v.optional(v.boolean()),
 });
 
-/** Every change raises the version. A removed host stays in the list, because its certificates stay revoked. */
+/**
+ * The list of a cluster's hosts. Every change raises the version. A removed host stays in the list, because its
+ * certificates stay revoked.
+ */
 export const hostListSchema = v.looseObject({
   version: integer(1),
   plan: planSchema,
@@ -66,8 +71,10 @@ const hostStateSchema = v.object({
   cannotVote: v.optional(v.boolean()),
 });
 
+/** A host in the cluster's list. */
 export type HostRecord = v.InferOutput<typeof hostSchema>;
 export type HostList = v.InferOutput<typeof hostListSchema>;
+/** What a running host says about itself. */
 export type HostState = v.InferOutput<typeof hostStateSchema>;
 
 /** The list of a cluster's hosts, and what the running ones say about themselves. */
@@ -78,7 +85,7 @@ export interface Hosts {
   readonly states: ReadonlyMap<string, HostState>;
 }
 
-/** Returns undefined for a cluster on an etcd and stores of the operator's. */
+/** Reads the hosts and their states. Returns undefined for a cluster on an etcd and stores of the operator's. */
 export async function findHosts(kv: KeyValueStore): Promise<Hosts | undefined> {
   const reads = [{ get: HOSTS_KEY }, { get: HOST_STATES_PREFIX, end: textPrefixEnd(HOST_STATES_PREFIX) }];
   const [[stored] = [], states = []] = (await kv.transact([], reads)).values;
@@ -92,6 +99,7 @@ export async function findHosts(kv: KeyValueStore): Promise<Hosts | undefined> {
   };
 }
 
+/** Returns the hosts that have not been removed, including those that are leaving. */
 export const presentHosts = ({ hosts }: HostList): HostRecord[] => hosts.filter(({ state }) => state !== 'removed');
 export const activeHosts = ({ hosts }: HostList): HostRecord[] => hosts.filter(({ state }) => state === 'active');
 

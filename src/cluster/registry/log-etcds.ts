@@ -8,7 +8,10 @@ import { decodeLogEtcds, findLogEtcd } from '../api/log-etcds.js';
 import { encodeRegistryRecord } from './records.js';
 import { listPartitions, type ClusterRegistry } from './registry.js';
 
-/** @param change may be called again if another command changes the list at the same time */
+/**
+ * Changes the list of further etcds atomically.
+ * @param change may be called again if another command changes the list at the same time
+ */
 export async function changeLogEtcds(
   transact: PartitionLeadership['transact'],
   change: (records: readonly LogEtcdRecord[]) => readonly LogEtcdRecord[],
@@ -26,7 +29,7 @@ export async function changeLogEtcds(
   }
 }
 
-/** @throws OperatingError ENOENT */
+/** Returns the further etcd with this name. @throws OperatingError ENOENT */
 export function namedLogEtcd<Named extends LogEtcdRecord>(records: readonly Named[] | undefined, name: string): Named {
   const hint = `Give its members with "ostraka cluster etcd set NAME ${name} --members URL,...".`;
   return (

@@ -40,6 +40,7 @@ export function allNodesKnow(registry: ClusterRegistry, feature: OptionalFeature
 }
 
 /**
+ * Checks that every node knows a format feature.
  * @param what names the feature in the message
  * @throws OperatingError EBUSY, naming the nodes that lack the feature
  */

@@ -26,6 +26,7 @@ function problem(
   return { code, subject, health, message };
 }
 
+/** Returns the running nodes, apart from the leader, whose replicas of a partition are behind. */
 export function laggingNodes(registry: ClusterRegistry, partition: number): string[] {
   const leader = registry.leaders.get(partition)?.node;
   const behind = holderReports(registry, partition).filter(({ node, state }) => state === 'behind' && node !== leader);
@@ -73,7 +74,10 @@ function* memberProblems({ etcd, hosts = [] }: Machines): Generator<ClusterProbl
   }
 }
 
-/** @param machines or why they could not be read */
+/**
+ * Returns the problems of etcd, of the nodes and of the hosts.
+ * @param machines or why they could not be read
+ */
 export function problemsOfCluster(registry: ClusterRegistry, machines: Machines | OperatingError): ClusterProblem[] {
   if (machines instanceof OperatingError) {
     return [

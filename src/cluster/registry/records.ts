@@ -9,12 +9,15 @@ import { OperatingError } from '../../base/errors.js';
 import type { StoredValue } from '../api/key-value.js';
 import { PARTITIONS_MAX } from '../../pool/config/limits.js';
 
-/** A cluster gets the second version with its first partition in a further etcd, and release 0.2.0 then refuses it. */
+/**
+ * The versions of the configuration's format. A cluster gets the second version with its first partition in a further
+ * etcd, and release 0.2.0 then refuses it.
+ */
 export const CONFIG_VERSION = { oneEtcd: 1, severalEtcds: 2 } as const;
 export const NODES_MAX = 256;
 export const LEASE_SECONDS = { min: 2, usual: 6, max: 300 } as const;
 
-/** A node that rewrites this record keeps the fields that it does not know. */
+/** The configuration of a cluster. A node that rewrites this record keeps the fields that it does not know. */
 export const configSchema = v.looseObject({
   version: integer(1),
   name: v.string(),
@@ -56,9 +59,10 @@ export const aliveSchema = v.object({
   features: v.optional(v.array(v.string())),
 });
 
-/** The leader's lease holds the key. `pid` is null until the partition's daemon serves. */
+/** The leader of a partition. The leader's lease holds the key. `pid` is null until the partition's daemon serves. */
 export const leaderSchema = v.object({ node: v.string(), pid: v.nullable(integer(1)) });
 
+/** The node that the operator has chosen to lead a partition. */
 export const preferredSchema = v.object({ node: v.string() });
 
 /** For each partition, the nodes that should hold its replicas. */

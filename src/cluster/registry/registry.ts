@@ -61,7 +61,7 @@ export interface ClusterRegistry {
 }
 
 /**
- * Returns undefined if etcd holds no such cluster.
+ * Reads the registry. Returns undefined if etcd holds no such cluster.
  * @throws OperatingError EBADMSG, and the errors of `KeyValueStore`
  */
 export async function findRegistry(kv: KeyValueStore): Promise<ClusterRegistry | undefined> {
@@ -105,7 +105,10 @@ export async function findRegistry(kv: KeyValueStore): Promise<ClusterRegistry |
   };
 }
 
-/** @throws OperatingError ENOENT if etcd holds no such cluster; otherwise as `findRegistry` */
+/**
+ * Reads the registry of a cluster that must exist.
+ * @throws OperatingError ENOENT if etcd holds no such cluster; otherwise as `findRegistry`
+ */
 export async function readRegistry(kv: KeyValueStore): Promise<ClusterRegistry> {
   const registry = await findRegistry(kv);
   if (registry !== undefined) return registry;

@@ -28,7 +28,10 @@ export function listNodeVersions({ alive }: Pick<ClusterRegistry, 'alive'>): Nod
   return [...alive].map(([name, { version }]) => ({ name, version }));
 }
 
-/** @throws OperatingError EPROTO if this release cannot run as the node `self` beside the others */
+/**
+ * Checks that no other running node has a release that is too old.
+ * @throws OperatingError EPROTO if this release cannot run as the node `self` beside the others
+ */
 export function refuseOutdatedNodes(nodes: readonly NodeVersion[], self: string): void {
   const outdated = findOutdatedNodes(nodes).filter((name) => name !== self);
   if (outdated.length === 0) return;

@@ -22,13 +22,14 @@ export function hasReplica({ alive }: ClusterRegistry, node: string, partition: 
   return alive.get(node)?.replicas?.includes(partition) === true;
 }
 
+/** Returns true if a node runs, and says that its replica of the partition has caught up. */
 export function isUpToDate({ alive }: ClusterRegistry, node: string, partition: number): boolean {
   return alive.get(node)?.upToDate.includes(partition) === true;
 }
 
 /**
- * The partition no longer needs a replica on this node, because three others should hold it and all of them have caught
- * up.
+ * Returns true if the partition no longer needs a replica on this node, because three others should hold it and all of
+ * them have caught up.
  */
 export function isRelieved(registry: ClusterRegistry, node: string, partition: number): boolean {
   const holders = listReplicaHolders(registry, partition);

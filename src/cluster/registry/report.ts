@@ -32,6 +32,7 @@ function nodeReports({ nodes, alive, leaders }: ClusterRegistry): NodeReport[] {
   });
 }
 
+/** Returns the nodes that hold a replica of a partition, or should, each with its state. */
 export function holderReports(registry: ClusterRegistry, partition: number): HolderReport[] {
   const holders = listReplicaHolders(registry, partition);
   return [...registry.nodes.keys()].flatMap((node): HolderReport[] => {
@@ -94,6 +95,7 @@ export function etcdProblems({ rollback, logEtcds = [] }: ClusterRegistry, etcd:
   return [...(rollback === undefined ? [] : [rollbackProblem(rollback)]), ...alarms, ...away];
 }
 
+/** The state of etcd's members and of the hosts. */
 export interface Machines extends Pick<ClusterReport, 'etcd' | 'hosts'> {
   readonly records: readonly HostRecord[];
 }
@@ -114,7 +116,7 @@ function fullNodes({ alive }: ClusterRegistry): string[] {
   );
 }
 
-/** @throws OperatingError as `readRegistry` */
+/** Returns the report of `ostraka cluster status`. @throws OperatingError as `readRegistry` */
 export async function readClusterReport(kv: KeyValueStore): Promise<ClusterReport> {
   const [registry, { etcd, hosts }] = await Promise.all([readRegistry(kv), readMachines(kv)]);
   const { name, encrypted, leaseSeconds } = registry.config;

@@ -13,6 +13,7 @@ export function readClusterScope({ settings }: Pick<ClusterRegistry, 'settings'>
   return Buffer.from(settings.get(NAME)?.value ?? []).toString() === 'all' ? 'all' : 'one';
 }
 
+/** Returns the operation that stores the scope in etcd. */
 export const putScope = (scope: ClusterNameScope): { put: string; value: Buffer } => ({
   put: SETTINGS_PREFIX + NAME,
   value: Buffer.from(scope),

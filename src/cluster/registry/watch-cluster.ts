@@ -144,7 +144,7 @@ export class WatchedCluster implements ClusterView {
   }
 }
 
-/** @throws OperatingError as `readRegistry` */
+/** Reads the registry, and returns a copy that follows its changes. @throws OperatingError as `readRegistry` */
 export async function watchCluster(kv: KeyValueStore, clock: Clock): Promise<WatchedCluster> {
   return new WatchedCluster(kv, clock, await readRegistry(kv));
 }

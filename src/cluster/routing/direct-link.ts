@@ -7,6 +7,7 @@ import { HOP_HEADERS } from '../../frontend/s3/http/hop.js';
 import { LeaderConnection, type ResponseHead } from './leader-connection.js';
 import { ignoreDisconnect } from '../../base/expected-errors.js';
 
+/** The two connections between the router and a transfer worker for one request. */
 export interface TransferSockets {
   /** Carries the calls between the leader and the worker. */
   readonly control: Socket;

@@ -277,7 +277,7 @@ class Router implements Responder {
   }
 }
 
-/** @throws OperatingError if the certificate or the address cannot be used */
+/** Starts the router's listener. @throws OperatingError if the certificate or the address cannot be used */
 export function startRouter(options: RouterOptions): Promise<S3Server> {
   const pool = new ConnectionPool(options.peers, options.console === undefined ? 's3' : 'console');
   return startListener(

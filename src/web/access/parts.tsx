@@ -29,6 +29,7 @@ const BUILT_IN: ReadonlyMap<string, string> = new Map([
   ['own-buckets', 'Create buckets, and use those.'],
 ]);
 
+/** Returns the description of a built-in policy, or undefined for any other. */
 export const builtInSummary = (policy: string): string | undefined => BUILT_IN.get(policy);
 export const accountLink = (kind: Kind, ...name: readonly string[]): string => href(['access', PLURALS[kind], ...name]);
 
@@ -40,6 +41,7 @@ export async function fetchAccountNames(kind: Kind | 'role'): Promise<string[]> 
   });
 }
 
+/** Shows names as links to the pages of their users, groups or policies. */
 export function Links({ kind, names }: { readonly kind: Kind; readonly names: readonly string[] }) {
   if (names.length === 0) return <span class="muted">None</span>;
   return (
@@ -54,6 +56,7 @@ export function Links({ kind, names }: { readonly kind: Kind; readonly names: re
   );
 }
 
+/** Warns of the groups and policies that an account refers to although they do not exist. */
 export function MissingReferences({ report }: { readonly report: MissingReport }) {
   const names = [...report.missing_groups, ...report.missing_policies];
   if (names.length === 0) return null;
@@ -72,6 +75,7 @@ interface ChooserProps {
   readonly onChange: (names: string[]) => void;
 }
 
+/** A list of checkboxes with which the operator chooses users, groups or policies. */
 export function Chooser({ kind, label, except = [], value, onChange }: ChooserProps) {
   const names = useLoad(() => fetchAccountNames(kind), [kind]);
   const [filter, setFilter] = useState('');

@@ -9,6 +9,7 @@ const KINDS = [
   { value: 'sendmail', label: "Mail through this machine's sendmail" },
   { value: 'webhook', label: 'Webhook' },
 ] as const;
+/** The choices for the least severity that a receiver gets. */
 export const LEVELS = [
   { value: 'warning', label: 'Warnings and critical events' },
   { value: 'critical', label: 'Only critical events' },

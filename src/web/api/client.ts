@@ -19,7 +19,9 @@ import {
 import type { Requester, ControlRequest, AnswerOf } from '../../admin/operations.js';
 
 export type BrowserSession = SessionReport;
+/** The query parameters of a URL. */
 export type Query = Readonly<Record<string, string | number | undefined>>;
+/** A function that sends a request of the control protocol, and resolves with its answer. */
 export type Control = Requester;
 
 export interface RequestOptions {
@@ -125,14 +127,17 @@ export async function api(method: string, path: string, options?: RequestOptions
   throw await errorOf(response);
 }
 
-/** The caller then loads the page again. @throws ApiError */
+/** Signs in, and stores the session's token. The caller then loads the page again. @throws ApiError */
 export async function startSession(request: SignInRequest): Promise<void> {
   const response = await send('POST', '/api/session', { json: request });
   if (!response.ok) throw await errorOf(response);
   localStorage.setItem(TOKEN_ITEM, ((await response.json()) as SignInAnswer).token);
 }
 
-/** Returns no providers if they cannot be listed, because the other ways to sign in may still work. */
+/**
+ * Returns the OpenID Connect providers for the sign-in page. Returns none if they cannot be listed, because the other
+ * ways to sign in may still work.
+ */
 export async function listProviders(): Promise<ProviderChoice[]> {
   const response = await send('GET', SSO_PATH).catch(() => undefined);
   return response?.ok === true ? ((await response.json()) as ProviderChoice[]) : [];
@@ -180,7 +185,10 @@ async function signOut(): Promise<void> {
   location.reload();
 }
 
-/** The application calls this before it shows a page. A link that is opened during a session replaces that session. */
+/**
+ * Returns the session, after signing in if the address is a login link. The application calls this before it shows a
+ * page. A link that is opened during a session replaces that session.
+ */
 export async function currentSession(): Promise<BrowserSession> {
   const link = /^#login=(.+)$/.exec(location.hash)?.[1];
   if (link !== undefined) {
@@ -207,6 +215,7 @@ export async function hasSession(): Promise<boolean> {
   return localStorage.getItem(TOKEN_ITEM) !== null && (await send('GET', '/api/session')).ok;
 }
 
+/** Returns a function like `control`, whose requests have these options. */
 export function createControl(options: Pick<RequestOptions, 'headers' | 'signal'>): Control {
   return async <R extends ControlRequest>(json: R) => {
     const response = await api('POST', '/api/control', { json, ...options });
@@ -258,6 +267,7 @@ export function s3(method: string, bucket: string, key: string, options: Request
   return api(method, '/api/s3', { ...options, query: s3Target(bucket, key, options.query) });
 }
 
+/** Works like `s3`, and parses the answer as XML. */
 export async function s3Xml(method: string, bucket: string, key: string, options?: RequestOptions): Promise<Document> {
   const response = await s3(method, bucket, key, options);
   return parseXml(await response.text());

@@ -49,7 +49,7 @@ export async function inAllPartitions<T>(
   return [...results.values()];
 }
 
-/** For a request without steps. It resolves with the first answer. */
+/** Sends a request to all partitions, and resolves with the first answer. The operation must have no steps. */
 export async function controlAll<R extends ControlRequest>(request: R): Promise<AnswerOf<R['verb']>> {
   if (!(await meansAllPartitions())) return control(request);
   const [first] = await inAllPartitions(request, (own) => own(request));

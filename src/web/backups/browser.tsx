@@ -181,7 +181,10 @@ function PointFolder(place: Place) {
   );
 }
 
-/** The router cannot carry a name that is not UTF-8, so the path comes from the link itself. */
+/**
+ * Shows the folder of a restore point that the address names. The router cannot carry a name that is not UTF-8, so the
+ * path comes from the link itself.
+ */
 export function PointBrowser() {
   const [name = '', point = '', ...path] = pathOfLink(location.hash);
   return <PointFolder key={location.hash} name={name} point={point} path={path} />;

@@ -38,8 +38,8 @@ export interface BackupTransfer {
 type Request = ControlRequest<'backup-run' | 'backup-check' | 'backup-restore'>;
 
 /**
- * A new transfer displaces the successes, and the one with its title. Other outcomes stay until the operator closes
- * them.
+ * The transfers that this tab has started. A new transfer displaces the successes, and the one with its title. Other
+ * outcomes stay until the operator closes them.
  */
 export const transfers = new ObservableValue<readonly BackupTransfer[]>([]);
 
@@ -109,6 +109,7 @@ function update(transfer: BackupTransfer, changes: Partial<BackupTransfer>): voi
   transfers.set([...transfers.value]);
 }
 
+/** Removes a transfer from the list. */
 export function forget(transfer: BackupTransfer): void {
   transfers.set(transfers.value.filter((each) => each !== transfer));
 }
@@ -124,7 +125,10 @@ function joinResults(results: readonly TransferResult[]): TransferResult {
   };
 }
 
-/** Does nothing while a transfer with this title is running. @param isOfCluster all partitions have the backup */
+/**
+ * Starts a transfer, and follows it to its end. It does nothing while a transfer with this title is running.
+ * @param isOfCluster all partitions have the backup
+ */
 export async function start(title: string, request: Request, isOfCluster = false): Promise<void> {
   const earlier = transfers.value.find((each) => each.title === title);
   if (earlier !== undefined && earlier.result === undefined) return;

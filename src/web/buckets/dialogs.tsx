@@ -71,7 +71,10 @@ export function CreateDialog({ source, onClose }: Closable & { readonly source: 
   );
 }
 
-/** A user may have access to a bucket without the permission to list it. */
+/**
+ * Asks for the name of a bucket, and opens its page. A user may have access to a bucket without the permission to list
+ * it.
+ */
 export function OpenDialog({ onClose }: Closable) {
   const [name, setName] = useState('');
   return (
@@ -92,7 +95,7 @@ export function OpenDialog({ onClose }: Closable) {
   );
 }
 
-/** The files of a `published` directory always stay. */
+/** Deletes a bucket once the user has typed its name. The files of a `published` directory always stay. */
 export function DeleteBucketDialog({
   source,
   name,

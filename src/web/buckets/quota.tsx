@@ -16,9 +16,13 @@ import type { QuotaUsage } from '../../admin/monitoring/api/quota-report.js';
 
 export const QUOTA_REFRESH_MS = 5000;
 
+/** The usage, the limits and the state of a quota. */
 export type QuotaView = QuotaFigures & Pick<QuotaUsage, 'state'>;
 
-/** A directory is named by its path from the root of the pool, or by its inode. */
+/**
+ * The directory, bucket or owner to which a quota applies. A directory is named by its path from the root of the pool,
+ * or by its inode.
+ */
 export interface QuotaSubject extends Pick<QuotaUsage, 'kind' | 'name'> {
   readonly ino?: number;
 }

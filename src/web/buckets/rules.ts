@@ -2,7 +2,7 @@
 import type { Moment, Noncurrent, Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import { formatBytes, plural } from '../ui/format.js';
 
-/** An empty field is an action that the rule does not have. */
+/** The fields of the form of a lifecycle rule. An empty field is an action that the rule does not have. */
 export interface RuleForm {
   readonly id: string;
   readonly prefix: string;

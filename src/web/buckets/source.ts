@@ -6,7 +6,7 @@ import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import type { Website } from '../../frontend/s3/website/configuration.js';
 import type { BucketReport } from '../../admin/buckets/reports.js';
 
-/** The S3 API lists only a bucket's name and time. */
+/** A bucket in the list. The S3 API lists only a bucket's name and time. */
 export type ListedBucket = Pick<BucketReport, 'bucket' | 'created_at'> & Partial<BucketReport>;
 
 export type Versioning = BucketReport['versioning'];
@@ -31,7 +31,10 @@ export interface NewBucketForm {
   readonly directory: string | undefined;
 }
 
-/** Every method throws an ApiError. Each setting is read by itself, because a user may be allowed to read only some. */
+/**
+ * The operations on buckets that the page needs. Every method throws an ApiError. Each setting is read by itself,
+ * because a user may be allowed to read only some.
+ */
 export interface BucketSource {
   readonly isOperator: boolean;
   list(): Promise<ListedBucket[]>;

@@ -18,6 +18,7 @@ export function DiskStateLabel({ disk }: { readonly disk: DiskReport }) {
   );
 }
 
+/** Shows the SMART state of a disk. */
 export function Smart({ disk }: { readonly disk: DiskReport }) {
   const smart = smartState(disk.hardware);
   if (smart === 'warning') return <Badge tone="warning">Warning</Badge>;

@@ -18,6 +18,7 @@ interface Props {
   readonly onDone: () => void;
 }
 
+/** A request that changes the pool's disks. */
 export type DiskRequest = ControlRequest<
   'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove' | 'offline' | 'online'
 >;

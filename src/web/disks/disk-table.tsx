@@ -14,6 +14,7 @@ import { diskTitle, DiskStateLabel, Smart } from './details.js';
 import { changeDisks, type DiskRequest } from './dialogs.js';
 import { diskControl } from './host.js';
 
+/** Opens the dialog that replaces or removes a disk. */
 export type OpenDiskDialog = (kind: 'replace' | 'remove', disk: DiskReport) => void;
 
 function Name(disk: DiskReport) {
@@ -152,7 +153,7 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
   );
 }
 
-/** Without `open` the table has no actions. */
+/** Shows the disks. Without `open` the table has no actions. */
 export function DiskTable({
   disks,
   open,

@@ -16,6 +16,7 @@ export const chosenHost = new ObservableValue('');
 export const diskControl: Control = (request) =>
   chosenHost.value === '' ? control(request) : onHost({ request: control }, chosenHost.value).request(request);
 
+/** Chooses whether the page shows the cluster's stores, or the disks of one host. */
 export function HostChoice() {
   const hosts = useContext(WholeStatus)?.data?.hosts;
   const chosen = useStore(chosenHost);

@@ -25,7 +25,7 @@ function useClosing(): AbortSignal {
   return controller.signal;
 }
 
-/** @throws Error */
+/** Returns a file name that the user has typed, if it is valid. @throws Error */
 export function checkTypedName(name: string): string {
   if (name.includes('/') || name === '.' || name === '..') {
     throw new Error('A name cannot contain a slash, or be "." or "..".');
@@ -147,6 +147,7 @@ const WHOLE_TARGETS = [
   { value: 'place', label: 'The original places' },
 ] as const;
 
+/** Restores a whole snapshot, in place or into a new folder. */
 export function RestoreAllDialog({ snapshot, onClose }: { readonly snapshot: string; readonly onClose: () => void }) {
   const [target, setTarget] = useState<'place' | 'copy'>('copy');
   const [copy, setCopy] = useState(`restored-${snapshot}`);
@@ -171,6 +172,7 @@ export function RestoreAllDialog({ snapshot, onClose }: { readonly snapshot: str
   );
 }
 
+/** The properties of the `NameDialog` that takes a snapshot. */
 export const SNAPSHOT_DIALOG = {
   title: 'Take a snapshot of the pool',
   label: 'Name',

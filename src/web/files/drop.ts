@@ -2,6 +2,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { QUEUED_MAX, type QueuedUpload } from './upload-queue.js';
 
+/** A file that the user has chosen for an upload, with its path. */
 export type Chosen = Pick<QueuedUpload, 'path' | 'file'>;
 
 async function collect(entry: FileSystemEntry, above: readonly string[], found: Chosen[]): Promise<void> {

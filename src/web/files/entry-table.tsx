@@ -26,6 +26,7 @@ export function viewLink({ snapshot, deleted }: View, path: BrowserPath): string
   return folderLink(path, { snapshot, deleted: deleted ? 'yes' : undefined });
 }
 
+/** Returns the menu item that downloads a folder as a ZIP archive, or false if the source cannot do that. */
 export function zipChoice({ archiveUrl }: FileSource, view: View): MenuItem | false {
   if (archiveUrl === undefined) return false;
   return {
@@ -35,7 +36,10 @@ export function zipChoice({ archiveUrl }: FileSource, view: View): MenuItem | fa
   };
 }
 
-/** A folder that fits on one page is sorted for people. A larger one stays in the order in which its pages arrive. */
+/**
+ * Returns the entries of all pages. A folder that fits on one page is sorted for people. A larger one stays in the
+ * order in which its pages arrive.
+ */
 export function joinEntryPages(pages: EntryTableProps['pages']): ListedEntry[] {
   const entries = pages.flatMap((page) => page.entries);
   const rank = ({ type }: ListedEntry) => Number(type !== 'directory');
@@ -79,7 +83,7 @@ export function EntryNameCell({ entry, icon = iconOf(entry), children }: EntryNa
   );
 }
 
-/** On a phone, `EntryNameCell` shows these facts instead. */
+/** Returns the columns for the size and the time of an entry. On a phone, `EntryNameCell` shows these facts instead. */
 export function factColumns<Row>(entryOf: (row: Row) => ListedEntry): Column<Row>[] {
   const column = (header: string, factOf: (entry: ListedEntry) => string | null): Column<Row> => ({
     header,

@@ -12,6 +12,7 @@ import { Versions } from './versions.js';
 
 const LABELS = { preview: 'Preview', details: 'Details', versions: 'Versions', history: 'History' } as const;
 
+/** A tab of the dialog of a file. */
 export type Tab = keyof typeof LABELS;
 export type FileDialogAction = Tab | 'share' | 'restore' | 'delete' | 'rename' | 'move';
 
@@ -19,7 +20,7 @@ export const canDownload = ({ entry }: Item): boolean =>
   entry.type === 'file' && entry.deleted !== true && entry.customer_key !== true;
 export const canShare = (item: Item): boolean => canDownload(item) && item.view.snapshot === undefined;
 
-/** Only the operator sees the history in the snapshots. */
+/** Returns the tabs that the dialog of an entry has. Only the operator sees the history in the snapshots. */
 export function listFileTabs({ isWholePool }: FileSource, { entry, folder }: Item): readonly Tab[] {
   if (entry.type !== 'file') return entry.type === 'directory' ? [] : ['details'];
   if (entry.deleted === true) return ['versions'];

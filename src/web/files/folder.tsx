@@ -69,6 +69,7 @@ interface MoreEntriesProps {
   readonly onMore: () => void;
 }
 
+/** Says how many entries are shown, with a button that loads more. */
 export function MoreEntries({ count, isBusy, onMore }: MoreEntriesProps) {
   return (
     <div class="folder-more">

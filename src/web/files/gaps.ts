@@ -5,7 +5,7 @@ import { shownName } from './names.js';
 
 const PURGED = { running: 'is being purged', done: 'was purged', incomplete: 'was purged in part' } as const;
 
-/** Returns an empty text if the snapshot is complete. */
+/** Returns a sentence for each path that is excluded or purged from a snapshot, and an empty text if it is complete. */
 export function gapsText(snapshot: ListedSnapshot | undefined): string {
   const { excluded = [], purges = [] } = snapshot ?? {};
   const sentences = excluded.map((path) => `The contents of ${shownName(path)} are excluded from this snapshot.`);

@@ -3,6 +3,7 @@
  * `frontend/console/files/messages.ts` says how.
  */
 
+/** A path in the Files page, as a list of names. */
 export type BrowserPath = readonly string[];
 
 const RAW_BYTE_BASE = 0xdc00;
@@ -49,6 +50,7 @@ export function folderLink(path: BrowserPath, query: Readonly<Record<string, str
   );
 }
 
+/** Returns the path that a link from `folderLink` leads to. */
 export function pathOfLink(link: string): BrowserPath {
   const segments = link.replace(/^#\/?|\?.*/g, '').split('/');
   return segments.slice(1).flatMap((name) => {

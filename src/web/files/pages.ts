@@ -3,6 +3,7 @@ import { useMemo, useState } from 'preact/hooks';
 import { useLoad, type LoadedData } from '../ui/load.js';
 import { runWithToast } from '../ui/toast.js';
 
+/** The result of `usePages`. */
 export interface Pages<Page> {
   /** The pages so far. A reload starts again with the first. */
   readonly load: LoadedData<readonly [Page, ...Page[]]>;
@@ -11,7 +12,10 @@ export interface Pages<Page> {
   readonly isBusy: boolean;
 }
 
-/** @param nextOf returns the `after` of the page that follows, or undefined if none does */
+/**
+ * Loads the first page of a list, and further ones on demand.
+ * @param nextOf returns the `after` of the page that follows, or undefined if none does
+ */
 export function usePages<Page extends object>(
   fetchPage: (after: string | undefined, signal?: AbortSignal) => Promise<Page>,
   nextOf: (page: Page) => string | undefined,

@@ -11,12 +11,14 @@ const TEXT_BYTES_MAX = 128 * 1024;
 /** A larger image would take long to arrive, and much memory to decode. */
 const IMAGE_BYTES_MAX = 64 * 1024 * 1024;
 
+/** The properties of a dialog that acts on one entry. */
 export interface DialogProps extends ItemProps {
   readonly onClose: () => void;
   /** Is called when the folder's contents may have changed. */
   readonly onChanged: () => void;
 }
 
+/** The properties of a component that shows one entry. */
 export interface ItemProps {
   readonly source: FileSource;
   readonly item: Item;

@@ -90,6 +90,7 @@ export function itemObjectAddress({ folder: { bucket }, entry }: Item): {
   return { bucket: bucket.name, key: bucket.prefix + entry.name };
 }
 
+/** Returns true if an error is an `ApiError` with one of these codes. */
 export function hasCode(error: unknown, ...codes: string[]): boolean {
   return error instanceof ApiError && codes.includes(error.code);
 }

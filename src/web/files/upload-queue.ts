@@ -10,7 +10,7 @@ import { hasCode, type FileSource, type UploadTransfer } from './source.js';
 
 /** A browser opens six connections to a server. The others stay free for browsing. */
 const RUNNING_MAX = 3;
-/** More files would make the page slow. The mount and S3 clients suit them better. */
+/** The most uploads in the queue. More files would make the page slow. The mount and S3 clients suit them better. */
 export const QUEUED_MAX = 20_000;
 /** The pauses before a request is repeated after a failure that may pass. */
 const RETRY_PAUSES_MS = [500, 2000, 5000, 15_000];
@@ -35,6 +35,7 @@ export interface QueuedUpload {
   controller?: AbortController;
 }
 
+/** The queue of uploads. */
 export const uploads = new ObservableValue<readonly QueuedUpload[]>([]);
 /** Counts up soon after an upload has changed a folder. */
 export const uploadRounds = new ObservableValue(0);
@@ -133,7 +134,11 @@ function startWaiting(): void {
   }
 }
 
-/** @param files their paths begin in `folder` @throws Error if the queue would be too long */
+/**
+ * Adds files to the queue of uploads, and starts to send them.
+ * @param files their paths begin in `folder`
+ * @throws Error if the queue would be too long
+ */
 export function enqueue(
   source: FileSource,
   folder: BrowserPath,

@@ -34,6 +34,7 @@ const ACTIONS: Readonly<Record<NonNullable<DoctorCheck['action']>, readonly [lab
 
 const TONES = { open: 'warning', covered: 'good', dismissed: 'neutral' } as const;
 
+/** Loads the report of `ostraka doctor`, and refreshes it regularly. */
 export function useDoctor(): LoadedData<DoctorReport> {
   return useLoad(() => control({ verb: 'doctor' }), [], DOCTOR_EVERY_MS);
 }

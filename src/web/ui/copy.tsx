@@ -5,7 +5,7 @@ import { after } from './clock.js';
 
 const FEEDBACK_MS = 2500;
 
-/** `label` names the button, as in "Copy the link". */
+/** Shows a text with a button that copies it. `label` names the button, as in "Copy the link". */
 export function Copyable({ text, label = 'Copy' }: { readonly text: string; readonly label?: string }) {
   const code = useRef<HTMLElement>(null);
   const [outcome, setOutcome] = useState<'Copied' | 'Selected' | undefined>(undefined);

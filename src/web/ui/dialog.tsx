@@ -158,7 +158,7 @@ function Confirmation({ title, message, confirmLabel, danger = true, typed, answ
   );
 }
 
-/** The shell renders this once. */
+/** Shows the dialog that `confirm` has opened. The shell renders this once. */
 export function Confirmations() {
   const question = useStore(openQuestion);
   return question === undefined ? null : <Confirmation key={question.id} {...question} />;

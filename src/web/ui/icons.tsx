@@ -61,7 +61,7 @@ const PATHS = {
 
 export type IconName = keyof typeof PATHS;
 
-/** An icon is decoration, so the text or label beside it must carry the meaning. */
+/** Draws an icon. An icon is decoration, so the text or label beside it must carry the meaning. */
 export function Icon({ name, size = 16 }: { readonly name: IconName; readonly size?: number }) {
   return (
     <svg

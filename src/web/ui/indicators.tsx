@@ -2,6 +2,7 @@
 import type { ComponentChildren } from 'preact';
 import { Icon, type IconName } from './icons.js';
 
+/** The meaning that the colour of a badge, a bar or a notice conveys. */
 export type Tone = 'neutral' | 'info' | 'good' | 'warning' | 'danger';
 
 interface ToneProps {
@@ -17,7 +18,7 @@ export function Badge({ tone = 'neutral', dot = false, children }: ToneProps & {
   return <span class={`badge tone-${tone}${dot ? ' dot' : ''}`}>{children}</span>;
 }
 
-/** `value` runs from 0 to 1, and is null while the total is unknown. */
+/** A progress bar. `value` runs from 0 to 1, and is null while the total is unknown. */
 export function Progress({
   value,
   label,

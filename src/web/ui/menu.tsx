@@ -11,7 +11,7 @@ export interface MenuItem {
 
 const MARGIN_PX = 4;
 
-/** Items that are false are left out. */
+/** A button that opens a list of actions. Items that are false are left out. */
 export function Menu({ label, items }: { readonly label: string; readonly items: readonly (MenuItem | false)[] }) {
   const id = useId();
   const button = useRef<HTMLButtonElement>(null);

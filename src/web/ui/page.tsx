@@ -49,7 +49,10 @@ export function Page({ title, back, description, actions, children }: PageLayout
   );
 }
 
-/** `flush` removes the padding, for a table that reaches the card's edges. */
+/**
+ * A framed section of a page, with an optional heading. `flush` removes the padding, for a table that reaches the
+ * card's edges.
+ */
 export function Card({
   title,
   description,

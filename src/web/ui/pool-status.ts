@@ -6,18 +6,19 @@ import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js'
 import type { Tone } from './indicators.js';
 import type { LoadedData } from './load.js';
 
+/** The context through which the shell shares the pool's status. */
 export const PoolStatus = createContext<LoadedData<StatusReport>>({
   data: undefined,
   error: undefined,
   reload: () => undefined,
 });
 
-/** An S3 user never gets data. */
+/** Returns the pool's status, which the shell polls. An S3 user never gets data. */
 export function usePoolStatus(): LoadedData<StatusReport> {
   return useContext(PoolStatus);
 }
 
-/** Only the operator of a cluster has it. */
+/** The context that holds the status of the whole cluster. Only the operator of a cluster has it. */
 export const WholeStatus = createContext<LoadedData<ClusterStatus | undefined> | undefined>(undefined);
 
 export const useIsCluster = (): boolean => useContext(WholeStatus) !== undefined;
@@ -27,6 +28,7 @@ interface Look {
   readonly tone: Tone;
 }
 
+/** The label and the colour of each state of health. */
 export const HEALTH: Readonly<Record<PoolHealth, Look>> = {
   good: { label: 'Healthy', tone: 'good' },
   degraded: { label: 'Degraded', tone: 'warning' },
@@ -44,6 +46,7 @@ const DISK_STATES: Readonly<Record<ShownDiskState, Look>> = {
   healing: { label: 'Healing', tone: 'info' },
 };
 
+/** Returns the label and the colour of a disk's state. */
 export function diskLook(disk: DiskReport): Look {
   return disk.taken_offline === true && disk.state === 'offline'
     ? { label: 'Taken offline', tone: 'warning' }
@@ -55,6 +58,7 @@ export function diskUsedShare({ used_bytes: used, free_bytes: free }: DiskReport
   return used + free === 0 ? 0 : used / (used + free);
 }
 
+/** Returns the colour for a share of used space from 0 to 1. */
 export function spaceTone(share: number): Tone {
   if (share >= 0.95) return 'danger';
   return share >= 0.85 ? 'warning' : 'info';

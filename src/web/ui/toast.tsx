@@ -43,7 +43,7 @@ export async function runWithToast(action: () => Promise<unknown>, done?: string
   return true;
 }
 
-/** The shell renders this once. */
+/** Shows the current toasts. The shell renders this once. */
 export function Toasts() {
   return (
     <div class="toasts" aria-live="polite">

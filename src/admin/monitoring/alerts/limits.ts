@@ -1,7 +1,7 @@
 /** The limits and periods of the delivery of alerts. */
 import { DAY_SECONDS } from '../../../base/limits.js';
 
-/** Each receiver may have a process or a connection open. */
+/** The most receivers of a pool. Each receiver may have a process or a connection open. */
 export const RECEIVERS_MAX = 16;
 /** The longest address, URL or path of a receiver. */
 export const TARGET_CHARACTERS_MAX = 2048;

@@ -1,4 +1,4 @@
-/** Changes single settings of a receiver of alerts (I20). */
+/** Changes single settings of a receiver of alerts, and leaves those that are not named as they are (I20). */
 import * as v from 'valibot';
 import { about, type Infer, text } from '../../../base/data/schemas.js';
 import { refuse } from '../../../base/errors.js';
@@ -61,7 +61,10 @@ function changedServer(old: SmtpServer | undefined, change: Infer<typeof smtpCha
   };
 }
 
-/** The receiver keeps its number and its pending alerts. The edit fails with ENOENT, EEXIST or EINVAL. */
+/**
+ * Returns the edit that changes a receiver. The receiver keeps its number and its pending alerts. The edit fails with
+ * ENOENT, EEXIST or EINVAL.
+ */
 export function receiverChangeEdit(id: number, change: ReceiverChange): ReceiverEdit {
   return (list) => {
     const old = findReceiver(list.receivers, id);

@@ -52,8 +52,8 @@ const receiverSchema = v.object({
 });
 
 /**
- * A `shared` receiver belongs to a whole cluster, which keeps a list of the same form in etcd and numbers it
- * separately.
+ * A mail address, webhook or command to which alerts are sent. A `shared` receiver belongs to a whole cluster, which
+ * keeps a list of the same form in etcd and numbers it separately.
  */
 export type AlertReceiver = v.InferOutput<typeof receiverSchema> & { readonly shared?: true };
 
@@ -85,6 +85,7 @@ function isWebUrl(text: string): boolean {
   return !/%(?![\da-f]{2})/i.test(`${username}:${password}`) && !credentials.includes('\uFFFD');
 }
 
+/** Returns true if a host name or address is a loopback one. */
 export const isOwnMachine = (host: string): boolean => isLoopbackHost(host.includes(':') ? `[${host}]` : host);
 
 function smtpFault({ host, security, user, password, from, helo }: SmtpServer): string | undefined {
@@ -131,7 +132,7 @@ export function guessWebhookFormat(url: string): (typeof WEBHOOK_FORMATS)[number
   return hostname.startsWith('ntfy.') ? 'ntfy' : 'json';
 }
 
-/** @throws OperatingError EINVAL */
+/** Checks that a receiver's address, URL or path is valid. @throws OperatingError EINVAL */
 export function checkTarget(receiver: Target): void {
   const fault = faultOf(receiver);
   if (fault !== undefined) throw new OperatingError('EINVAL', fault);
@@ -141,7 +142,10 @@ export function receiversPath({ config }: Folders, pool: string): string {
   return join(config, `${pool}.alerts`);
 }
 
-/** @throws OperatingError if the file exists and cannot be read */
+/**
+ * Reads the file of a pool's receivers. Without a file, the list is empty.
+ * @throws OperatingError if the file exists and cannot be read
+ */
 export async function readReceiverList(folders: Folders, pool: string): Promise<ReceiverList> {
   const path = receiversPath(folders, pool);
   const json = await readFile(path, 'utf8').catch((thrown: unknown) => {
@@ -160,7 +164,7 @@ export async function readReceiverList(folders: Folders, pool: string): Promise<
   }
 }
 
-/** @throws OperatingError if the file exists and cannot be read */
+/** Returns the receivers in a pool's file. @throws OperatingError if the file exists and cannot be read */
 export async function readReceivers(folders: Folders, pool: string): Promise<AlertReceiver[]> {
   return (await readReceiverList(folders, pool)).receivers;
 }
@@ -177,6 +181,7 @@ export function changeReceivers<T>(folders: Folders, pool: string, edit: (list: 
   });
 }
 
+/** Returns true if two receivers have the same destination. */
 export const isSame = (a: Target, b: Target): boolean =>
   a.type === b.type && a.target === b.target && shownTarget(a) === shownTarget(b);
 
@@ -189,7 +194,10 @@ export function restoreReceivers(folders: Folders, pool: string, { lastId, recei
   });
 }
 
-/** The edit fails with EEXIST if the list has this receiver already. @throws OperatingError EINVAL */
+/**
+ * Returns the edit that adds a receiver. The edit fails with EEXIST if the list has this receiver already.
+ * @throws OperatingError EINVAL
+ */
 export function adding(wanted: Omit<AlertReceiver, 'id'>): ReceiverEdit {
   checkTarget(wanted);
   return (list) => {
@@ -217,7 +225,7 @@ export function findReceiver(receivers: readonly AlertReceiver[], id: number): A
   });
 }
 
-/** The edit fails with ENOENT if there is no such receiver. */
+/** Returns the edit that removes a receiver. The edit fails with ENOENT if there is no such receiver. */
 export function removing(id: number): ReceiverEdit {
   return (list) => {
     const found = findReceiver(list.receivers, id);

@@ -22,7 +22,10 @@ export interface Mail {
 /** Installers give such names to a machine that has no domain. */
 const PLACEHOLDER_NAME = /^localhost\d*\.|\.(localhost|localdomain\d*)$/;
 
-/** RFC 5321, 4.1.4 asks for the machine's fully qualified name, or else for the address from which it connects. */
+/**
+ * Returns the name with which this machine greets a mail server. RFC 5321, 4.1.4 asks for the machine's fully qualified
+ * name, or else for the address from which it connects.
+ */
 export function greetingName(machine: string, localAddress: string): string {
   const name = machine.toLowerCase();
   if (name.includes('.') && isHostName(name) && !PLACEHOLDER_NAME.test(name)) return name;

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { text, integer, flag, about, type Infer } from '../../../base/data/schemas.js';
 
+/** Where a search continues: for each kind of line, a file and an offset in it. */
 export const auditPositionsSchema = v.record(text, v.strictObject({ file: integer(0), offset: integer(0) }));
 export type AuditPositions = Infer<typeof auditPositionsSchema>;
 
@@ -20,7 +21,10 @@ export const auditSearchFields = {
   ),
 };
 
-/** A page may be short or empty although older lines match, because one request reads only a part of the log. */
+/**
+ * One page of the lines that a search has found. A page may be short or empty although older lines match, because one
+ * request reads only a part of the log.
+ */
 export const auditPageSchema = v.object({
   /** A file may have been edited, so the other fields may have any type. */
   items: about('The newest line comes first.', v.array(v.looseObject({ time: text }))),

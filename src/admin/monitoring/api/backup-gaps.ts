@@ -5,8 +5,8 @@ import type { StatusReport } from './status-report.js';
 type Backups = StatusReport['backups'];
 
 /**
- * @param all the backups of each partition, unless it has not told them. Returns a sentence for each partition with a
- * gap.
+ * Returns for each partition a sentence about the backup that it lacks, or undefined if it lacks none.
+ * @param all the backups of each partition, unless it has not told them
  */
 export function backupGaps(cluster: string, all: readonly Backups[]): (string | undefined)[] {
   const complete = all.flatMap((backups) => backups ?? []).filter((backup) => copiedText(backup) === '/');

@@ -19,6 +19,7 @@ export function budgetConditionText({ max_history: limit, min_free: floor }: Sna
   return conditions.join(' or ');
 }
 
+/** Returns the sentence that says when scheduled snapshots are deleted early. */
 export function budgetSentence(budget: SnapshotBudget): string {
   const condition = budgetConditionText(budget);
   if (condition === '') return 'The schedule has no budget, so its snapshots can fill the pool.';
@@ -51,6 +52,7 @@ const CAUSES: Readonly<Record<GivenWay['cause'], string>> = {
   write: 'a write needed the space',
 };
 
+/** Returns the sentence about a snapshot that the schedule has deleted early to meet its budget. */
 export function givenWayText({ name, cause }: GivenWay): string {
   return `The schedule deleted snapshot "${name}" early, because ${CAUSES[cause]}.`;
 }

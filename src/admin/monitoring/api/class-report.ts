@@ -17,6 +17,7 @@ export const survivalSchema = v.object({
 });
 export type Survival = Infer<typeof survivalSchema>;
 
+/** Qualifies the figures of what a pool survives, and adds that for zones. */
 export const survivalDetailsSchema = v.object({
   known: about(
     'False before the first count of the blobs, while repairs cannot be synced, or while a partition that stores some does not answer. All figures are then 0.',
@@ -35,7 +36,7 @@ export const survivalDetailsSchema = v.object({
 });
 export type SurvivalDetails = Infer<typeof survivalDetailsSchema>;
 
-/** A class survives no more than the index, and no more than its weakest blob. */
+/** The state of one storage class. A class survives no more than the index, and no more than its weakest blob. */
 export const classReportSchema = v.object({
   ...classDescriptionSchema.entries,
   ...survivalSchema.entries,
@@ -49,6 +50,7 @@ export const classReportSchema = v.object({
 });
 export type ClassReport = Infer<typeof classReportSchema>;
 
+/** The data that awaits conversion to its storage class. */
 export const awaitingReportSchema = v.object({
   files: count,
   bytes: about('Data that files share counts once for each.', count),

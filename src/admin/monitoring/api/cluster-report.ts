@@ -41,6 +41,7 @@ const holderReportSchema = v.object({
     v.picklist(['current', 'behind', 'offline', 'extra']),
   ),
 });
+/** A node that holds a replica of a partition, or should, and the state of that replica. */
 export type HolderReport = Infer<typeof holderReportSchema>;
 
 export const partitionReportSchema = v.object({

@@ -5,6 +5,7 @@ import type { ClusterStatus, Missing, NodeAndPartition } from './whole-cluster.j
 
 export const placeText = ({ node, partition }: NodeAndPartition): string => `${node}, partition ${partition}`;
 
+/** Returns the sentence about a node or partition that gave no answer. */
 export function missingText({ node, partition, reason }: Missing): string {
   if (node === null) return `Partition ${partition} gave no answer: ${reason}.`;
   return `Node "${node}" gave no answer${partition === null ? '' : ` for partition ${partition}`}: ${reason}.`;

@@ -6,12 +6,12 @@ import { formatBytes, formatDuration } from '../../../base/values/readable.js';
 import type { BackupReport, MirrorReport, TransferProgress } from '../../../copies/backup/common/backup-report.js';
 import { damageRemedy, damageText, massChangeText, vanishedText } from '../../../copies/backup/common/damage-text.js';
 
-/** Gives only the larger units, as in "2 h" or "1 d 3 h". */
+/** Formats a duration with only its larger units, as in "2 h" or "1 d 3 h". */
 export function formatTimeSpan(seconds: number): string {
   return formatDuration(seconds < 60 ? Math.max(0, seconds) : seconds - (seconds % 60)).replace(/ 0 (s|min|h)$/, '');
 }
 
-/** "sending, 40%, 2.0 GiB of 5.0 GiB, 3 min left" */
+/** Describes the progress of a transfer, as in "sending, 40%, 2.0 GiB of 5.0 GiB, 3 min left". */
 export function progressText({
   step,
   fraction,
@@ -32,7 +32,10 @@ export function progressText({
   ].join(', ');
 }
 
-/** @param now seconds since 1970 */
+/**
+ * Returns the sentence that says how far a backup is overdue.
+ * @param now seconds since 1970
+ */
 export function overdueText(
   { name, last_good: good, created_at: created, every_seconds: every, away_seconds: away }: BackupReport,
   now: number,
@@ -48,7 +51,7 @@ export function overdueText(
   return `Backup "${name}" is overdue: ${age}, and ${rule}.`;
 }
 
-/** Completes "runs", as in "every 1 d at 03:00 Europe/Zurich". */
+/** Says when a backup runs, as in "every 1 d at 03:00 Europe/Zurich". */
 export function runsText(backup: BackupReport): string {
   const { every_seconds: every, time_of_day: time, time_zone: zone = 'local time', away_seconds: away } = backup;
   const occasions: string[] = [];
@@ -59,13 +62,17 @@ export function runsText(backup: BackupReport): string {
   return occasions.join(' and ') || 'on request';
 }
 
+/** Returns the damage of a backup and its remedy, or undefined if none is known. */
 export function damagedText(backup: BackupReport, pool: string): string | undefined {
   return !backup.damage
     ? undefined
     : `Backup "${backup.name}" is damaged: ${damageText(backup.damage)}. ${damageRemedy(backup, pool)}`;
 }
 
-/** @param isCertain selects the settings that are known to do harm, or those that cannot be read */
+/**
+ * Describes the risks of a backup, or returns undefined if it has none.
+ * @param isCertain selects the settings that are known to do harm, or those that cannot be read
+ */
 export function riskText({ name, risks = [] }: BackupReport, isCertain: boolean): string | undefined {
   const messages = risks.filter(({ certain }) => certain === isCertain).map(({ message }) => message);
   return messages.length === 0
@@ -92,6 +99,7 @@ export function transferText({ transfer }: MirrorReport): string | undefined {
 /** Returns the directories that a backup copies. It is "/" only for the whole pool. */
 export const copiedText = ({ path, paths }: Pick<BackupReport, 'path' | 'paths'>): string => paths?.join(', ') ?? path;
 
+/** Lists what a backup excludes, or returns undefined if it excludes nothing. */
 export function excludedText({
   exclude = [],
   exclude_caches: caches,

@@ -5,7 +5,7 @@ import { about, count, text, type Infer } from '../../../base/data/schemas.js';
 /** A page of this many events fits into one control message. */
 export const EVENT_PAGE_MAX = 200;
 
-/** The least severe comes first. */
+/** The severities of events, the least severe first. */
 export const SEVERITIES = ['info', 'warning', 'critical'] as const;
 export type EventSeverity = (typeof SEVERITIES)[number];
 

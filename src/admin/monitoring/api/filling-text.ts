@@ -3,7 +3,10 @@ import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/readable.js';
 import type { Filling } from '../../../copies/backup/common/backup-report.js';
 
-/** Completes a subject, as in "will be full in about 12 days if its use keeps growing by 3.0 GiB a day". */
+/**
+ * Words a forecast without its subject, as in "will be full in about 12 days if its use keeps growing by 3.0 GiB a
+ * day".
+ */
 export function fillingText({ days_left: days, growth_bytes_per_day: growth }: Filling): string {
   const when = days === 0 ? 'within a day' : `in about ${plural(days, 'day')}`;
   return `will be full ${when} if its use keeps growing by ${formatBytes(growth)} a day`;

@@ -3,7 +3,7 @@
 /** A quota is reported as nearly full from this share of a limit on. */
 export const NEARLY_FULL_SHARE = 0.9;
 
-/** A limit of null means none. */
+/** The usage and the limits of a quota. A limit of null means none. */
 export interface QuotaFigures {
   readonly bytes_used: number;
   readonly bytes_limit: number | null;

@@ -24,7 +24,7 @@ export const websiteServerReportSchema = v.object({
 });
 export type WebsiteServerReport = Infer<typeof websiteServerReportSchema>;
 
-/** Returns null if websites are not enabled. */
+/** Describes the server of websites for the status. Returns null if websites are not enabled. */
 export function websiteServerReport(
   settings: WebsiteSettings | undefined,
   url?: string,
@@ -80,7 +80,7 @@ export const s3ReportSchema = v.object({
 });
 export type S3Report = Infer<typeof s3ReportSchema>;
 
-/** Returns null if S3 is not enabled. */
+/** Describes the S3 server for the status. Returns null if S3 is not enabled. */
 export function s3Report(settings: S3Settings | undefined, server?: S3Server, error?: string): S3Report | null {
   if (settings === undefined) return null;
   const { tls, domain, region, signatureV2, compat } = settings;
@@ -135,7 +135,7 @@ export const consoleReportSchema = v.object({
 });
 export type ConsoleReport = Infer<typeof consoleReportSchema>;
 
-/** Returns null if the console is not enabled. */
+/** Describes the console's server for the status. Returns null if the console is not enabled. */
 export function consoleReport(
   settings: ConsoleSettings | undefined,
   url?: string,

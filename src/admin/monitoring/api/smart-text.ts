@@ -2,6 +2,7 @@
 import { plural } from '../../../base/plural.js';
 import type { DiskHardware, SmartReadings } from './status-report.js';
 
+/** One kind of SMART reading, with the words for its alert. */
 export interface SmartMeasure {
   readonly field: Exclude<keyof SmartReadings, 'temperature_limit_celsius'>;
   /** The kind of its event. */
@@ -46,7 +47,10 @@ export const SMART_MEASURES: readonly SmartMeasure[] = [
   },
 ];
 
-/** Returns undefined if the reading is unknown. @param reported an alert about it is open */
+/**
+ * Returns whether a SMART reading needs attention, or undefined if it is unknown.
+ * @param reported an alert about it is open
+ */
 export function isAlarming(
   { field }: SmartMeasure,
   readings: SmartReadings | undefined,
@@ -68,7 +72,10 @@ export function smartFindings(hardware: DiskHardware | null | undefined): string
   );
 }
 
-/** Firmware lets a disk with hundreds of unreadable sectors pass, so its verdict alone is not shown. */
+/**
+ * Returns the SMART state to show: the device's verdict, or `warning` if a reading needs attention. Firmware lets a
+ * disk with hundreds of unreadable sectors pass, so its verdict alone is not shown.
+ */
 export function smartState(hardware: DiskHardware | null | undefined): DiskHardware['smart'] | 'warning' {
   return hardware?.smart !== 'failing' && smartFindings(hardware).length > 0 ? 'warning' : (hardware?.smart ?? null);
 }

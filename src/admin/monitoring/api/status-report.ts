@@ -22,16 +22,24 @@ import { s3ReportSchema, consoleReportSchema, uploadsSummarySchema } from './ser
 import { spaceReportSchema } from './space-report.js';
 
 /**
- * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the
- * daemon died and left its mount behind, which the next mount removes. served: `ostraka serve` runs the pool without a
- * mount.
+ * Whether and how a pool is open.
+ *
+ * - read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters.
+ * - dead: the daemon died and left its mount behind, which the next mount removes.
+ * - served: `ostraka serve` runs the pool without a mount.
  */
 export const poolStateSchema = v.picklist(['mounted', 'served', 'read-only', 'unmounted', 'dead']);
 
 /**
- * good: the pool is open and no problem was found. degraded: redundancy is reduced, or a fault needs attention.
- * endangered: some data is known to be damaged or incomplete, but can be read. failing: writes fail, or some data
- * cannot be read. unknown: the pool is closed and its disks show no problem. `health/verdict.ts` derives it.
+ * The health of a pool.
+ *
+ * - good: the pool is open and no problem was found.
+ * - degraded: redundancy is reduced, or a fault needs attention.
+ * - endangered: some data is known to be damaged or incomplete, but can be read.
+ * - failing: writes fail, or some data cannot be read.
+ * - unknown: the pool is closed and its disks show no problem.
+ *
+ * `health/verdict.ts` derives it.
  */
 export const poolHealthSchema = v.picklist(['good', 'degraded', 'endangered', 'failing', 'unknown']);
 export type PoolHealth = Infer<typeof poolHealthSchema>;
@@ -90,8 +98,13 @@ export const healthProblemSchema = v.object({
 export type HealthProblem = Infer<typeof healthProblemSchema>;
 
 /**
- * suspect: in use, but slow or failing at times. failed: declared dead by the operator. draining: its shards are being
- * moved to other disks. healing: it joined or returned in this session, and some blobs still lack shards.
+ * The state of a disk, as the status shows it.
+ *
+ * - suspect: in use, but slow or failing at times.
+ * - failed: declared dead by the operator.
+ * - draining: its shards are being moved to other disks.
+ * - healing: it joined or returned in this session, and some blobs still lack shards.
+ *
  * src/data/disk/README.md has the diagram.
  */
 export const shownDiskStateSchema = v.picklist(['online', 'suspect', 'offline', 'failed', 'draining', 'healing']);
@@ -258,6 +271,7 @@ export const countReportSchema = v.object({
 });
 export type CountReport = Infer<typeof countReportSchema>;
 
+/** The failure of a background task. */
 export const troubleReportSchema = v.object({
   service: about('A description of the task that failed.', text),
   code: text,
@@ -273,6 +287,7 @@ export const scheduleReportSchema = about(
 const amount = (meaning: string) =>
   about(`${meaning}: a share such as "20%", a size such as "512MiB", or "none".`, text);
 
+/** The limits on the space that a pool's snapshots may take. */
 export const budgetSchema = v.object({
   max_history: amount('The most space that snapshots may take'),
   min_free: amount('The free space below which scheduled snapshots give way'),

@@ -18,6 +18,7 @@ export const trafficSampleSchema = v.object({
 });
 export type TrafficSample = Infer<typeof trafficSampleSchema>;
 
+/** The amount, the rate and the latency of one kind of I/O in a period. */
 export interface TrafficRate {
   /** The totals in the report's period. */
   readonly operations: number;
@@ -28,6 +29,7 @@ export interface TrafficRate {
   readonly mean_latency_us: number | null;
 }
 
+/** The traffic of reads, writes and syncs. */
 export interface Rates {
   readonly read: TrafficRate;
   readonly write: TrafficRate;

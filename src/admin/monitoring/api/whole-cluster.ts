@@ -6,6 +6,7 @@ import { hostReportSchema } from './cluster-report.js';
 import { EVENT_PAGE_MAX, eventReportSchema } from './event-report.js';
 import { healthProblemSchema, poolHealthSchema } from './status-report.js';
 
+/** The nodes and partitions that gave no answer. */
 export const missingSchema = about(
   'The nodes whose part is missing from the answer, wholly or for one partition. The node is null if a partition has no leader.',
   v.array(v.object({ node: v.nullable(text), partition: v.nullable(count), reason: text })),
@@ -100,6 +101,7 @@ export type PartitionStatus = ClusterStatus['partitions'][number];
 /** A node keeps one audit log and one event history for each partition. */
 const place = { node: text, partition: count };
 export type NodeAndPartition = Infer<v.ObjectSchema<typeof place, undefined>>;
+/** Returns the text that identifies a partition on a node, as in "node1/0". */
 export const placeKey = ({ node, partition }: NodeAndPartition): string => `${node}/${partition}`;
 
 const onlyPartition = about('Only this partition, on all nodes.', v.optional(integer(0)));

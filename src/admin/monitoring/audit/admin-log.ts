@@ -27,6 +27,7 @@ import { bounded, lineText, timeText, type AuditResult } from './line.js';
 const DEPTH_MAX = 8;
 const ITEMS_MAX = 256;
 
+/** An administrative action that has begun, and that the audit log will record. */
 export interface AdminAction {
   readonly id: string;
   readonly startedMs: number;
@@ -38,6 +39,7 @@ export interface AdminAction {
   readonly isRequest?: boolean;
 }
 
+/** What the audit log records of an error. */
 export interface AuditedFailure {
   readonly code: string;
   readonly message?: string | undefined;

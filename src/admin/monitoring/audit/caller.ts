@@ -21,10 +21,11 @@ export const callerSchema = v.object({
 });
 
 /**
- * A token of the admin API is recorded as a user whose name begins with this. The name of a stored user has no colon.
+ * The prefix of the user name under which a token of the admin API is recorded. The name of a stored user has no colon.
  */
 export const TOKEN_USER = 'token:';
 
+/** The user and the process that have sent a request. */
 export type AuditCaller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
 
 let own: AuditCaller | undefined;

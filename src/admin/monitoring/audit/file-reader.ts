@@ -21,6 +21,7 @@ export interface StoredLine extends AuditFilePosition {
   readonly text: string;
 }
 
+/** The position before the first line of the log. */
 export const START: AuditFilePosition = { file: 0, offset: 0 };
 
 export class AuditFileReader {

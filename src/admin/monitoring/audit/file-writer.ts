@@ -26,6 +26,7 @@ export interface AppendOptions {
   readonly sync: boolean;
 }
 
+/** The outcome of appending lines. */
 export interface Appended {
   /** The number of lines, counted from the end, that were not written completely. */
   readonly unwritten: number;

@@ -4,6 +4,7 @@
  */
 import { LINES_DROPPED, type AuditLine } from './line.js';
 
+/** A line as a search has parsed it. Only `time` is known to have its type. */
 export type FoundLine = Readonly<Partial<Record<keyof AuditLine, unknown>>> & { readonly time: string };
 
 /** One value, or several of which one must match. */
@@ -14,7 +15,7 @@ function allows<T>(wanted: AnyOf<T>, test: (value: T) => boolean): boolean {
   return Array.isArray(wanted) ? wanted.some(test) : test(wanted);
 }
 
-/** A line must meet every condition that is given. */
+/** The conditions of a search. A line must meet every condition that is given. */
 export interface AuditFilter {
   /** The range includes its start, and excludes its end. */
   readonly sinceMs?: number | undefined;
@@ -39,8 +40,10 @@ export interface AuditFilter {
 
 type Fields = Readonly<Record<string, unknown>>;
 
+/** Returns a value as an object with unknown fields. Anything but an object becomes an empty one. */
 export const asFields = (value: unknown): Fields =>
   typeof value === 'object' && value !== null ? (value as Fields) : {};
+/** Returns the deletions that the line of a DeleteObjects lists. */
 export const listDeletions = ({ deletions }: FoundLine): Fields[] =>
   Array.isArray(deletions) ? deletions.map(asFields) : [];
 

@@ -8,19 +8,22 @@ import type { Time } from '../../../base/async/clock.js';
 import { printableJson } from '../../../base/printable.js';
 
 /**
- * Each kind has its own files and its own budget. `untrusted` are the requests that were anonymous, denied or
- * throttled.
+ * The kinds of lines. Each kind has its own files and its own budget. `untrusted` are the requests that were anonymous,
+ * denied or throttled.
  */
 export const KINDS = ['admin', 'authenticated', 'untrusted'] as const;
 export type AuditLineKind = (typeof KINDS)[number];
 
 /**
- * `aborted`: the client did not get the complete answer. `started`: a later line with the same request id has the
- * outcome.
+ * How a request or an action has ended. `aborted`: the client did not get the complete answer. `started`: a later line
+ * with the same request id has the outcome.
  */
 export type AuditResult = 'ok' | 'denied' | 'throttled' | 'failed' | 'aborted' | 'started';
 
-/** A field that is undefined is left out. */
+/**
+ * One line of the audit log, which records an S3 request or an administrative action. A field that is undefined is left
+ * out.
+ */
 export interface AuditLine {
   /**
    * As in 2031-05-17T14:30:00.000Z. It is the first field, so that a search can compare it without parsing the line.
@@ -72,7 +75,10 @@ export function lineText(line: AuditLine): string {
 let lastMs = NaN;
 let lastText = '';
 
-/** Formatting a date costs as much as the rest of a line, and many lines in a row have the same time. */
+/**
+ * Returns a time in ISO 8601. The last result is cached, because formatting a date costs as much as the rest of a line,
+ * and many lines in a row have the same time.
+ */
 export function timeText({ seconds, nanoseconds }: Time): string {
   const ms = seconds * 1000 + Math.floor(nanoseconds / 1e6);
   if (ms !== lastMs) {
@@ -91,7 +97,10 @@ export function bounded(text: string | undefined, lengthMax: number): string | u
 
 export const AUDIT_FILE_NAME = new RegExp(`^(${KINDS.join('|')})-(\\d{8,15})\\.jsonl$`);
 
-/** Files are numbered from 1 and never renamed, so several processes can write and read them without a lock. */
+/**
+ * Returns the path of one file of the audit log. Files are numbered from 1 and never renamed, so several processes can
+ * write and read them without a lock.
+ */
 export function filePath(folder: string, kind: AuditLineKind, file: number): string {
   return join(folder, `${kind}-${String(file).padStart(8, '0')}.jsonl`);
 }

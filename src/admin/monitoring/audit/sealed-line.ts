@@ -6,7 +6,10 @@ import type { AuditLineKind } from './line.js';
 const PREFIX = '{"sealed":"';
 const SUFFIX = '"}';
 
-/** @param text a line with its line feed */
+/**
+ * Encrypts a line.
+ * @param text a line with its line feed
+ */
 export function sealLine(cipher: MessageCipher, kind: AuditLineKind, text: string): string {
   return `${PREFIX}${cipher.seal(Buffer.from(text.slice(0, -1)), Buffer.from(kind)).toString('base64')}${SUFFIX}\n`;
 }
@@ -15,7 +18,10 @@ export function isSealedLine(text: string): boolean {
   return text.startsWith(PREFIX);
 }
 
-/** Returns undefined if the line is torn or altered. @param text a sealed line without its line feed */
+/**
+ * Decrypts a line. Returns undefined if it is torn or altered.
+ * @param text a sealed line without its line feed
+ */
 export function unsealLine(cipher: MessageCipher, kind: AuditLineKind, text: string): string | undefined {
   return cipher.unseal(Buffer.from(text.slice(PREFIX.length, -SUFFIX.length), 'base64'), Buffer.from(kind))?.toString();
 }

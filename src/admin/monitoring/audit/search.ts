@@ -24,6 +24,7 @@ export interface SearchOptions extends AuditFilter {
   readonly follow?: boolean | undefined;
 }
 
+/** A page of a search that can be continued at any of its lines. */
 export interface ResumablePage extends AuditPage {
   /** For each item, the `from` of a page that begins with it. */
   readonly starts: readonly AuditPositions[];

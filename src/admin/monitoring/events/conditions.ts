@@ -2,6 +2,8 @@
  * Translates a status into the troubles that hold at present, and words their end. `health/verdict.ts` has judged the
  * pool already. This file groups its problems so that one cause gives one message, and adds the early warnings: low
  * space, overdue scrubs and backups, and SMART.
+ *
+ * A trouble is a fault that lasts. One event reports its start, and another its end.
  */
 import { DAY_SECONDS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
@@ -21,12 +23,16 @@ import type { EventState, NewEvent } from './event-store.js';
 import { hardwareText } from './hardware.js';
 import { SCRUB_OVERDUE_SECONDS, SETTLE_MS, SLOW_SETTLE_MS, SPACE_ENOUGH_SHARE } from './limits.js';
 
+/** A trouble that holds at present, with the event that would report it. */
 export interface AlertCondition extends NewEvent {
   /** How long it must last before it is reported. */
   readonly settleMs: number;
 }
 
-/** By the key of each trouble. `unknown` leaves a trouble as it is, because the status cannot tell at present. */
+/**
+ * The troubles that hold at present, by their keys. `unknown` leaves a trouble as it is, because the status cannot tell
+ * at present.
+ */
 export type Conditions = Map<string, AlertCondition | 'unknown'>;
 
 /** A disk passes from one of these to another, so they are forms of one trouble. */
@@ -45,6 +51,7 @@ const QUOTING: readonly ProblemCode[] = ['service', 'scrub-damage', 'sync-failed
 
 const isUnavailable = ({ state }: DiskReport): boolean => state === 'offline' || state === 'failed';
 
+/** Returns true if a data disk is unavailable, and has not been rebuilt on the others. */
 export function hasOutage({ disks }: StatusReport): boolean {
   return disks.some((disk) => disk.role === 'data' && isUnavailable(disk) && disk.rebuild?.state !== 'rebuilt');
 }
@@ -84,6 +91,7 @@ function smartConditions(disk: DiskReport, troubles: EventState['troubles'] = {}
   return found;
 }
 
+/** Returns a sentence for each SMART finding of a disk that calls for an alert. */
 export function smartWarnings(disk: DiskReport): string[] {
   return [...smartConditions(disk).values()].flatMap((each) => (each === 'unknown' ? [] : each.message));
 }
@@ -286,7 +294,10 @@ export function isScrubbing({ jobs }: StatusReport): boolean {
   return jobs.some(({ kind, state }) => kind === 'scrub' && (state === 'running' || state === 'waiting'));
 }
 
-/** @param now seconds since 1970 */
+/**
+ * Returns the troubles that a status shows.
+ * @param now seconds since 1970
+ */
 export function deriveConditions(status: StatusReport, state: EventState, now: number): Conditions {
   const found: Conditions = new Map();
   for (const disk of status.disks) addDisk(found, status, state, disk);
@@ -356,7 +367,10 @@ export interface ClusterOutages {
   readonly reports: boolean;
 }
 
-/** A restart and a change of leader end before they are reported. */
+/**
+ * Returns the troubles of a cluster's machines and partitions. A restart and a change of leader end before they are
+ * reported.
+ */
 export function clusterConditions(outages: ClusterOutages | undefined): Conditions {
   const conditions: Conditions = new Map();
   const add = (key: string, event: NewEvent): unknown =>

@@ -71,8 +71,10 @@ const stateSchema = v.object({
   ),
 });
 
+/** The contents of the history's file: the events, the open troubles, and how far each receiver has got. */
 export type EventState = v.InferOutput<typeof stateSchema>;
 
+/** An event that has not been added to the history yet. */
 export interface NewEvent {
   readonly kind: string;
   readonly severity: EventSeverity;
@@ -86,7 +88,7 @@ export function eventFolder({ state }: Folders, { name, poolId }: PoolIdentity):
   return join(state, `${name}-${poolId.slice(0, 8)}.events`);
 }
 
-/** The names of the files in that directory. */
+/** Matches the names of the files in the directory of the event history. */
 export const EVENT_FILE_NAME = /^(state\.json(\.new)?|ostraka\.lock)$/;
 
 export function eventFile(folders: Folders, pool: PoolIdentity): string {
@@ -98,7 +100,10 @@ export function emptyState(since: number): EventState {
   return { version: 1, since, running: false, health: 'unknown', scrubbedAt: null, ...tables };
 }
 
-/** @throws OperatingError if the file exists and cannot be read */
+/**
+ * Reads the event history of a pool. Without a file, it is empty.
+ * @throws OperatingError if the file exists and cannot be read
+ */
 export async function readEventState(folders: Folders, pool: PoolIdentity): Promise<EventState> {
   const path = eventFile(folders, pool);
   try {

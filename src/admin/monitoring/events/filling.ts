@@ -52,7 +52,10 @@ function subjectsOf(status: StatusReport): Subject[] {
   return [{ key: POOL_KEY, kind: POOL_KEY, measured: measurePool(status), word }, ...backups];
 }
 
-/** @param now seconds since 1970 */
+/**
+ * Adds the present use of the pool and of its backups' destinations to their histories.
+ * @param now seconds since 1970
+ */
 export function recordUse(state: EventState, status: StatusReport, now: number): void {
   const subjects = subjectsOf(status);
   // A backup that was removed loses its history, but not one that cannot be read.
@@ -75,6 +78,7 @@ function holdsAtPeak(state: EventState, key: string, { usedBytes, freeBytes }: M
   return forecastOf(state, key, leastFreeBytes, now) !== undefined;
 }
 
+/** Returns a trouble for the pool and for each destination that is forecast to be full. */
 export function fillingConditions(status: StatusReport, state: EventState, now: number): Conditions {
   const found: Conditions = new Map();
   for (const { key, kind, measured, word } of subjectsOf(status)) {

@@ -15,9 +15,13 @@ import {
   GROWTH_WARNED_FACTOR,
 } from './limits.js';
 
-/** Oldest first. Days count from 1970, and one without an entry has the use of the entry before it. */
+/**
+ * The bytes in use by day, oldest first. Days count from 1970, and one without an entry has the use of the entry before
+ * it.
+ */
 export type UseHistory = { day: number; bytes: number }[];
 
+/** The used and the free space of a pool or a destination at one time. */
 export interface Measurement {
   /** Only its changes matter, so it may be negative. */
   readonly usedBytes: number;

@@ -134,6 +134,7 @@ export function describeHardware(known: Known | undefined, isPresent: boolean): 
   return { device, model, serial, smart, smart_error: error, smart_type: type, readings };
 }
 
+/** Adds the description of its device to the report of a disk. */
 export function withHardware(disk: DiskReport, known: Known | undefined): DiskReport {
   return { ...disk, hardware: describeHardware(known, disk.present) };
 }

@@ -11,7 +11,7 @@ import type { JobReport, StatusReport } from '../api/status-report.js';
 import { hasOutage, withoutNames } from './conditions.js';
 import { addEvent, closeTrouble, openTrouble, type EventState } from './event-store.js';
 
-/** The keys of these troubles begin with this. */
+/** The prefix of the key of a failed job's trouble. The job's kind follows it. */
 export const JOB_TROUBLE = 'job-';
 
 const TITLES: Readonly<Record<string, string>> = {
@@ -77,8 +77,8 @@ function recordEnd(state: EventState, now: number, status: StatusReport, job: Jo
 }
 
 /**
- * An earlier leader of the partition has reported these runs. A failure is reported again, and so is the end of one
- * that is open here.
+ * Marks the finished runs of jobs as reported, because an earlier leader of the partition has reported them. A failure
+ * is reported again, and so is the end of one that is open here.
  */
 export function skipEarlierJobs(state: EventState, jobs: readonly JobStatus[]): void {
   for (const { kind, state: outcome, startedAt, finishedAt } of jobs) {
@@ -88,7 +88,10 @@ export function skipEarlierJobs(state: EventState, jobs: readonly JobStatus[]): 
   }
 }
 
-/** @param now seconds since 1970 */
+/**
+ * Adds an event for each start or end of a job that is news.
+ * @param now seconds since 1970
+ */
 export function recordJobs(state: EventState, now: number, status: StatusReport): void {
   for (const job of status.jobs) {
     const { started_at: startedAt, finished_at: finishedAt } = job;

@@ -3,7 +3,10 @@ import { DAY_SECONDS } from '../../../base/limits.js';
 
 /** The history keeps this many events. It is rewritten as a whole, and is about 400 KB when full. */
 export const EVENTS_MAX = 1000;
-/** Keeps a message within the 4096 bytes that ntfy accepts, and a page of events within one control message. */
+/**
+ * The longest message of an event. This keeps a message within the 4096 bytes that ntfy accepts, and a page of events
+ * within one control message.
+ */
 export const MESSAGE_CHARACTERS_MAX = 1000;
 
 /** How often the daemon looks for a sign of change. This costs no I/O. */
@@ -17,6 +20,7 @@ export const SETTLE_MS = 5000;
 export const SLOW_SETTLE_MS = 60_000;
 /** A trouble is over once it has been absent this long. The time doubles whenever the trouble soon returns. */
 export const CLEAR_MS = 2000;
+/** The limit of that doubling. */
 export const CLEAR_MS_MAX = 15 * 60_000;
 
 /** Space that was low stays so until this share of the usable space is free. */
@@ -31,7 +35,7 @@ export const GROWTH_SCALES = [
   { spanDays: 7, warnedDays: 30 },
   { spanDays: 31, warnedDays: 60 },
 ] as const;
-/** One large copy may touch two spans. */
+/** The number of consecutive spans over which growth is measured. One large copy may touch two of them. */
 export const GROWTH_SPANS = 3;
 /** Growth is the rise of the peak of this many days, so that a monthly clean-up is no part of it. */
 export const GROWTH_PEAK_DAYS = 31;
@@ -43,13 +47,16 @@ export const GROWTH_STEP_SHARE = 0.002;
 export const GROWTH_WARNED_FACTOR = 1.5;
 export const GROWTH_CLEAR_DAYS = 2;
 
-/** A monthly scrub may start late and take days. */
+/** The time without a scrub after which one is reported as overdue. A monthly scrub may start late and take days. */
 export const SCRUB_OVERDUE_SECONDS = 40 * DAY_SECONDS;
 
-/** smartd(8) uses the same interval. */
+/** How often the SMART state of a device is read. smartd(8) uses the same interval. */
 export const SMART_INTERVAL_MS = 30 * 60_000;
 export const SMART_TIMEOUT_MS = 30_000;
-/** Most hard disks are rated for 60 °C, and most SSDs for 70 °C. */
+/**
+ * The temperatures from which a hard disk and an SSD get a warning. Most hard disks are rated for 60 °C, and most SSDs
+ * for 70 °C.
+ */
 export const HARD_DISK_CELSIUS_WARNED = 55;
 export const SSD_CELSIUS_WARNED = 70;
 

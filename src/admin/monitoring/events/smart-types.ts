@@ -12,10 +12,10 @@ const BRIDGE_TYPE = /^(sat|(usb|snt)[a-z\d]{1,20})(,[a-z\d]{1,10}){0,3}(\/sat)?$
 
 const rowSchema = v.array(v.tuple([v.string(), v.pipe(v.string(), v.regex(BRIDGE_TYPE))]));
 
-/** By disk id. */
+/** The device types for smartctl, by disk id. */
 export type SmartTypes = ReadonlyMap<string, string>;
 
-/** Returns undefined for "auto". @throws OperatingError EINVAL */
+/** Parses a device type for smartctl. Returns undefined for "auto". @throws OperatingError EINVAL */
 export function parseSmartType(text: string): string | undefined {
   const type = text.trim().toLowerCase();
   if (type === 'auto') return undefined;
@@ -27,7 +27,7 @@ export function parseSmartType(text: string): string | undefined {
   );
 }
 
-/** A damaged row counts as empty. */
+/** Returns the stored device types, by disk id. A damaged row counts as empty. */
 export async function readSmartTypes(index: Pick<IndexStore, 'get'>): Promise<Map<string, string>> {
   return new Map(await jsonSetting(index, smartTypesKey(), rowSchema));
 }

@@ -48,7 +48,10 @@ const messagesOf = ({ smartctl }: Output): string[] => smartctl?.messages.map(({
 /** smartctl says this whenever CHECK POWER MODE fails. No device reports that mode. */
 const NO_ANSWER = /^Device is in SLEEP mode/;
 
-/** The exit status cannot tell this from a device that could not be opened. */
+/**
+ * Returns true if smartctl says that the device is in a power-saving mode. The exit status cannot tell this from a
+ * device that could not be opened.
+ */
 export function isAsleep(told: Output): boolean {
   return messagesOf(told).some((message) => /^Device is in .* mode/.test(message) && !NO_ANSWER.test(message));
 }

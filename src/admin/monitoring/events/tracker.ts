@@ -1,5 +1,5 @@
 /**
- * Turns a series of status reports into events. Each trouble is reported once, and so is its end.
+ * Turns a series of status reports into events. Each trouble, a fault that lasts, is reported once, and so is its end.
  *
  *   absent ──seen──▶ settling ──lasts──▶ open ──not seen──▶ clearing ──stays away──▶ absent
  *

@@ -14,6 +14,7 @@ import type { MetadataStore } from '../../../engine/namespace/transactions/metad
 import type { PoolCheckResult } from '../../../pool/jobs/check-job.js';
 import { ENDANGERED_LOOKUPS_MAX } from '../limits.js';
 
+/** How many blobs are endangered, and how badly. */
 export interface DamagedBlobs {
   readonly endangered: number;
   /** For each class with endangered blobs, how many more shards the worst of them can lose. */

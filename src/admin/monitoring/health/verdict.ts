@@ -21,6 +21,7 @@ import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_B
 import type { FileSystemState } from './probe.js';
 import type { UnreadableCount } from './unreadable-count.js';
 
+/** What the health depends on for one disk. */
 export interface DiskFacts {
   readonly report: Pick<
     DiskReport,
@@ -83,6 +84,7 @@ export interface OpenPoolFacts {
   readonly undecided?: string | undefined;
 }
 
+/** What the health depends on for one storage class. */
 export interface ClassFacts extends Partial<Pick<OpenPoolFacts, 'freeBytes' | 'writeRefusal'>> {
   /** Names the class in a sentence. */
   readonly title: string;
@@ -93,6 +95,7 @@ export interface ClassFacts extends Partial<Pick<OpenPoolFacts, 'freeBytes' | 'w
   readonly weakest: { readonly m: number; readonly lost: number };
 }
 
+/** Everything from which the health of a pool is derived. */
 export interface HealthFacts {
   readonly code: Pick<Membership, 'k' | 'm'>;
   /** In a pool with storage classes, these count instead of the code. They are unknown while the pool is closed. */
@@ -159,6 +162,7 @@ function diskProblem(code: ProblemCode, { report }: DiskFacts, fault: string): H
 
 const named = ({ report }: DiskFacts): string => diskName(report);
 const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
+/** Returns true for a data disk that is unavailable. */
 export const isMissing = (disk: DiskFacts): boolean => disk.report.role === 'data' && isUnavailable(disk);
 /** Returns true for an unavailable disk that may hold shards. */
 export const isLost = (disk: DiskFacts): boolean =>

@@ -24,7 +24,10 @@ function addHosts(scrape: Scrape, hosts: readonly HostReport[]): void {
   );
 }
 
-/** @param isFresh an old status cannot show that the cluster is healthy now (I8) */
+/**
+ * Adds the metrics of a cluster to a scrape.
+ * @param isFresh an old status cannot show that the cluster is healthy now (I8)
+ */
 export function addClusterMetrics(scrape: Scrape, status: ClusterStatus | undefined, isFresh: boolean): void {
   const health = status === undefined || (!isFresh && status.health === 'good') ? 'unknown' : status.health;
   scrape.gauge(

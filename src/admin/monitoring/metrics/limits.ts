@@ -10,6 +10,7 @@ export const STATUS_WAIT_MS = 4000;
 export const BUCKET_EXPONENT_MIN = 4;
 export const BUCKET_EXPONENT_MAX = 25;
 
+/** The interval between two samples of the traffic history. */
 export const SAMPLE_INTERVAL_MS = 2000;
-/** Ten minutes. An answer with all of them takes about 100 KiB. */
+/** The samples in the traffic history, which cover ten minutes. An answer with all of them takes about 100 KiB. */
 export const SAMPLES_KEPT = 300;

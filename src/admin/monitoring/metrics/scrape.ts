@@ -10,6 +10,7 @@ import { BUCKET_EXPONENT_MAX, BUCKET_EXPONENT_MIN } from './limits.js';
 type Labels = Readonly<Record<string, string | number>>;
 /** A value that is not known is left out. */
 type Value = number | boolean | null | undefined;
+/** One time series of a metric: its labels and its present value. */
 export type Series = readonly [Labels, Value];
 
 const PREFIX = 'ostraka_';

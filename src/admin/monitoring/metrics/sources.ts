@@ -5,6 +5,7 @@ import type { StatusReport } from '../api/status-report.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { S3Counters } from './s3-meters.js';
 
+/** Gives the counters of the mount and of the S3 server. */
 export interface FrontEndSources {
   readonly clock: Clock;
   /** Returns undefined while the pool is not mounted. */

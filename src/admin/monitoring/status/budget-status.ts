@@ -4,7 +4,10 @@ import type { SnapshotScheduler } from '../../../pool/jobs/snapshot-scheduler.js
 import type { BudgetStatus } from '../api/status-report.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
-/** A budget that cannot be read makes the schedule's task fail, which the health shows. */
+/**
+ * Returns the state of the budget, or null if there is none. A budget that cannot be read makes the schedule's task
+ * fail, which the health shows.
+ */
 export async function reportBudget(scheduler: SnapshotScheduler): Promise<BudgetStatus | null> {
   const budget = await scheduler.budget().catch(ignoreAsUnknown);
   if (budget === undefined || !isBudgetEnabled(budget) || scheduler.keeper === undefined) return null;

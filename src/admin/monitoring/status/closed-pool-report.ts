@@ -28,7 +28,10 @@ interface ExaminedDisk extends DiskFacts, PlacedDisk {
   readonly report: DiskReport;
 }
 
-/** @param deadMount the mount point that a dead daemon left behind, if any */
+/**
+ * Returns the status of a pool that no daemon has open.
+ * @param deadMount the mount point that a dead daemon left behind, if any
+ */
 export async function reportClosedPool(
   folders: Folders,
   known: PoolDefinition,

@@ -26,6 +26,7 @@ import type { ClassFacts } from '../health/verdict.js';
  */
 export const SYSTEM_DISK = 0;
 
+/** The facts from which follows how many more disks a pool can lose. */
 export interface SurvivalEvidence {
   /** The disks that may hold shards, and are unavailable. */
   readonly lost: readonly DiskNumber[];
@@ -41,6 +42,7 @@ export interface SurvivalEvidence {
   readonly isConverting: boolean;
 }
 
+/** Works out how many more disks a pool can lose. */
 export class PoolSurvival {
   readonly #isKnown: boolean;
   /**

@@ -24,7 +24,10 @@ function described(
   return { ...holder, state: counts ? 'counting' : 'active', ...figures, nearly_full: isNearlyFull(figures) };
 }
 
-/** @param scope whether an owner's usage includes what the other partitions of a cluster have last reported */
+/**
+ * Returns the usage of every quota of a directory, a bucket or an owner.
+ * @param scope whether an owner's usage includes what the other partitions of a cluster have last reported
+ */
 export function quotaUsage({ quotas, ownerQuotas, buckets }: QuotaSource, scope: 'localUsage' | 'usage'): QuotaUsage[] {
   const ofDirectories = quotas.all().flatMap(([directory, row]) => {
     const bucket = buckets.get(directory)?.name;
@@ -45,7 +48,7 @@ export function quotaUsage({ quotas, ownerQuotas, buckets }: QuotaSource, scope:
   return [...ofDirectories, ...ofOwners];
 }
 
-/** The status of a pool without quotas has no such field. */
+/** Returns the field `quotas` of the status. The status of a pool without quotas has no such field. */
 export function reportQuotas(source: QuotaSource): { readonly quotas?: QuotasStatus } {
   const all = quotaUsage(source, 'usage').sort((a, b) => quotaUsedShare(b) - quotaUsedShare(a));
   if (all.length === 0) return {};

@@ -26,7 +26,10 @@ export async function reportSpace(
   };
 }
 
-/** A store of unknown size does not matter while the other disks set the limit. */
+/**
+ * Returns true if the usable space depends on a store of unknown size. A store of unknown size does not matter while
+ * the other disks set the limit.
+ */
 export function isSpaceUnknown(disks: readonly DiskReport[], usableBytes: number): boolean {
   const data = disks.filter(({ role }) => role === 'data');
   const knownBytes = data.reduce((sum, each) => sum + (each.size_unknown === true ? 0 : each.size_bytes), 0);

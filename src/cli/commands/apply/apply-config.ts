@@ -14,7 +14,7 @@ export type ApplyOptions = Partial<ApplyMode>;
 
 type Listed = Omit<ApplyFinding, 'outcome' | 'code'>;
 
-/** The fields are those of `--json`. */
+/** The findings of a run, by outcome. The fields are those of `--json`. */
 export interface ApplyReport {
   readonly changes: Listed[];
   readonly skipped: Listed[];
@@ -27,6 +27,7 @@ export interface ApplyReport {
   readonly warnings: string[];
 }
 
+/** The report of a run, and what follows from it for the command. */
 export interface ApplyResult {
   readonly report: ApplyReport;
   /** The first mistake or failure. */

@@ -272,10 +272,14 @@ class ConfigReader {
   }
 }
 
+/** The top-level sections of a file, parsed. */
 export type Sections = Awaited<ReturnType<ConfigReader['sections']>>;
+/** A user as the file describes it. */
 export type WantedUser = Awaited<ReturnType<ConfigReader['user']>>;
+/** A bucket as the file describes it. */
 export type WantedBucket = Awaited<ReturnType<ConfigReader['bucket']>>;
 
+/** A file of `ostraka apply` that has been read and checked. */
 export interface Config extends Pick<ConfigReader, 'variables' | 'warnings'> {
   /** As it was typed. */
   readonly file: string;
@@ -284,12 +288,16 @@ export interface Config extends Pick<ConfigReader, 'variables' | 'warnings'> {
   readonly mistakes: readonly PlacedMistake[];
 }
 
+/** Formats a mistake as "FILE:LINE: message". */
 export const withPlace = (file: string, { line, message }: Mistake): string => `${file}:${line}: ${message}`;
 
 /** Nobody can tell which subjects such a mistake concerns. The schedule is a subject itself. */
 const spoilsFile = ({ path }: PlacedMistake): boolean => path.length < 2 && path[0] !== 'snapshots';
 
-/** @throws OperatingError EINVAL if the file as a whole cannot be used; it has then printed the mistakes */
+/**
+ * Reads and checks a file.
+ * @throws OperatingError EINVAL if the file as a whole cannot be used; it has then printed the mistakes
+ */
 export async function readConfig(output: Output, file: string, env = process.env): Promise<Config> {
   const yaml = new YamlFile(await readSavedText(file, 'the configuration', output));
   const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'), env);

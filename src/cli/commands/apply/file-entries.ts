@@ -116,7 +116,10 @@ function subjectMistake({ line, path }: PlacedMistake): SubjectMistake {
   return { ...harmless, kind: 'key', name: keyId, restricts: !isInSecret, isInSecret };
 }
 
-/** @param partition the item of the entries for the settings and the schedule */
+/**
+ * Returns the entries and the mistakes of a file, as the daemon gets them.
+ * @param partition the item of the entries for the settings and the schedule
+ */
 export function fileContents({ sections, mistakes }: Config, partition: string | undefined): FileContents {
   const list = new EntryList();
   for (const [name, policy] of sections.policies?.value ?? []) {

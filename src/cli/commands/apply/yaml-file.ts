@@ -9,29 +9,34 @@ import { present } from '../../shared/values.js';
 /** Aliases of aliases could otherwise make a small file stand for billions of values. */
 const VALUES_MAX = 200_000;
 
+/** A YAML scalar, list or map, with its line. */
 export interface Value {
   /** For the value of a field, the line of its name. */
   readonly line: number;
   readonly content: string | Value[] | Map<string, Value>;
 }
 
+/** An error in the file, with its line. */
 export interface Mistake {
   readonly line: number;
   readonly message: string;
 }
 
+/** A mistake with its position among the fields. */
 export interface PlacedMistake extends Mistake {
   /** The names of the fields that lead to the mistake. A mistake in the syntax has none. */
   readonly path: readonly string[];
 }
 
+/** A parsed value, with its line. */
 export interface Located<T> {
   readonly line: number;
   readonly value: T;
 }
 
-/** @throws OperatingError, which becomes a mistake in the value's line */
+/** Converts the value of the field `name`. @throws OperatingError, which becomes a mistake in the value's line */
 export type YamlValueReader<T> = (value: Value, name: string) => T | Promise<T>;
+/** The fields of a map, each as its reader has converted it. */
 export type YamlFields<Readers> = {
   readonly [Name in keyof Readers]?: Readers[Name] extends (...given: never) => infer T ? Located<Awaited<T>> : never;
 };
@@ -41,7 +46,7 @@ export function readYamlText({ content }: Value): string {
   return content === '' ? refuse('EINVAL', 'the value is missing') : content;
 }
 
-/** A single value counts as a list of one. */
+/** Returns the items of a list. A single value counts as a list of one. */
 export const readYamlItems = (value: Value): Value[] => (Array.isArray(value.content) ? value.content : [value]);
 
 export function toPlainValue({ content }: Value): unknown {
@@ -50,6 +55,7 @@ export function toPlainValue({ content }: Value): unknown {
   return Object.fromEntries([...content].map(([name, value]) => [name, toPlainValue(value)]));
 }
 
+/** Returns the message, the path and the hint of an error as sentences. */
 export function errorSentences(thrown: unknown): string {
   const { message, path, hint } = asOperatingError(thrown);
   const cause = message.replace(/\.$/, '');

@@ -18,6 +18,7 @@ import { progressBar } from './transfers.js';
 
 const PROGRESS_MS = 200;
 
+/** The options that name a backup by its address and its key file. */
 export const FROM_ADDRESS = {
   '--from <ADDRESS>': {
     about: 'an ssh:// or s3:// address, or the path of a directory',
@@ -27,6 +28,7 @@ export const FROM_ADDRESS = {
   ...KEY_FILE,
 } as const;
 
+/** Returns the options with which the command itself opens a destination. */
 export function directOptions(): DestinationOptions {
   return {
     clock: systemClock,
@@ -36,7 +38,10 @@ export function directOptions(): DestinationOptions {
   };
 }
 
-/** For the repositories of a cluster, the result has the address of partition 0. */
+/**
+ * Returns what opens a destination: its address and, for a repository, the credentials and the key. For the
+ * repositories of a cluster, the result has the address of partition 0.
+ */
 export async function readDestinationAccess(
   session: CommandSession,
   address: string,

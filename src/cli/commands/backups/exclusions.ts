@@ -41,7 +41,7 @@ function matchesText({ count, examples, is_complete: isComplete }: PatternMatche
   return `${named} and ${isComplete ? '' : 'at least '}${further} more`;
 }
 
-/** A daemon of an earlier release does not tell. */
+/** Prints what each exclusion pattern matches. A daemon of an earlier release does not report that. */
 export function printMatches(output: Output, matches: readonly PatternMatches[] = []): void {
   for (const found of matches) output.line(`  "${found.pattern}" matches ${matchesText(found)}`);
 }

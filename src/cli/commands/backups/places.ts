@@ -64,8 +64,8 @@ function environmentCredentials(): StoreCredentials | undefined {
 }
 
 /**
- * A running daemon does not see this command's environment, so the keys in it are passed on. A profile takes
- * precedence.
+ * Returns the keys for a store that are in this command's environment, if they apply to the address. A running daemon
+ * does not see this command's environment, so the keys in it are passed on. A profile takes precedence.
  */
 export function ownCredentials({ remote }: CommandSession, address: string): StoreCredentials | undefined {
   const credentials = environmentCredentials();
@@ -77,6 +77,7 @@ export const NEW_CREDENTIALS = {
   '--new-credentials': "take the store's keys from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 } as const;
 
+/** Returns the keys for a store from the environment, for `--new-credentials`. */
 export function newCredentials(): StoreCredentials {
   return (
     environmentCredentials() ?? refuse('EINVAL', '--new-credentials needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
@@ -105,7 +106,7 @@ export async function unlockRepositoryHeader(
   return unlockRepository(header, await askPassphrase(session, 'Passphrase of the backup: '));
 }
 
-/** A rehearsal must not seem to confirm a key. */
+/** Warns that `--backup-key-file` was given and is not read. A rehearsal must not seem to confirm a key. */
 export function warnOfUnreadKey({ output }: CommandSession, file: string | undefined): void {
   if (file === undefined) return;
   output.warning(
@@ -114,7 +115,10 @@ export function warnOfUnreadKey({ output }: CommandSession, file: string | undef
   );
 }
 
-/** The daemon knows only a present mount. A later one would hide the backup. */
+/**
+ * Refuses a backup directory inside the pool's last mount point. The daemon knows only a present mount, and a later one
+ * would hide the backup.
+ */
 export async function refuseMountpoint(session: CommandSession, address: string): Promise<void> {
   if (session.remote || !isDirectoryAddress(address)) return;
   const mountpoint = await lastMountpoint(session);

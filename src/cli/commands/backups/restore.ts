@@ -25,6 +25,7 @@ function parseAt(text: string): number {
   return Math.max(0, seconds);
 }
 
+/** The options that choose a restore point. */
 export const POINT_CHOICE = {
   '--at <TIME>': {
     about: 'the newest point at or before this time, such as "2031-05-17 14:30", "2 days ago" or latest',
@@ -37,6 +38,7 @@ export const POINT_CHOICE = {
   },
 } as const;
 
+/** The option that chooses paths within a restore point. */
 export const POINT_PATHS = {
   '--path <PATH>': { ...repeated('only this directory or file, from the top of what was copied'), inPool: true },
 } as const;

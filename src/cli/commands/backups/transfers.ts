@@ -49,6 +49,7 @@ export async function awaitTransferOutcome(client: DaemonClient, show?: Show): P
   }
 }
 
+/** Returns the lines that list the files which a transfer has not carried whole. */
 export function incompleteLines({ count, paths }: IncompleteReport): string[] {
   const lines = paths.map((path) => `  ${path}`);
   if (count > paths.length) lines.push(`  and ${count - paths.length} more`);

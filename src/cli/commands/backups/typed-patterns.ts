@@ -37,7 +37,7 @@ async function refuseAmbiguous(typed: string, names: readonly string[], mountpoi
   );
 }
 
-/** @throws OperatingError EINVAL */
+/** Returns the form in which a typed pattern is stored. @throws OperatingError EINVAL */
 export async function storedPattern(typed: string, mountpoint: string | undefined): Promise<string> {
   const negation = typed.startsWith('!') ? '!' : '';
   const path = typed.slice(negation.length);

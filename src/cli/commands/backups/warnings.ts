@@ -17,6 +17,7 @@ import { assignment } from '../mounting/service-units.js';
 import { readText } from '../mounting/system.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
+/** Warns if the key file of a backup is in an unsafe place. */
 export async function warnOfKeyFile(
   { folders, output, pool, remote }: CommandSession,
   file: string | undefined,
@@ -67,7 +68,10 @@ export function warnOfReplacedKey(
   }
 }
 
-/** @param units the text of the pool's service and of its drop-ins, which is empty if there is none */
+/**
+ * Returns a warning for each environment variable that a backup needs and the pool's service does not set.
+ * @param units the text of the pool's service and of its drop-ins, which is empty if there is none
+ */
 export function serviceWarnings(variables: BackupRecoveryInfo['variables'], units: string): string[] {
   const lacking = variables.filter(
     ({ name, value }) => !units.includes(value === null ? name : assignment(name, value)),
@@ -82,6 +86,7 @@ export function serviceWarnings(variables: BackupRecoveryInfo['variables'], unit
   });
 }
 
+/** Prints the `serviceWarnings` for the pool's installed service. */
 export async function warnOfService(
   { folders, output, pool, remote }: CommandSession,
   { variables }: BackupRecoveryInfo,

@@ -27,8 +27,10 @@ const DETAILS = {
 } as const;
 const URLS = { about: "the client URLs of etcd's members", collect, local: true } as const;
 
+/** The options for etcd, for a command that must be given `--etcd`. */
 export const NEW_ETCD = { '--etcd <URL,...>': { ...URLS, required: true }, ...DETAILS } as const;
 export const etcdOptions = (about: string) => ({ '--etcd <URL,...>': { ...URLS, about }, ...DETAILS }) as const;
+/** The options for etcd, for a command that needs none on a machine that has joined. */
 export const KNOWN_ETCD = etcdOptions(`${URLS.about}; needed only on a machine that has not joined`);
 
 type EtcdArguments = Partial<Given<typeof KNOWN_ETCD>>;
@@ -57,7 +59,10 @@ export function parseServerUrl(
   return url;
 }
 
-/** Returns undefined if `--etcd` was not given. @throws OperatingError EINVAL */
+/**
+ * Converts the options for etcd into settings. Returns undefined if `--etcd` was not given.
+ * @throws OperatingError EINVAL
+ */
 export function parseEtcdSettings(given: EtcdArguments): EtcdSettings | undefined {
   const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout } = given;
   if (etcd === undefined) {
@@ -162,6 +167,7 @@ export interface FoundCluster {
 }
 
 /**
+ * Finds out how to reach a cluster's etcd: from the options, or else from this machine's files.
  * @param name the cluster, or one of its partitions
  * @throws OperatingError ENOENT if this machine does not know how to reach it
  */

@@ -19,7 +19,7 @@ import { refuseValue } from '../../shared/parameters.js';
 import { awaitHost, startHost, stopHost } from './host-service.js';
 import { parseAdvertised } from './node-options.js';
 
-/** @throws OperatingError EINVAL */
+/** Validates the address that a host advertises, and returns it. @throws OperatingError EINVAL */
 export function hostPlace(advertised: HostAddress): HostAddress {
   // The address becomes a part of the host's certificate.
   const { host, port } = parseListen(formatListen(advertised));

@@ -23,6 +23,7 @@ export const BOOT_KEY_OPTIONS = {
   },
 } as const;
 
+/** Where a host finds its key at boot: in a file, or in a systemd credential. */
 export type BootKey = Pick<Host, 'keyFile' | 'credential'>;
 
 export async function chooseBootKey(
@@ -88,7 +89,10 @@ export async function findStoredHostKey(context: CommandContext, host: Host): Pr
   return { unlock: open, verify };
 }
 
-/** Returns undefined unless etcd has key slots. @throws OperatingError EINVAL for a key that nothing needs */
+/**
+ * Unlocks a cluster with the operator's key. Returns undefined unless etcd has key slots.
+ * @throws OperatingError EINVAL for a key that nothing needs
+ */
 export async function unlockCluster(
   context: CommandContext,
   connection: HostConnection,

@@ -77,7 +77,10 @@ export async function startHost(context: CommandContext, host: Host): Promise<bo
   return isService;
 }
 
-/** @param forGood also removes the unit */
+/**
+ * Stops the supervisor of a host, and its services.
+ * @param forGood also removes the unit
+ */
 export async function stopHost(host: Host, forGood = false): Promise<void> {
   const hasUnit = (await usesSystemd()) && (await exists(unitPath(host)));
   if (hasUnit && forGood) {

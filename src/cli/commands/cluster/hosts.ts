@@ -52,6 +52,7 @@ import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
 
 const INVITATION_SECONDS = 3600;
 const DISKS = 'an empty directory on each disk of this host';
+/** The options that give the disks and the code of a host's own store. */
 export const STORE_OPTIONS = {
   '--disk <DIR...>': DISKS,
   '--disk-code <K+M>': {

@@ -34,6 +34,7 @@ export const LEASE_OPTION = {
 export const parseLeaseSeconds = (text: string): number =>
   inRange(text, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, (parseDuration(text) ?? 0) / 1000, ' of seconds');
 
+/** Parses the value of an option as a whole number from `min` to `max`. */
 export function inRange(
   text: string,
   option: string,
@@ -46,7 +47,7 @@ export function inRange(
   return refuseValue(option, text, `Give a whole number${unit} from ${min} to ${max}.`);
 }
 
-/** @throws OperatingError EINVAL */
+/** Parses the address at which other machines reach this one. @throws OperatingError EINVAL */
 export function parseAdvertised(advertise: string, option: string, port = PEER_PORT): Address {
   const url = parseServerUrl(advertise, option, { scheme: 'https', port });
   const advertised = {
@@ -61,7 +62,7 @@ export function parseAdvertised(advertise: string, option: string, port = PEER_P
   return advertised;
 }
 
-/** @throws OperatingError EINVAL */
+/** Parses the address on which a node listens for other nodes. @throws OperatingError EINVAL */
 export function parsePeerListen(text: string): Address {
   const listen = parseListen(text);
   if (listen.port === 0) refuse('EINVAL', '--peer-listen needs a fixed port');

@@ -34,9 +34,13 @@ function otherPartitions({ cluster, pool }: Partition): { partition: number; nam
   return all.filter(({ name }) => name !== pool);
 }
 
+/** A disk, by its number and its path. */
 export type Named = Pick<DiskReport, 'number' | 'path'>;
 
-/** @throws OperatingError unless a drain has found the disks empty, in every partition of a cluster */
+/**
+ * Watches the drain of these disks until it ends.
+ * @throws OperatingError unless a drain has found the disks empty, in every partition of a cluster
+ */
 export async function awaitEmpty(
   context: CommandContext,
   client: DaemonClient,
@@ -124,8 +128,8 @@ function withLossesOfHosts(status: StatusReport, whole: AnswerOf<'status-all'> |
 }
 
 /**
- * In a cluster, it also names each partition that survives less. It prints nothing for a token that may not read the
- * status.
+ * Prints how many more disks the pool can lose. In a cluster, it also names each partition that survives less. It
+ * prints nothing for a token that may not read the status.
  */
 export async function printSurvival(
   context: CommandContext & Pick<CommandSession, 'part'>,

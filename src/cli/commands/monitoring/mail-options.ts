@@ -32,7 +32,10 @@ function defaultSecurity({ host, port }: Pick<SmtpServer, 'host' | 'port'>): Smt
   return isOwnMachine(host) ? 'none' : 'starttls';
 }
 
-/** No message quotes the text, which may hold a password. @throws OperatingError EINVAL */
+/**
+ * Parses the value of `--smtp`. No message quotes the text, which may hold a password.
+ * @throws OperatingError EINVAL
+ */
 export function parseSmtpServer(text: string, security?: SmtpServer['security']): SmtpServer {
   const [, scheme, user, host, port] = SERVER_PATTERN.exec(text.trim()) ?? [];
   if (user?.includes(':') === true) {
@@ -53,7 +56,10 @@ export function parseSmtpServer(text: string, security?: SmtpServer['security'])
   return { ...address, security: security ?? usual, user: scheme === undefined ? user : user?.replaceAll('%40', '@') };
 }
 
-/** @throws OperatingError EINVAL */
+/**
+ * Returns the mail server that the options describe, with its password. Returns undefined without `--smtp`.
+ * @throws OperatingError EINVAL
+ */
 export async function parseSmtpOptions(context: KeyContext, given: SmtpOptions): Promise<SmtpServer | undefined> {
   const { smtp, smtpPasswordFile: file, smtpSecurity, smtpHelo: helo, mailFrom: from } = given;
   if (smtp === undefined) {
@@ -70,7 +76,11 @@ export async function parseSmtpOptions(context: KeyContext, given: SmtpOptions):
   };
 }
 
-/** Returns undefined if no option concerns the mail server. @throws OperatingError EINVAL */
+/**
+ * Converts the options into a change of a receiver's mail server. Returns undefined if no option concerns it, and null
+ * if it is removed.
+ * @throws OperatingError EINVAL
+ */
 export async function parseSmtpChange(
   context: KeyContext,
   given: SmtpOptions,

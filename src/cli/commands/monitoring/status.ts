@@ -265,7 +265,7 @@ function workersText({ wanted, pids, replaced }: NonNullable<S3Report['workers']
   return replaced === 0 ? running : `${running}; ${replaced} replaced after a crash or a hang, which the log explains`;
 }
 
-/** Limits that have their defaults are left out. */
+/** Returns the lines of the status that describe the S3 server. Limits that have their defaults are left out. */
 export function s3Fields({
   endpoint,
   listen,

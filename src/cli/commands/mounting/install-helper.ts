@@ -18,7 +18,7 @@ const MARK = '# Written by Ostraka';
 /** Marks the helpers of the Debian package. They belong to dpkg, so this command neither replaces nor removes them. */
 export const PACKAGE_MARK = '# Part of the Debian package ostraka.';
 
-/** File → verb. */
+/** The verb that each helper runs, by the name of its file. */
 export const HELPERS: Readonly<Record<string, string>> = {
   'mount.ostraka': 'mount-helper',
   'mount.fuse.ostraka': 'mount-helper',

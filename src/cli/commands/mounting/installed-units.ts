@@ -12,6 +12,7 @@ import { unitNames } from '../../../pool/config/units.js';
 import { credentialName } from '../../keys/key-context.js';
 import type { UnitKey } from './service-units.js';
 
+/** The choices of an earlier `ostraka systemd install`. */
 export interface Installed {
   /** The words that run `ostraka`. */
   readonly command: readonly string[];
@@ -82,7 +83,10 @@ export async function readInstalled(folder: string, pool: string): Promise<Insta
   };
 }
 
-/** Given options replace the installed ones, but a protection ends only with its opposite (I20). */
+/**
+ * Returns the installed mount options that stay. Given options replace the installed ones, but a protection ends only
+ * with its opposite (I20).
+ */
 export function keptMountOptions(installed: string, lists: readonly string[]): string[] {
   const earlier = splitMountOptions([installed]);
   if (lists.length === 0) return earlier;

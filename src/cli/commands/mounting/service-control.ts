@@ -22,9 +22,11 @@ import { ignoreAsUnknown, ignoreOptionalStep } from '../../../base/expected-erro
 /** Each round of failed starts may wake the disks, and fills the journal. */
 const RETRY_AFTER = '10min';
 
+/** The warning that a user's service needs systemd's lingering. */
 export const LINGER_WARNING =
   'the service of a user starts at boot, and runs on after a logout, only after "loginctl enable-linger".';
 
+/** Returns the arguments that make systemctl address the user's own service manager, unless the user is root. */
 export function scope(): string[] {
   return ownUid() === 0 ? [] : ['--user'];
 }
@@ -43,7 +45,8 @@ function isActive(unit: string): Promise<boolean> {
 }
 
 /**
- * systemd applies a changed unit only at its next start, and a restart would break the open files.
+ * Warns if the pool's service runs with another mount point or other mount options. systemd applies a changed unit only
+ * at its next start, and a restart would break the open files.
  * @throws OperatingError EBUSY if the change of a running mount is wanted now
  */
 export async function checkRunningService(
@@ -62,7 +65,10 @@ export async function checkRunningService(
   output.warning(`${message}. The new ones apply in full only after "${commandText('restart', pool)}".`);
 }
 
-/** A service whose program is gone cannot even send an alert, and nothing else shows that before its next start. */
+/**
+ * Warns if the pool's service would run another installation of Ostraka, or one that is gone. A service whose program
+ * is gone cannot even send an alert, and nothing else shows that before its next start.
+ */
 export async function warnOfOtherProgram(output: Output, pool: string): Promise<void> {
   const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreAsUnknown);
   if (installed === undefined) return;
@@ -110,7 +116,10 @@ async function mountDifference(
   return lacking.length === 0 ? undefined : `is mounted without ${lacking.join(', ')}`;
 }
 
-/** @throws OperatingError if the pool does not run as the units say afterwards */
+/**
+ * Enables and starts the units of a pool.
+ * @throws OperatingError if the pool does not run as the units say afterwards
+ */
 export async function enableService(
   context: CommandContext,
   options: UnitOptions,
@@ -180,7 +189,7 @@ export async function scheduleRetry(pool: string, environment: NodeJS.ProcessEnv
   await runProgram('systemd-run', [...scope(), ...flags, 'sh', '-c', script]);
 }
 
-/** A service that does not wait for a disk may start without it at the next boot. */
+/** Warns if the pool's service does not wait for a disk, and so may start without it at the next boot. */
 export async function warnOfUnawaitedDisk(
   { output, remote }: CommandContext,
   pool: string,

@@ -162,6 +162,7 @@ function laterServices({ mountpoint, stores, partitions, onNfs }: UnitOptions): 
   return services.map((name) => `${name}.service`);
 }
 
+/** Returns NAME=VALUE, quoted for a unit file. */
 export const assignment = (name: string, value: string): string => quoted(`${name}=${value}`);
 
 function environmentLines({ environment }: UnitOptions): string[] {

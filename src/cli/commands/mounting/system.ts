@@ -51,7 +51,7 @@ export async function replaceFile(path: string, text: string, mode: number): Pro
   }
 }
 
-/** A file that cannot be read counts as empty. */
+/** Reads a text file. A file that cannot be read counts as empty. */
 export const readText = (path: string): Promise<string> => readFile(path, 'utf8').catch(orElse(''));
 
 /** Parses fstab(5) into a map from mount point to options. */

@@ -115,6 +115,7 @@ Example:
   });
 });
 
+/** `ostraka import`. */
 export const register = command(
   'import',
   'register an existing pool on this machine, such as one moved from another machine',

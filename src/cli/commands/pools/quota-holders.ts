@@ -34,6 +34,7 @@ export const HOLDERS = {
   },
 } as const;
 
+/** The bucket or the owner to which a quota applies. */
 export interface QuotaHolder {
   readonly kind: 'bucket' | 'user' | 'uid' | 'gid';
   readonly name: string;
@@ -56,7 +57,10 @@ async function unixId({ remote }: CommandContext, kind: 'uid' | 'gid', text: str
   return refuse('ENOENT', `this machine has no ${kind === 'uid' ? 'user' : 'group'} "${text}"`, hint);
 }
 
-/** Returns undefined if the command names a directory. @throws OperatingError EINVAL, ENOENT */
+/**
+ * Returns the bucket or the owner that the options name, or undefined if the command names a directory.
+ * @throws OperatingError EINVAL, ENOENT
+ */
 export async function parseQuotaHolder(
   context: CommandContext,
   given: Given<typeof HOLDERS>,

@@ -44,7 +44,11 @@ export async function historyNames(session: CommandSession, text: string): Promi
   return names;
 }
 
-/** Whoever gives a path in one snapshot does not expect the others to change. @throws OperatingError EINVAL */
+/**
+ * Returns the path to purge. A path in a snapshot's directory is refused, because whoever gives one does not expect the
+ * other snapshots to change.
+ * @throws OperatingError EINVAL
+ */
 export async function purgedNames(session: CommandSession, text: string): Promise<string[]> {
   const { names, snapshot } = await namesAndSnapshot(session, text);
   if (snapshot === undefined) return names;

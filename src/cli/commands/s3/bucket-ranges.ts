@@ -40,6 +40,7 @@ function keysText({ start, end }: { start: string; end: string | null }): string
   return `the keys${from}${before}`;
 }
 
+/** Returns a sentence for each range of a bucket's keys, and one for a move in progress. */
 export function rangeLines({ ranges, move }: Omit<RangesReport, 'bucket'>): string[] {
   const lines = ranges.map((range) => `Partition ${range.partition} has ${keysText(range)}.`);
   if (move === null) return lines;

@@ -264,7 +264,7 @@ function rowOf(report: BucketReport): Cell[] {
   return [bucket, path ?? '?', owner, ids, formatDay(created), versioning, lock, report.public ?? '?'];
 }
 
-/** Returns null for "none". */
+/** Parses a retention period into days or years. Returns null for "none". */
 export function parsePeriod(text: string, option: string): { count: number; unit: 'days' | 'years' } | null {
   if (/^(none|off)$/i.test(text.trim())) return null;
   // A number without a unit would count seconds.

@@ -25,6 +25,7 @@ const LOCK_POLL_MS = 50;
 
 type Verb = 's3' | 'console' | 'website';
 
+/** Describes one of the three servers (S3, websites, console), and how its settings are read and applied. */
 export interface ServerKind<Settings extends AnySettings, Report extends object> {
   readonly verb: Verb;
   /** The subject of a sentence, such as "the console". */
@@ -84,7 +85,10 @@ function droppedOptions(before: AnySettings, change: ServerChange, after: AnySet
   return optionsOnlyIn(named, after);
 }
 
-/** Prints the warnings and the JSON result. `set` keeps all that is not named, and `enable` only the lasting part. */
+/**
+ * Enables or changes a server, and prints the warnings and the JSON result. `set` keeps all that is not named, and
+ * `enable` only the lasting part.
+ */
 export async function changeServer<Settings extends AnySettings, Report extends object>(
   session: CommandSession,
   kind: ServerKind<Settings, Report>,
@@ -119,7 +123,7 @@ export async function changeServer<Settings extends AnySettings, Report extends 
   });
 }
 
-/** Prints the warnings and the JSON result. */
+/** Disables a server, and prints the warnings and the JSON result. */
 export function disableServer<Settings extends AnySettings, Report extends object>(
   session: CommandSession,
   kind: ServerKind<Settings, Report>,

@@ -66,7 +66,10 @@ function expirationOf({ expire, expireMarkers }: RuleArguments): Rule['Expiratio
   return expireMarkers ? { ExpiredObjectDeleteMarker: true } : undefined;
 }
 
-/** The daemon validates the result. @throws OperatingError EINVAL */
+/**
+ * Builds the lifecycle rule that the options describe. The daemon validates the result.
+ * @throws OperatingError EINVAL
+ */
 export function buildRule(id: string, options: RuleArguments): Rule {
   const { expireNoncurrent, keepNoncurrent, abortUploads } = options;
   const moves = (option: string, texts: readonly string[] | undefined): [string, string][] | undefined =>
@@ -129,7 +132,10 @@ export function ruleToOptions(rule: Rule | undefined): RuleArguments {
   };
 }
 
-/** The text TAG=VALUE cannot show that the name of a stored tag has an equals sign. */
+/**
+ * Returns `rule` with the tags of `old`, if the options spell both alike. The text TAG=VALUE cannot show that the name
+ * of a stored tag has an equals sign.
+ */
 export function keepStoredTags(old: Rule | undefined, rule: Rule): Rule {
   if (old === undefined || !isDeepStrictEqual(ruleToOptions(old).tag, ruleToOptions(rule).tag)) return rule;
   const { tags } = ruleFilter(old);

@@ -61,6 +61,7 @@ export const WEBSITE_OPTIONS = {
 
 type Certificate = Pick<Given<typeof LISTENING>, 'cert' | 'key'>;
 
+/** Returns a name as the command line spells it, with hyphens for underscores. */
 export const spelled = (name: string): string => name.replaceAll('_', '-');
 const isWord = (text: string, word: string): boolean => text.trim().toLowerCase() === word;
 
@@ -88,7 +89,7 @@ function tlsOf({ cert, key }: Certificate): Listening['tls'] {
   return { cert: resolve(cert), key: resolve(key) };
 }
 
-/** @throws OperatingError EINVAL */
+/** Parses the address and the certificate with which a server listens. @throws OperatingError EINVAL */
 export function parseListening(given: Certificate & { readonly listen: string }): Listening {
   const tls = tlsOf(given);
   const address = parseListen(given.listen);
@@ -102,7 +103,7 @@ function listeningChange(given: Given<typeof LISTENING>): ServerChange {
   return { ...address, tls: given.plainHttp ? null : tls };
 }
 
-/** @throws OperatingError EINVAL */
+/** Converts the options of the S3 server into a change of its settings. @throws OperatingError EINVAL */
 export function s3Change(given: Given<typeof S3_OPTIONS>): ServerChange {
   return {
     ...websiteChange(given),
@@ -116,7 +117,7 @@ export function s3Change(given: Given<typeof S3_OPTIONS>): ServerChange {
   };
 }
 
-/** @throws OperatingError EINVAL */
+/** Converts the options of the console into a change of its settings. @throws OperatingError EINVAL */
 export function consoleChange(given: Given<typeof CONSOLE_OPTIONS>): ServerChange {
   return {
     ...listeningChange(given),
@@ -125,7 +126,7 @@ export function consoleChange(given: Given<typeof CONSOLE_OPTIONS>): ServerChang
   };
 }
 
-/** @throws OperatingError EINVAL */
+/** Converts the options of the server of websites into a change of its settings. @throws OperatingError EINVAL */
 export function websiteChange(given: Given<typeof WEBSITE_OPTIONS>): ServerChange {
   return { ...listeningChange(given), domain: valueOf(given.domain, 'none', parseDomain) };
 }
@@ -145,7 +146,7 @@ export const S3_REMOVALS = {
   workers: { workers: 'default' },
 };
 
-/** @throws OperatingError EINVAL */
+/** Returns the given options, together with those that remove what `--unset` names. @throws OperatingError EINVAL */
 export function withRemovals<T extends Given<typeof UNSET>>(
   given: T,
   removals: Record<string, NoInfer<Partial<T>>>,

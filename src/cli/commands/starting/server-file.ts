@@ -14,7 +14,10 @@ export async function readServerFile(output: Output, file: string, env: NodeJS.P
   return readConfig(output, file, env);
 }
 
-/** A new server starts only with its whole file, so a mistake need not leave a pool behind. */
+/**
+ * Prints the mistakes of the file, and fails if there are any. A new server starts only with its whole file, so a
+ * mistake need not leave a pool behind.
+ */
 export async function refuseFileMistakes(output: Output, config: Config | undefined): Promise<void> {
   if (config === undefined || config.mistakes.length === 0) return;
   const { withPlace } = await import('../apply/config-file.js');
@@ -22,7 +25,10 @@ export async function refuseFileMistakes(output: Output, config: Config | undefi
   refuse('EINVAL', 'the file has a mistake, so no pool was created');
 }
 
-/** Returns warnings. @throws OperatingError if the server must not serve with what the pool has refused */
+/**
+ * Applies the file when the server starts, and returns warnings.
+ * @throws OperatingError if the server must not serve with what the pool has refused
+ */
 export async function applyAtStart(output: Output, client: DaemonClient, config: Config): Promise<string[]> {
   const { applyConfig } = await import('../apply/apply-config.js');
   const { report, error, stopsServer } = await applyConfig(output, client, config, { atStart: true });
@@ -51,7 +57,10 @@ async function readAgain(output: Output, file: string, env: NodeJS.ProcessEnv): 
   return config;
 }
 
-/** Prints warnings. @throws OperatingError unless the pool has taken the whole file */
+/**
+ * Reads and applies the file again at a reload, and prints warnings.
+ * @throws OperatingError unless the pool has taken the whole file
+ */
 export async function applyAgain(
   output: Output,
   client: DaemonClient,

@@ -57,6 +57,7 @@ const variableOf = (name: string): string => `OSTRAKA_${name.toUpperCase().repla
 const keyOf = (name: string): string => name.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
 
 const WITH_VARIABLE = Object.entries<Takes[string]>(SERVER_FLAGS).filter(([spelling]) => !spelling.startsWith('--no-'));
+/** The names of the environment variables that stand for options. */
 export const FLAG_VARIABLES = WITH_VARIABLE.map(([spelling]) => variableOf(nameOf(spelling)));
 
 /** A comma between braces belongs to a list of directories. */
@@ -107,7 +108,10 @@ export function withVariables(given: ServerFlags, env: NodeJS.ProcessEnv): { fla
   return { flags: flags as ServerFlags, warnings };
 }
 
-/** The certificate of S3 is also that of the console, unless the console's own options say otherwise. */
+/**
+ * Converts the options into the settings of S3 and the console. The certificate of S3 is also that of the console,
+ * unless the console's own options say otherwise.
+ */
 export function parseServerOptions(flags: ServerFlags): ServerOptions {
   const { tls, ...forS3 } = s3Change(flags);
   const forConsole = consoleChange({

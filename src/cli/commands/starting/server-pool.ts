@@ -35,6 +35,7 @@ import { ignoreAsUnknown, ignoreInCleanup } from '../../../base/expected-errors.
 
 const DEFAULT_NAME = 'main';
 
+/** The pool that the arguments of `ostraka server` describe. */
 export interface WantedPool {
   /** Throws to prevent a new pool. */
   readonly beforeCreating: () => Promise<void>;
@@ -226,7 +227,10 @@ function isUnfinished({ found }: FoundPool): Promise<boolean> {
   return areAllMarked(placeOpener(), [...found.values()]);
 }
 
-/** @throws OperatingError */
+/**
+ * Returns the definition of the pool in the directories. It creates the pool if they hold none.
+ * @throws OperatingError
+ */
 export async function serverPool(context: CommandContext, wanted: WantedPool): Promise<PoolDefinition> {
   const all = [...wanted.directories, ...(wanted.witness ?? [])];
   // The daemon has another pid than this process, so it learns of the container from the environment.

@@ -29,13 +29,14 @@ const BACKUP_NAME = 'daily';
 const BACKUP_KEEP = 'daily=30,monthly=12';
 const PROBE_MS = 10_000;
 
+/** One `ostraka` command of the plan. */
 export interface Command {
   readonly words: readonly string[];
   /** A secret for its standard input. */
   readonly input?: string | undefined;
 }
 
-/** If a command fails, the rest of its step is skipped. */
+/** One step of the plan, with its commands. If a command fails, the rest of its step is skipped. */
 export interface SetupStep {
   readonly title: string;
   readonly commands: readonly Command[];
@@ -265,7 +266,10 @@ function consoleStep(
   return { title: 'Serve the console', commands };
 }
 
-/** @param backups those that the pool has */
+/**
+ * Returns the steps that remain to be done.
+ * @param backups those that the pool has
+ */
 export async function planSetup(
   context: CommandSession,
   answers: Answers,

@@ -54,6 +54,7 @@ export const SETUP_OPTIONS = {
   '-y, --yes': 'ask nothing: take the defaults, and run the plan',
 } as const;
 
+/** All choices for a setup, from the options and from the questions. */
 export type Answers = Given<typeof SETUP_OPTIONS> & {
   readonly name: string;
   readonly existing: PoolDefinition | undefined;
@@ -74,6 +75,10 @@ type Settle = <T>(
   read?: (answer: string) => string,
 ) => Promise<T>;
 
+/**
+ * Returns a function that settles one choice. That takes the given option, or else asks until the answer is valid.
+ * Without `asks`, it takes the default instead of asking.
+ */
 export function settler({ output }: CommandContext, asks: boolean): Settle {
   return async (given, question, usual, check, read = (answer) => answer) => {
     if (given !== undefined || !asks) return check(given ?? usual);
@@ -213,7 +218,11 @@ export interface Present {
   readonly backups: readonly Pick<BackupReport, 'name' | 'target' | 'key_file'>[];
 }
 
-/** @param inspect is called for a pool that exists. @throws OperatingError for an option that is not valid */
+/**
+ * Returns all choices for a setup, and asks for those that no option gives.
+ * @param inspect is called for a pool that exists.
+ * @throws OperatingError for an option that is not valid
+ */
 export async function collectSetupAnswers(
   context: CommandContext,
   given: Given<typeof SETUP_OPTIONS>,

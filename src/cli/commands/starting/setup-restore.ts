@@ -24,6 +24,7 @@ import { type Answers, settler, yesOrNo } from './setup-questions.js';
 /** A destination that is slower is left to `backup add`, which looks again. */
 const LOOK_MS = 60_000;
 
+/** The operator's decision on restoring a backup during setup. */
 export interface RestoreOffer {
   /** The arguments of `ostraka` that restore the files, if the operator wants that. */
   readonly restore?: readonly string[];
@@ -72,7 +73,8 @@ async function isOccupied({ existing, mount }: Answers, { choice }: Predecessor)
 }
 
 /**
- * Only a new pool is sure to have room for the restore, so one that exists gets it only with `--restore`.
+ * Decides whether setup restores the backup that it finds at the address, and may ask the operator. Only a new pool is
+ * sure to have room for the restore, so one that exists gets it only with `--restore`.
  * @param keyFile that of a repository
  * @throws OperatingError if `--restore` cannot be obeyed
  */

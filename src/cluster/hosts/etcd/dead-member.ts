@@ -13,7 +13,10 @@ import { partitionStates } from '../machine/pools.js';
 import { findEtcdMember, otherVoters } from './member.js';
 import { wantedMembers } from './vote-plan.js';
 
-/** @param statuses returns the status of each partition */
+/**
+ * Removes the member of a dead host from etcd, if there is one.
+ * @param statuses returns the status of each partition
+ */
 export async function releaseDeadMember(
   connection: HostConnection,
   log: Log,

@@ -183,7 +183,10 @@ export async function reclaimSpace(
   });
 }
 
-/** @throws OperatingError ENOTCONN if this host has a member that votes, but does not answer */
+/**
+ * Checks that this host's member of etcd answers.
+ * @throws OperatingError ENOTCONN if this host has a member that votes, but does not answer
+ */
 export async function checkMember({ host, etcd }: HostConnection): Promise<void> {
   const own = findEtcdMember(await etcd.knownMembers(), host);
   if (own === undefined || own.isLearner) return;
@@ -199,7 +202,10 @@ export async function needsVote(connection: HostConnection): Promise<boolean> {
   return others.length < wantedMembers(activeHosts(list));
 }
 
-/** @throws OperatingError unless the installed etcd can run this host's member, or a new one if the host has none */
+/**
+ * Checks the installed release of etcd.
+ * @throws OperatingError unless the installed etcd can run this host's member, or a new one if the host has none
+ */
 export async function checkRelease({ host, kv }: HostConnection): Promise<void> {
   if (await hasEtcdData(host)) await checkUpgrade(host, await installedRelease(), kv);
   else await checkMayJoin(kv);

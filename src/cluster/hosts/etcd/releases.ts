@@ -8,7 +8,7 @@ import { exists } from '../../../base/owned-files.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
-/** The major version is always 3. */
+/** A version of etcd. The major version is always 3. */
 export interface EtcdRelease {
   readonly minor: number;
   readonly patch: number;
@@ -47,7 +47,10 @@ export async function findEtcd(): Promise<string> {
   );
 }
 
-/** @throws OperatingError ENOENT; ENOTSUP if it is too old, or does not run */
+/**
+ * Returns the version of the installed etcd.
+ * @throws OperatingError ENOENT; ENOTSUP if it is too old, or does not run
+ */
 export async function installedRelease(): Promise<EtcdRelease> {
   const program = await findEtcd();
   const printed = await promisify(execFile)(program, ['--version']).catch(ignoreAsUnknown);
@@ -83,6 +86,7 @@ export async function memberReleases(kv: KeyValueStore): Promise<EtcdRelease[]> 
 }
 
 /**
+ * Checks that the installed etcd can join the running members.
  * @throws OperatingError ENOTSUP unless this machine could become a member; EAGAIN if it can when the members have its
  * release too; ENOTCONN if no member answers
  */

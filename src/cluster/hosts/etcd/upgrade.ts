@@ -23,7 +23,10 @@ async function notedRelease(host: Host): Promise<EtcdRelease | undefined> {
   return parseRelease(noted ?? '');
 }
 
-/** An older release is not noted, because it may refuse the data, and the newer one must then be able to return. */
+/**
+ * Notes in a file which release of etcd runs on the member's data. An older release is not noted, because it may refuse
+ * the data, and the newer one must then be able to return.
+ */
 export async function noteRelease(host: Host, installed: EtcdRelease, hasData: boolean): Promise<void> {
   const last = hasData ? await notedRelease(host) : undefined;
   if (last !== undefined && installed.minor < last.minor) return;
@@ -81,7 +84,10 @@ async function checkStepBack(last: EtcdRelease, installed: EtcdRelease, kv: KeyV
   if (kv !== undefined && installed.minor < (await commonMinor(kv))) refuseOlder(installed, last.minor);
 }
 
-/** A step back that `checkUpgrade` lets pass can still fail, and etcd says so only in its own log. */
+/**
+ * Returns a warning if the installed etcd is older than the one that has run last. A step back that `checkUpgrade` lets
+ * pass can still fail, and etcd says so only in its own log.
+ */
 export async function stepBackWarnings(host: Host, installed: EtcdRelease): Promise<string[]> {
   const last = await notedRelease(host);
   if (last === undefined || installed.minor >= last.minor) return [];
@@ -89,7 +95,10 @@ export async function stepBackWarnings(host: Host, installed: EtcdRelease): Prom
   return [`this host's member of etcd has run ${formatRelease(last)}. ${advice}`];
 }
 
-/** The other members may have taken two steps while this one was down. It then crashes at each start. */
+/**
+ * Returns a warning if this host's member of etcd is more than one minor release behind the others. The other members
+ * may have taken two steps while this one was down. It then crashes at each start.
+ */
 export async function lagWarnings(host: Host, others: readonly EtcdRelease[]): Promise<string[]> {
   const last = await notedRelease(host);
   const newest = Math.max(...others.map(({ minor }) => minor));
@@ -98,6 +107,7 @@ export async function lagWarnings(host: Host, others: readonly EtcdRelease[]): P
 }
 
 /**
+ * Checks the step from the release of etcd that has run last to the installed one.
  * @param kv tells the releases of the other members, if they have a majority
  * @throws OperatingError ENOTSUP unless the installed etcd can start on the member's data
  */

@@ -11,8 +11,8 @@ const inZoneOf = (hosts: readonly Placed[], host: Placed): number =>
   hosts.filter((each) => zoneOf(each) === zoneOf(host)).length;
 
 /**
- * The first host stays alone until three can vote, because two members survive less than one. Three are also better
- * than five if only they survive the loss of a zone.
+ * Returns how many voting members etcd should have with these hosts. The first host stays alone until three can vote,
+ * because two members survive less than one. Three are also better than five if only they survive the loss of a zone.
  */
 export function wantedMembers(active: readonly Placed[]): number {
   if (active.length < HOSTS_MIN) return 1;

@@ -58,7 +58,10 @@ const CLOCK_HINT = 'Set the clocks of both machines, best with NTP, and run the 
 const tokenOf = (authorityKey: string, expires: number): Buffer =>
   createHmac('sha256', authorityKey).update(`invitation ${expires}`).digest();
 
-/** @param expires in seconds since 1970 */
+/**
+ * Returns the text of an invitation, with which another machine can join.
+ * @param expires in seconds since 1970
+ */
 export async function invite(inviter: Host, expires: number): Promise<string> {
   const { cluster, host, port, files } = inviter;
   const { encrypted = false, hosts = [] } = (await knownHosts(inviter)) ?? {};
@@ -70,7 +73,7 @@ export async function invite(inviter: Host, expires: number): Promise<string> {
   return prefix + Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
 
-/** @throws OperatingError EINVAL */
+/** Decodes an invitation, and checks that it is for this cluster. @throws OperatingError EINVAL */
 export function parseInvitation(text: string, cluster: string): Invitation {
   const encoded = text.startsWith(PREFIX) || text.startsWith(STRICT_PREFIX) ? text.slice(PREFIX.length) : '';
   const parsed = v.safeParse(json(invitationSchema), Buffer.from(encoded, 'base64url').toString());
@@ -84,6 +87,7 @@ export function parseInvitation(text: string, cluster: string): Invitation {
 }
 
 /**
+ * Checks that this machine can reach the ports of a host.
  * @param listening the services that must accept a connection; for the others, a refusal shows that no firewall drops
  * the packets
  * @throws OperatingError ENOTCONN that names the closed ports
@@ -153,6 +157,7 @@ export const readHostKeyPair = async ({ files }: Host): Promise<{ cert: Buffer; 
   key: await readFile(files.key),
 });
 
+/** Starts the server at which invited machines present their invitations. */
 export async function serveAdmission(host: Host, log: Log): Promise<Server> {
   const server = createServer(await readHostKeyPair(host), (request, response) => {
     const from = request.socket.remoteAddress ?? 'an unknown address';
@@ -191,8 +196,8 @@ function refuseUnanswered(invitation: Invitation, { code, subcode, message }: Op
 }
 
 /**
- * The token is sent only to a server that has a certificate from the invitation's authority. The caller listens on all
- * its ports.
+ * Presents an invitation to the host that has made it, and returns what that host grants. The token is sent only to a
+ * server that has a certificate from the invitation's authority. The caller listens on all its ports.
  */
 export async function requestAdmission(invitation: Invitation, { host, port }: HostAddress): Promise<Grant> {
   const { authority, expires, token } = invitation;

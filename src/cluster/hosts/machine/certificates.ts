@@ -145,6 +145,7 @@ async function certify(host: Host, kind: 'authority' | 'host', nowMs: number): P
   });
 }
 
+/** Makes the cluster's certificate authority, unless this host has it. */
 export async function ensureAuthority(host: Host, nowMs: number): Promise<void> {
   if (!(await existsOrThrow(host.files.authority))) await certify(host, 'authority', nowMs);
 }

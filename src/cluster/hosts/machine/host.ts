@@ -20,7 +20,10 @@ import { isPoolName } from '../../../pool/config/pool-definition.js';
 import { formatListen, s3SettingsSchema } from '../../../pool/config/s3-settings.js';
 import { STORE_BUCKET } from '../../registry/host-stores.js';
 
-/** A host uses five ports in a row. None is etcd's usual one, which the distribution's own service may hold. */
+/**
+ * The port of each service, as an offset from a host's first port. A host uses five ports in a row. None is etcd's
+ * usual one, which the distribution's own service may hold.
+ */
 export const PORT_OFFSETS = {
   node: 0,
   admission: 1,
@@ -69,13 +72,17 @@ export function serviceUrl(place: HostAddress, service: HostServiceName): string
 
 export const isSameAddress = (a: HostAddress, b: HostAddress): boolean => a.host === b.host && a.port === b.port;
 
-/** The prefix identifies the host, so the address stays valid when the host gets another endpoint. */
+/**
+ * Returns the s3:// address of a host's store. The prefix identifies the host, so the address stays valid when the host
+ * gets another endpoint.
+ */
 export const storeAddress = (cluster: string, host: HostAddress & { readonly id: string }): string =>
   `s3://${STORE_BUCKET}/${host.id}?endpoint=${serviceUrl(host, 'store')}&cluster=${cluster}`;
 export const etcdFolder = ({ folders, cluster, id }: Host): string => join(folders.state, `${cluster}.etcd`, id);
 /** Returns the path of the log file of the host or of its member of etcd. */
 export const hostLogPath = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string =>
   join(folders.state, `${cluster}.${what}.log`);
+/** Returns a host's name or IP address as the subject alternative name of a certificate. */
 export const alternativeName = (host: string): string => (isIP(host) === 0 ? `DNS:${host}` : `IP:${host}`);
 
 export function etcdSettings(host: Host): EtcdSettings {
@@ -89,7 +96,10 @@ export function etcdSettings(host: Host): EtcdSettings {
   };
 }
 
-/** The message never quotes the file, which holds secrets. */
+/**
+ * Reads and validates a JSON file of the host. Returns undefined if it does not exist. The message never quotes the
+ * file, which holds secrets.
+ */
 export async function readHostJson<T>(path: string, schema: v.GenericSchema<unknown, T>): Promise<T | undefined> {
   const text = await readFile(path, 'utf8').catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
@@ -120,6 +130,7 @@ export const writeHost = (host: Host): Promise<void> =>
 
 /** Returns the list of hosts as this one last saw it. It is undefined until the host is in that list. */
 export const knownHosts = ({ files }: Host): Promise<HostList | undefined> => readHostJson(files.hosts, hostListSchema);
+/** Stores the list of hosts on this machine, for `knownHosts`. */
 export const rememberHosts = ({ files }: Host, list: HostList): Promise<void> =>
   updateFile(files.hosts, JSON.stringify(list));
 
@@ -129,6 +140,7 @@ export async function updateFile(path: string, text: string): Promise<void> {
   if (present !== text) await replacePrivateFile(path, text);
 }
 
+/** Throws EPERM if the list says that this host has been removed. */
 export function refuseRemoved({ id, cluster }: Host, list: HostList | undefined): void {
   const isRemoved = list?.hosts.some((each) => each.id === id && each.state === 'removed') ?? false;
   if (isRemoved) {

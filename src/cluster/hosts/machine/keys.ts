@@ -37,16 +37,23 @@ interface KeyCalls {
 
 const socketOf = ({ folders, cluster }: Host): string => join(folders.run, `${cluster}.host-sock`);
 
+/** Returns the operation that stores a cluster's key slots in etcd until its partitions exist. */
 export function putFirstSlots({ poolId, keySlots }: ClusterSlots): { put: string; value: Uint8Array } {
   return { put: HOSTS_KEY_SLOTS_KEY, value: encodeRegistryRecord({ poolId, keySlots }) };
 }
 
-/** A key that is removed from the cluster later must not open this copy. */
+/**
+ * Deletes the key slots that `putFirstSlots` has stored. A key that is removed from the cluster later must not open
+ * this copy.
+ */
 export async function deleteFirstSlots(kv: KeyValueStore): Promise<void> {
   await kv.transact([], [{ delete: HOSTS_KEY_SLOTS_KEY }]);
 }
 
-/** Returns undefined if the cluster is not encrypted, or awaits its recovery in an empty etcd. */
+/**
+ * Returns the key slots of a cluster. Returns undefined if it is not encrypted, or awaits its recovery in an empty
+ * etcd.
+ */
 export async function findSlots({ kv, host }: HostConnection): Promise<ClusterSlots | undefined> {
   // The key with the slots is read first, because it is deleted after the registry appears.
   const { values } = await kv.transact([], [{ get: HOSTS_KEY_SLOTS_KEY }]);
@@ -68,6 +75,7 @@ export function receiveKeys(host: Host, take: (keys: PoolKeys) => void): Promise
   });
 }
 
+/** Passes unlocked keys to the host's supervisor. */
 export async function sendKeys(host: Host, keys: PoolKeys): Promise<void> {
   const socket = await connectLocally(socketOf(host));
   const call = callsOver<KeyCalls>(socket);

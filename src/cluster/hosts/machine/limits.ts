@@ -1,7 +1,7 @@
 /** The limits and intervals of a cluster's hosts, with the reasons for their values. */
 import { DAY_MS, MiB } from '../../../base/limits.js';
 
-/** With fewer hosts, etcd survives no failure. */
+/** The fewest hosts of a cluster. With fewer, etcd survives no failure. */
 export const HOSTS_MIN = 3;
 /** etcd has five members from this many hosts on, and otherwise three. More would only slow its writes. */
 export const MEMBERS_MAX = 5;
@@ -19,9 +19,12 @@ export const USAGE_REPORT_MS = 60_000;
 export const HEALTHY_STORE_MS = 4000;
 /** How long a host waits for its store's answer, so that a hung store does not hide the host. */
 export const STORE_ANSWER_MS = 5000;
-/** A certificate is renewed after half of this time, or when a host starts with an older one. */
+/**
+ * How long a host's certificate is valid. It is renewed after half of this time, or when a host starts with an older
+ * one.
+ */
 export const CERTIFICATE_MS = 365 * DAY_MS;
-/** The authority is never replaced. */
+/** How long the certificate of the cluster's authority is valid. The authority is never replaced. */
 export const AUTHORITY_MS = 100 * 365 * DAY_MS;
 /** Certificates are valid from this long before they were made, for hosts whose clocks lag. */
 export const BACKDATE_MS = DAY_MS;
@@ -41,8 +44,8 @@ export const UNUSED_BYTES_MIN = 128 * MiB;
 /** How often a host looks at that. A full etcd refuses all changes meanwhile. */
 export const SPACE_CHECK_MS = 15_000;
 /**
- * After SIGTERM, a leader of etcd tries to hand over to members that may be stopping too. All that it acknowledged is
- * durable.
+ * How long etcd gets to stop before it is killed. After SIGTERM, a leader of etcd tries to hand over to members that
+ * may be stopping too. All that it acknowledged is durable.
  */
 export const ETCD_STOP_MS = 3000;
 /** A command waits this long for the host's member of etcd, before it says what is wrong with it. */

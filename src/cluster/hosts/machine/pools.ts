@@ -47,13 +47,16 @@ export function askPartitions<R extends ControlRequest>(host: Host, request: R):
   return askPool(host, host.cluster, (node) => allAnswers(node, request));
 }
 
-/** @throws OperatingError ENOTCONN if the pool's daemon does not run */
+/**
+ * Runs `work` with a connection to the daemon of one of the host's pools.
+ * @throws OperatingError ENOTCONN if the pool's daemon does not run
+ */
 export async function askPool<T>(host: Host, pool: string, work: (client: DaemonClient) => Promise<T>): Promise<T> {
   const client = await connect(host, pool);
   return work(client).finally(() => client.close());
 }
 
-/** The daemon's keeper starts it again after a crash. */
+/** Starts the daemon of one of the host's pools, unless it runs. The daemon's keeper starts it again after a crash. */
 export async function startPool(host: Host, pool: string, unlock?: () => Promise<PoolKeys>): Promise<void> {
   const client = await reach(host, pool);
   if (client !== undefined) {
@@ -179,6 +182,7 @@ export async function keysOfHosts(client: DaemonClient): Promise<AnswerOf<'key-l
   return pages.flatMap(({ items }) => items.filter(({ user }) => user === STORE_USER));
 }
 
+/** Returns the status of each partition. */
 export function partitionStates({ host }: HostConnection): Promise<StatusReport[]> {
   return askPartitions(host, { verb: 'status' });
 }

@@ -21,7 +21,10 @@ export const pidFile = ({ folders, cluster }: Host, kind: Kind): string => join(
 /** The process has ended, or its pid now belongs to a user whose processes /proc hides. */
 const ignoreForeignPid = ignoreCodes('ENOENT', 'ESRCH', 'EACCES', 'EPERM');
 
-/** A pid file may be older than the last boot, so the process must also have the right arguments. */
+/**
+ * Returns the pid of the host's supervisor or etcd, if that runs. A pid file may be older than the last boot, so the
+ * process must also have the right arguments.
+ */
 export async function findProcess(host: Host, kind: Kind): Promise<number | undefined> {
   const pidText = await readFile(pidFile(host, kind), 'utf8').catch(ignoreAbsent);
   if (pidText === undefined) return undefined;
@@ -75,7 +78,10 @@ export function signalProcess(pid: number, signal: NodeJS.Signals): void {
   }
 }
 
-/** @param killAfterMs without it, the process takes the time that it needs */
+/**
+ * Sends SIGTERM to the host's supervisor or etcd, and waits for it to exit.
+ * @param killAfterMs without it, the process takes the time that it needs
+ */
 export async function stopProcess(host: Host, kind: Kind, killAfterMs?: number): Promise<void> {
   const pid = await findProcess(host, kind);
   if (pid === undefined) return;

@@ -44,6 +44,7 @@ const POLL_MS = 250;
 /** etcd ends the lease of a command that was killed within this time after it has expired. */
 const LEASE_MARGIN_MS = 2000;
 
+/** The options of `addPartition`. */
 export interface AddedPartition {
   readonly kv: KeyValueStore;
   /** The number of the new partition, which must be the present number of partitions. */
@@ -161,7 +162,8 @@ async function create(options: AddedPartition, leadership: PartitionLeadership):
 }
 
 /**
- * Resolves with warnings once the nodes can elect the partition's leader. After a failure it can be repeated.
+ * Adds a partition. Resolves with warnings once the nodes can elect the partition's leader. After a failure it can be
+ * repeated.
  * @throws OperatingError EBUSY if the cluster cannot grow now; EEXIST if the stores have this partition; the error of a
  * store or of etcd
  */

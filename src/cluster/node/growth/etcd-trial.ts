@@ -11,7 +11,7 @@ const TRIAL_LEASE_SECONDS = 60;
 /** The most operations that a node puts into one transaction. */
 const TRIAL_OPERATIONS = 100;
 
-/** @throws OperatingError ENOTSUP if a member of etcd is too old */
+/** Checks the version of each member of etcd. @throws OperatingError ENOTSUP if a member of etcd is too old */
 export async function checkEtcdVersion(kv: KeyValueStore): Promise<void> {
   for (const { url, version } of await kv.endpoints()) {
     // A member whose version is unknown passes.

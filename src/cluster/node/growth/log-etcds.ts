@@ -9,6 +9,7 @@ import { changeLogEtcds, namedLogEtcd } from '../../registry/log-etcds.js';
 import { findRegistry } from '../../registry/registry.js';
 import { tryEtcd } from './etcd-trial.js';
 
+/** A further etcd, as the operator describes it. */
 export interface WantedEtcd {
   readonly name: string;
   readonly endpoints: readonly string[];
@@ -73,7 +74,10 @@ export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: W
   }
 }
 
-/** @throws OperatingError EBUSY if a partition of the cluster has its log there, or is being created there */
+/**
+ * Removes a further etcd from the cluster's list.
+ * @throws OperatingError EBUSY if a partition of the cluster has its log there, or is being created there
+ */
 export async function removeLogEtcd(kv: KeyValueStore, name: string): Promise<void> {
   const exists = (await findRegistry(kv)) !== undefined;
   await changeLogEtcds(unguarded(kv), (records) => {

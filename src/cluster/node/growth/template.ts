@@ -117,6 +117,7 @@ async function apply(
   await index.durable();
 }
 
+/** Returns the means to read a partition's definitions as a template, and to apply a template to it. */
 export function createTemplates(
   pool: Pool,
   { partition, shared }: { readonly partition: number; readonly shared: SharedWithLeader | undefined },

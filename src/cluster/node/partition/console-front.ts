@@ -19,6 +19,7 @@ import type { RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
 const NOT_FORWARDED =
   /^(cookie|x-console-.*|authorization|connection|expect|transfer-encoding|content-length|x-amz-(date|content-sha256))$/;
 
+/** A user's request in the console, with the credentials that sign it. */
 export interface UserRequest {
   readonly request: ApplicationRequest;
   readonly target: RequestUri;
@@ -56,7 +57,7 @@ function forwardingOf(
   });
 }
 
-/** @throws S3Error */
+/** Forwards a request of the operator to the leader of a partition. @throws S3Error */
 export async function forwardForOperator(
   peers: Peers,
   pool: ConnectionPool,
@@ -77,7 +78,7 @@ export async function forwardForOperator(
   }
 }
 
-/** @throws S3Error */
+/** Signs a user's request, and forwards it to the leader of a partition. @throws S3Error */
 export async function forwardForUser(
   peers: Peers,
   pool: ConnectionPool,

@@ -36,17 +36,19 @@ import { partitionKeys, partitionSecret } from './partition-keys.js';
 import { readPartition, withWitness, type PartitionInEtcd } from './read-partition.js';
 import { ignoreAsUnknown, ignoreInCleanup } from '../../../base/expected-errors.js';
 
+/** A partition, with the means to reach etcd and its stores. */
 export interface PartitionStores extends PartitionInEtcd {
   /** The default connects to S3. */
   readonly connect?: ConnectStore | undefined;
 }
 
-/** The operator's keys unlock partition 0. Their slots are bound to its id. */
+/** The key slots of an encrypted cluster. The operator's keys unlock partition 0. Their slots are bound to its id. */
 export interface ClusterSlots {
   readonly poolId: Uuid;
   readonly keySlots: KeySlotList;
 }
 
+/** The keys of an encrypted cluster, and its key slots. */
 export interface ClusterEncryption {
   readonly clusterKeys: PoolKeys;
   readonly slots: ClusterSlots;
@@ -65,12 +67,13 @@ export interface NewPartition extends PartitionStores {
   readonly slots?: ClusterSlots | undefined;
 }
 
+/** Returns the address of a partition's own prefix in a store. */
 export function partitionAddress(address: string, partition: number, partitions: number): string {
   return subAddress(address, `partition-${partition}`, partitions);
 }
 
 /**
- * Returns false if the address is unused, or its creation was not finished.
+ * Returns whether the address holds a partition. It does not if it is unused, or its creation was not finished.
  * @throws OperatingError ENOTEMPTY if it holds other objects
  */
 export function holdsPartition(connect: ConnectStore, address: string): Promise<boolean> {
@@ -82,7 +85,7 @@ export function holdsPartition(connect: ConnectStore, address: string): Promise<
   });
 }
 
-/** A partition that was never opened has nothing else in a store. */
+/** Deletes the catalog of a store. A partition that was never opened has nothing else in a store. */
 export function eraseCatalog(connect: ConnectStore, address: string): Promise<void> {
   return withStore(connect, address, async (client) => {
     for await (const { objects } of listPages(client, CATALOG_PREFIX)) {

@@ -6,6 +6,7 @@
 import { completeAnswers, fanOut, meaningFailure, meaningNotHere, numbersBelow } from '../../../admin/api/fan-out.js';
 import type { AnyRequest, DefinitionRoute, RequestFields, Partitions } from '../../../admin/api/operation.js';
 
+/** Sends a request that changes a definition to every partition, and returns the combined answer. */
 export async function defineEverywhere(
   route: DefinitionRoute<RequestFields, unknown>,
   given: AnyRequest,

@@ -21,6 +21,7 @@ import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { compareAdvance } from '../../../metadata/quorum/api/log-point.js';
 import { SeenFile } from './seen-file.js';
 
+/** What a node needs to open its replica of one partition. */
 export interface PartitionOnNode extends Pick<NodeDependencies, 'folders' | 'definition' | 'kv' | 'log'> {
   /** The default is the definition's field `cluster`. */
   readonly place?: { readonly name: string; readonly partition: number };
@@ -40,7 +41,10 @@ export function createPartitionCiphers(keys: PoolKeys | undefined): Ciphers {
 const replicaFolder = (folders: Folders, { name, poolId }: PoolDefinition): string =>
   join(poolPaths(folders, name).working, poolId);
 
-/** The caller must hold the lock of the replica. */
+/**
+ * Opens the file with the latest point of the log that this node has seen. The caller must hold the lock of the
+ * replica.
+ */
 export function openSeenPoint({
   folders,
   definition,
@@ -58,7 +62,10 @@ export async function openPartitionReplica(
   return KeptReplica.open({ directory, bootId: await currentBootId(), clock: systemClock, log, keys, onFailed });
 }
 
-/** The caller ensures that no other process uses the replica until `stop` has resolved. */
+/**
+ * Starts to follow a partition's log. The caller ensures that no other process uses the replica until `stop` has
+ * resolved.
+ */
 export async function followPartition(options: PartitionOnNode): Promise<Follower> {
   const { definition, kv, keys, log, connect = connectS3 } = options;
   const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');

@@ -96,7 +96,8 @@ interface Methods extends SourceMethods {
 }
 
 /**
- * Returns undefined if the partition that was asked is the right one, or can find that itself.
+ * Returns the partition that must answer an admin request. Returns undefined if the partition that was asked is the
+ * right one, or can find that itself.
  * @throws OperatingError
  */
 export async function routeToPartition(

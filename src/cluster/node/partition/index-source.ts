@@ -20,6 +20,7 @@ import { createPartitionCiphers, openPartitionReplica, openSeenPoint, type Parti
 import { takeLocalLock } from './local-lock.js';
 import type { SurveyedPartition } from './survey-stores.js';
 
+/** What the recovery of one partition works with. `found` is what its stores hold. */
 export interface PartitionRecovery
   extends Pick<PartitionOnNode, 'folders' | 'kv' | 'keys' | 'log'>, Pick<RecoveryOptions, 'progress'> {
   readonly found: SurveyedPartition;

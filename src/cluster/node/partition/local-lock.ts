@@ -11,6 +11,7 @@ export interface LocalLock {
 }
 
 /**
+ * Takes one of the locks of a pool on this machine.
  * @param what `node` admits one node for a cluster, `replica` one user for a partition's working replica, and `mount`
  * one mount
  * @throws OperatingError EBUSY if another process holds the lock

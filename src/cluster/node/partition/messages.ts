@@ -5,7 +5,7 @@
 import * as v from 'valibot';
 import { serialisedErrorSchema } from '../../../base/serialised-error.js';
 
-/** The node's only message. `revision` identifies the leadership. */
+/** The node's only message, which tells a daemon the partition to lead. `revision` identifies the leadership. */
 export const assignmentSchema = v.object({ pool: v.string(), revision: v.number() });
 
 /** The node's message that tells a daemon which partition to lead. */
@@ -22,6 +22,7 @@ export const WITH_SDK = 'with-sdk';
 /** The exit status with which a daemon asks the node for another one under the same leadership. */
 export const EXIT_REOPEN = 75;
 
+/** A message from the daemon of a partition to its node. */
 export const partitionMessageSchema = v.union([
   v.object({ heartbeat: v.literal(true) }),
   v.object({ ready: v.literal(true) }),

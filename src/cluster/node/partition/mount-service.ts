@@ -10,6 +10,7 @@ import type { StatusReport } from '../../../admin/monitoring/api/status-report.j
 import type { Pool } from '../../../pool/pool.js';
 import { describeInode } from '../../../admin/files/where.js';
 
+/** What the service for mounts needs of an open partition. */
 export interface MountedPartition {
   readonly pool: Pool;
   readonly status: () => Promise<StatusReport>;

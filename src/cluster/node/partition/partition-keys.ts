@@ -6,7 +6,10 @@ import { Buffer } from 'node:buffer';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { Secret } from '../../../base/crypto/secret.js';
 
-/** @param clusterKeys the keys of partition 0, or undefined if the cluster is not encrypted */
+/**
+ * Returns the keys of a partition, which are derived from those of the cluster.
+ * @param clusterKeys the keys of partition 0, or undefined if the cluster is not encrypted
+ */
 export function partitionKeys(clusterKeys: PoolKeys | undefined, partition: number): PoolKeys | undefined {
   if (clusterKeys === undefined || partition === 0) return clusterKeys;
   const masterKey = clusterKeys.derive('partition', Buffer.from(`master ${partition}`));

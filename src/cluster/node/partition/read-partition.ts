@@ -26,8 +26,10 @@ const placeSchema = v.object({
   logEtcd: v.optional(v.string()),
 });
 
+/** Where a partition belongs in its cluster, as its superblock records that. */
 export type PartitionPlace = v.InferOutput<typeof placeSchema>;
 
+/** A partition as its superblock describes it. */
 export interface StoredPartition {
   /** The partition's pool definition. It lacks the field `cluster`, which belongs to a node. */
   readonly definition: PoolDefinition;
@@ -36,7 +38,10 @@ export interface StoredPartition {
   readonly place: PartitionPlace;
 }
 
-/** @throws OperatingError EINVAL if the disk does not belong to a cluster */
+/**
+ * Returns the partition that a superblock describes.
+ * @throws OperatingError EINVAL if the disk does not belong to a cluster
+ */
 export function describePartition(superblock: Superblock): StoredPartition {
   const { membership, keySlots, settings } = superblock;
   const place = v.safeParse(placeSchema, settings);
@@ -57,6 +62,7 @@ export function describePartition(superblock: Superblock): StoredPartition {
   return { definition, membership, keySlots, place: place.output };
 }
 
+/** Identifies a partition, and gives access to its keys in etcd. */
 export interface PartitionInEtcd {
   readonly kv: KeyValueStore;
   /** The name of the cluster. */

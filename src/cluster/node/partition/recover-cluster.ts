@@ -60,6 +60,7 @@ export interface ClusterRecoveryOptions extends Pick<RecoveryOptions, 'progress'
   readonly connect?: ConnectStore | undefined;
 }
 
+/** How one partition will be recovered, and from which index. */
 export interface PartitionPlan {
   readonly recovery: PartitionRecovery;
   readonly source: IndexSource;

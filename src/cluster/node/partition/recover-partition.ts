@@ -36,6 +36,7 @@ import type { IndexSource, PartitionRecovery } from './index-source.js';
 import { takeOfflineLead } from './lead-offline.js';
 import { withWitness } from './read-partition.js';
 
+/** The outcome of a partition's recovery, with what is needed to rebuild the bucket map. */
 export interface RecoveredPartition extends Omit<RecoveryReport, 'rows' | 'setAside'> {
   readonly buckets: readonly string[];
   /** The layouts of the buckets that have ever moved. */
@@ -135,7 +136,7 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
   return { ...located, lostFiles, layouts, isEmpty, buckets: buckets.map(({ name }) => name) };
 }
 
-/** The cluster must have no configuration in etcd. */
+/** Recovers a partition from the index in `source`. The cluster must have no configuration in etcd. */
 export async function recoverPartition(options: PartitionRecovery, source: IndexSource): Promise<Outcome> {
   const { found, log, progress } = options;
   const { definition } = found;

@@ -68,12 +68,16 @@ export function withSharedSettings(
   return { ...own, ...shared };
 }
 
+/** Stores in etcd the S3 settings that all nodes share. */
 export async function shareSettings(kv: KeyValueStore, settings: S3Settings): Promise<void> {
   const value = encodeRegistryRecord(v.parse(sharedSchema, settings));
   await kv.transact([], [{ put: SETTINGS_PREFIX + S3, value }]);
 }
 
-/** A recovery cannot know whether the block was on, and nodes may start before the operator has set it again. */
+/**
+ * Turns on Block Public Access for the whole cluster. A recovery cannot know whether the block was on, and nodes may
+ * start before the operator has set it again.
+ */
 export async function blockPublicAccessAgain(kv: KeyValueStore): Promise<void> {
   const key = SETTINGS_PREFIX + S3;
   const { values } = await kv.transact([], [{ get: key }]);
@@ -107,7 +111,11 @@ function receiverList({ settings }: ClusterRegistry, keys: PoolKeys | undefined)
   return decodeRegistryRecord(receiverListSchema, { ...stored, value });
 }
 
-/** @param keys the master keys of partition 0, if the cluster is encrypted @throws OperatingError EBADMSG */
+/**
+ * Returns the receivers of alerts that all nodes share.
+ * @param keys the master keys of partition 0, if the cluster is encrypted
+ * @throws OperatingError EBADMSG
+ */
 export function sharedReceivers(registry: ClusterRegistry, keys: PoolKeys | undefined): AlertReceiver[] {
   return receiverList(registry, keys).receivers.map((receiver) => ({ ...receiver, shared: true }));
 }
@@ -147,12 +155,16 @@ export function changeSharedSchedule(
   });
 }
 
+/** What a partition's daemon reads of the settings and the state that the whole cluster shares. */
 export interface SharedWithLeader extends ClusterAlerts {
   readonly schedule: () => InheritedSchedule | undefined;
   readonly scope: () => ClusterNameScope;
 }
 
-/** The view keeps its last copy of the registry, so alerts are sent even while etcd is away. */
+/**
+ * Gives a partition's daemon the shared settings and the state of its cluster. The view keeps its last copy of the
+ * registry, so alerts are sent even while etcd is away.
+ */
 export async function sharedWithLeader(
   view: WatchedCluster,
   keys: PoolKeys | undefined,

@@ -29,6 +29,7 @@ interface SurveyedStore {
   readonly epoch: number;
 }
 
+/** A partition as its stores describe it, with its checkpoints. */
 export interface SurveyedPartition extends StoredPartition {
   /** The superblocks of the stores that could be read, the newest first. */
   readonly superblocks: readonly Superblock[];

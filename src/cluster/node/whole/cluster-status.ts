@@ -50,7 +50,10 @@ function remainingTolerance(disksMayFail: number | null, failingStores: number):
   return Math.max(0, disksMayFail - failingStores);
 }
 
-/** The partitions share the real space of a host's store. A size that the operator has given is divided among them. */
+/**
+ * Returns the space of a whole cluster. The partitions share the real space of a host's store. A size that the operator
+ * has given is divided among them.
+ */
 export function sumClusterSpace(
   all: readonly StatusReport[],
   sharesStores: boolean,

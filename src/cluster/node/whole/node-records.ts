@@ -26,7 +26,10 @@ import {
 } from '../../../admin/monitoring/events/event-store.js';
 import { partitionKeys } from '../partition/partition-keys.js';
 
-/** Unlike the other services, a node offers this one whatever it leads. */
+/**
+ * The peer service through which other nodes ask a node for its audit logs and events. Unlike the other services, a
+ * node offers this one whatever it leads.
+ */
 export const RECORDS_SERVICE = 'records';
 
 export interface NodeRecordsOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'view'> {
@@ -47,6 +50,7 @@ export interface Records {
   test(receivers: readonly AlertReceiver[]): Promise<AlertTest[]>;
 }
 
+/** Answers the calls of `Records` from this node's files. */
 export function nodeRecords({ folders, cluster, keys, view }: NodeRecordsOptions, stopping: AbortSignal): Records {
   const poolOf = (partition: number): string => partitionName(cluster.name, partition);
   const stateOf = async (partition: number): Promise<EventState> =>

@@ -61,7 +61,10 @@ const STORE_WATCH_MS = 1000;
 /** The node of a host offers the control socket of its store as this service. */
 export const STORE_SERVICE = 'store';
 
-/** Only a host follows a file of etcd's members. On any other node, a pool of that name is no part of the cluster. */
+/**
+ * Returns the control socket of this host's store, or undefined if the node is no host. Only a host follows a file of
+ * etcd's members. On any other node, a pool of that name is no part of the cluster.
+ */
 export function storeSocket(folders: Folders, { name, etcd }: ClusterSettings): string | undefined {
   return etcd.membersFile === undefined ? undefined : poolPaths(folders, storePool(name)).socket;
 }
