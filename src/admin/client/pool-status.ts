@@ -77,7 +77,8 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
 /**
  * Checks that the pool is not in use. A command calls this before it changes a whole pool without going through a
  * daemon.
- * @param staysOpen the caller will mount or serve the pool. Its daemon waits for commands, so they are no obstacle.
+ * @param staysOpen the caller will mount or serve the pool. A daemon that only serves another machine's backup is then
+ * stopped. Outside a cluster, commands are no obstacle either, because the new daemon waits for them.
  * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or
  * open for a command
  */
@@ -247,8 +248,8 @@ export async function waitForExit(pid: number): Promise<void> {
 }
 
 /**
- * Waits for the exit of a daemon that has closed its pool and reported its pid. If it runs in another PID namespace,
- * that number may belong to any process here.
+ * Waits up to DAEMON_EXIT_MS for the exit of a daemon that has closed its pool and reported its pid. If it runs in
+ * another PID namespace, that number may belong to any process here.
  */
 export async function waitForDaemonExit(pid: number): Promise<void> {
   const title = await processTitle(pid);

@@ -8,7 +8,7 @@ import { PRIORITIES, type Priority } from '../../engine/durability/jobs/priority
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { resolvePlace } from '../../data/disk/places.js';
-import { checkZone } from '../../pool/members/candidates.js';
+import { checkZone } from '../../pool/members/store-disks.js';
 import { parseGroup } from '../../pool/members/class-disks.js';
 import type { MembershipChanger } from '../../pool/members/membership-changer.js';
 import { spacePreviewSchema } from '../../pool/offline/space-preview.js';

@@ -30,15 +30,13 @@ export interface CandidateDirectory {
   /** As `Capacity.fileSystem` names it. */
   readonly fileSystem: string | undefined;
   /**
-   * True if the directory's file system can free part of a file. This is not tested on a witness, which deletes only
-   * whole files.
+   * False if a test has shown that the directory's file system cannot free part of a file. A dry run makes no test, nor
+   * does a store or a witness need one.
    */
   readonly freesParts: boolean;
   /** True if the directory is on tmpfs, and does not survive a reboot. */
   readonly inMemory: boolean;
 }
-
-export { checkZone } from './store-disks.js';
 
 /** Whether the store can be reached and is empty shows when it is initialised. */
 function storeCandidate(address: string, role: 'data' | 'witness'): CandidateDirectory {

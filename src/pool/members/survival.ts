@@ -1,7 +1,7 @@
 /**
- * Computes how many losses a pool survives. Every such figure comes from `FailureDomains.survived` (I15). It assumes
- * the worst case that the evidence allows, so a pool may survive more than it says, and never less. Whatever asks
- * whether the pool can do without a disk gets its answer from this file too: `spareOfNewBlobs` for writes, and
+ * Computes how many losses a pool survives. Every figure for a whole pool comes from `FailureDomains.survived` (I15).
+ * It assumes the worst case that the evidence allows, so a pool may survive more than it says, and never less. Whatever
+ * asks whether the pool can do without a disk gets its answer from this file too: `spareOfNewBlobs` for writes, and
  * `spareOfBlob` for what is stored.
  */
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -12,12 +12,12 @@ import type { PoolMember, Membership } from '../../data/disk/identity/membership
 import { describeVoters } from '../../metadata/quorum/change-membership.js';
 import { zoneLimit } from '../../data/storage/disks/placement.js';
 
-/** Blobs, or changes of the index, whose shards or copies may lie on any of some disks, with at most one on each. */
+/** Describes where the shards of some blobs, or the copies of the index, may lie. A disk has at most one of a blob. */
 export interface Spread {
   readonly disks: ReadonlySet<DiskNumber>;
-  /** How many of its shards or copies each can lose. */
+  /** How many shards or copies a blob or the index can lose. */
   readonly spare: number;
-  /** The most that each has in one zone. */
+  /** The most shards or copies of one blob, or of the index, in one zone. */
   readonly zoneShards: number;
 }
 

@@ -6,7 +6,7 @@ import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import type { BlobSource } from '../../../data/storage/api/direct.js';
 
-/** References to blobs that a crash releases. */
+/** Temporary references that keep blobs from being freed while a move or copy is under way. A crash releases them. */
 export interface HeldBlobs {
   /** Releases the references. It never fails: a release that is refused is repeated in the background. */
   close(): Promise<void>;
@@ -32,7 +32,7 @@ export interface Loans {
   borrow(from: number, blobs: readonly BlobId[]): Promise<Borrowed>;
 }
 
-/** A blob as its lender names it. See `Loan.hint`. */
+/** Identifies a blob that a partition asks to borrow, by its id in the lender and its last known encoded location. */
 export interface Claim {
   readonly blob: BlobId;
   readonly hint: Uint8Array;
