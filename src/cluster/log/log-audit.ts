@@ -114,8 +114,9 @@ async function verifyShared(
       return;
     }
     for (const { number, directory, state } of disks.membership.members) {
-      if (state === 'failed' || !keptCheckpointRuns(checkpoint).some(({ stores }) => stores.includes(directory)))
+      if (state === 'failed' || !keptCheckpointRuns(checkpoint).some(({ stores }) => stores.includes(directory))) {
         continue;
+      }
       const outcome = await runVerification(() => {
         if (disks.disk(number) === undefined) throw new OperatingError('ENODEV', 'the store is offline');
         return verifyCopies(options, checkpointPosition(checkpoint), directory, pause);

@@ -21,6 +21,7 @@ flock 9
 if [ -f "$2" ]; then exec tar -xf "$2"; fi
 sh native/build.sh
 node_modules/.bin/tsc -p . --noCheck
+[ ! -f native/bundle.sh ] || sh native/bundle.sh
 tar -cf "$2.new" dist native/*/build
 mv "$2.new" "$2"`;
 

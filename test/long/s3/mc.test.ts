@@ -2,7 +2,7 @@
  * Runs each command of MinIO's client that needs no admin API. clients.test.ts has those for locks, and large
  * transfers.
  */
-import { chmod, mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readdir, readFile, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateMultipartUploadCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
@@ -71,6 +71,8 @@ t.test('mc', { skip: lacksS3Program('mc') }, async (t) => {
     'cors.xml': CORS,
   })) {
     await writeFile(join(home, name), text);
+    // A listing has whole seconds, as at AWS, so "mc diff" would find a file of this second newer than its copy.
+    await utimes(join(home, name), 1_700_000_000, 1_700_000_000);
   }
   await chmod(join(home, 'tree/a.txt'), 0o600);
   const env = { PATH: process.env.PATH, HOME: home, MC_UPDATE: 'off' };

@@ -89,8 +89,9 @@ export class RemoteReader implements ObjectReader {
       }
     } finally {
       // The owner may write to a buffer until it has answered.
-      for (const { buffer, filled } of pieces)
+      for (const { buffer, filled } of pieces) {
         await filled.catch(ignoreReportedElsewhere).then(() => supply.give(buffer));
+      }
       supply.close();
       link.channel.notify('release', range);
     }

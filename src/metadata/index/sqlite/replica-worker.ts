@@ -156,8 +156,9 @@ function apply({ path, run, tallies }: Extract<ReplicaJob, { kind: 'apply' }>, a
     const { point, contents } = file.meta();
     if (contents === undefined) throw new DamagedFileError(`${file.path} has no row count or checksum total`);
     // The file may have been reopened, and may be an older one.
-    if (!isSameLogPoint(point, run.from))
+    if (!isSameLogPoint(point, run.from)) {
       throw new DamagedFileError(`${file.path} is not at the expected log position`);
+    }
     const corrected = file.writeStaged(stageRun(run, alive), contents, alive, tallies);
     file.setMeta(run.to, contents);
     alive();
