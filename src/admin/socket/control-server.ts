@@ -209,7 +209,7 @@ function parseRequest<Op extends TableOperation>(table: OperationTable<Op>, mess
     return table.parse(message);
   } catch (error) {
     throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
-      hint: 'The command and the daemon are different versions. Run "ostraka restart" to switch to the installed one.',
+      hint: 'The command and the daemon are different versions. "ostraka restart POOL" switches to the installed one.',
       cause: asOperatingError(error),
     });
   }

@@ -1,9 +1,10 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError } from '../../base/errors.js';
+import { asOperatingError, isErrno } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { listPartitions, readRegistry, type ClusterRegistry } from '../registry/registry.js';
+import { listNodeVersions, refuseOutdatedNodes } from '../registry/releases.js';
 import { holderReports } from '../registry/report.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { rollbackError } from '../registry/rollback.js';
@@ -76,6 +77,21 @@ export async function memberWarnings(connection: HostConnection): Promise<string
   if (failure === undefined) return [];
   const causes = await lagWarnings(host, await memberReleases(kv));
   return [`this host's member of etcd is not ready: ${failure.message}`, ...causes];
+}
+
+/**
+ * Checks that this host's node can run beside the others. A node that has stopped together with etcd seems to run until
+ * its lease expires, so the check is repeated for that long.
+ * @throws OperatingError EPROTO if a node's release is too old
+ */
+export function checkNodeReleases(connection: HostConnection, { config }: ClusterRegistry): Promise<void> {
+  const endMs = systemClock.monotonicMs() + 1000 * config.leaseSeconds + ETCD_START_MS;
+  const check = async (): Promise<void> => {
+    const registry = await connection.patiently(() => readRegistry(connection.kv));
+    refuseOutdatedNodes(listNodeVersions(registry), connection.host.name);
+  };
+  const waitsLonger = (thrown: unknown): boolean => isErrno(thrown, 'EPROTO') && systemClock.monotonicMs() < endMs;
+  return retry(systemClock, steady(POLL_MS), check, waitsLonger);
 }
 
 /** Waits until this host and all others that run obey the list, and etcd has as many voters as it should. */

@@ -43,10 +43,12 @@ export function serviceSocket({ run }: Folders, pool: string, service: string): 
 }
 
 /** The error for a command that would open a partition by itself. Only a node may do that. */
-export function nodeNotRunning(pool: string, { name }: ClusterSettings): OperatingError {
+export function nodeNotRunning(pool: string, { name, etcd }: ClusterSettings): OperatingError {
   const what = pool === name ? `pool "${pool}" is a cluster` : `pool "${pool}" is a partition of cluster "${name}"`;
+  // Only a host follows a file of etcd's members. Its supervisor starts the node.
+  const start = etcd.membersFile === undefined ? 'serve' : 'cluster start';
   return new OperatingError('ENOTCONN', `${what}, and this machine's node is not running`, {
-    hint: `Start it with: ostraka serve ${name}`,
+    hint: `Start it with: ostraka ${start} ${name}`,
   });
 }
 

@@ -26,5 +26,7 @@ t.test('a pool is planned, mounted, examined and restarted', async (t) => {
   await tasks.finish();
 
   const upgrading = await Guide.open(t, 'docs/start/upgrading.md', machine);
+  // This needs a cluster of an old release, which long/operations/upgrade-cluster has.
+  await upgrading.skip('ostraka restart big');
   await upgrading.finish();
 });

@@ -175,15 +175,6 @@ t.test('a share on the mount', { skip }, async (t) => {
     t.ok((await readdir(share.place.at('share'))).includes('Ünïcode Näme.txt'));
   });
 
-  await t.test('a client learns of a full quota when it writes', { skip: place.pool === undefined }, async (t) => {
-    await mkdir(share.at('limited'));
-    await place.pool?.ostraka(['quota', 'set', share.at('limited'), '--bytes', '2M']);
-    await randomFile(place.beside('three'), 3 * MiB);
-    const { stdout, stderr } = await share.client('cd limited', 'put three');
-    t.match(stdout + stderr, /cli_push returned NT_STATUS_DISK_FULL/);
-    await rm(share.at('limited'), { recursive: true });
-  });
-
   await t.test('mkdir, rename, delete, links', async (t) => {
     went(
       t,
@@ -269,6 +260,19 @@ t.test('the shares of the guide', { skip }, async (t) => {
   const family = (...commands: readonly string[]): Promise<RunResult> => share.guideClient('family', commands);
   const local = (name: string): Promise<string> => readFile(place.beside(name), 'utf8');
   const tokenOf = (name: string): string => name.replace(/(.*)-(.*)-(.*)T(.*)-(.*)-(.*)Z/, '@GMT-$1.$2.$3-$4.$5.$6');
+
+  await t.test(
+    'with writethrough, a client learns of a full quota when it writes',
+    { skip: pool === undefined },
+    async (t) => {
+      await mkdir(share.at('limited'));
+      await pool?.ostraka(['quota', 'set', share.at('limited'), '--bytes', '2M']);
+      await randomFile(place.beside('three'), 3 * MiB);
+      const { stdout, stderr } = await share.client('cd limited', 'put three');
+      t.match(stdout + stderr, /cli_push returned NT_STATUS_DISK_FULL/);
+      await rm(share.at('limited'), { recursive: true });
+    },
+  );
 
   await t.test('snapshots are the previous versions of a file', { skip: pool === undefined }, async (t) => {
     if (pool === undefined) return;

@@ -34,6 +34,7 @@ import {
 } from './host-keys.js';
 
 const POLL_MS = 100;
+const START_OTHERS = 'A cluster serves once most of its hosts run. Start the others, and repeat the command.';
 
 const supervisorCommand = ({ cluster, id }: Host): string[] => [...ownCommand(), 'cluster-host', id, cluster];
 const unitPath = ({ cluster }: Host): string => join(unitFolder(undefined), hostUnitName(cluster));
@@ -115,7 +116,7 @@ export function awaitHost(context: CommandContext, host: Host, bootKey: BootKey 
     await readiness.checkEtcdStarts(connection);
     context.output.warnings(await readiness.releaseWarnings(host));
     // A cluster that lacks hosts has no registry and no nodes yet.
-    const registry = await connection.patiently(() => findRegistry(connection.kv));
+    const registry = await connection.patiently(() => findRegistry(connection.kv), START_OTHERS);
     const hasNewKey = (bootKey.keyFile ?? bootKey.credential) !== undefined;
     const isGiven = hasNewKey || context.keyFile !== undefined;
     const { isPoolRunning } = await import('../../../cluster/hosts/machine/pools.js');
@@ -128,6 +129,7 @@ export function awaitHost(context: CommandContext, host: Host, bootKey: BootKey 
       const isService = await startHost(context, keyed);
       context.output.warnings(await passKeys(keyed, encryption, isService));
     }
+    if (registry !== undefined) await readiness.checkNodeReleases(connection, registry);
     await readiness.awaitServices(connection, { withNodes: registry !== undefined, ignoresEtcd: true });
     context.output.warnings(await readiness.memberWarnings(connection));
   });

@@ -14,6 +14,7 @@ import { OperatingError, refuse, orElse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
+import { nodeNotRunning } from '../../../pool/config/cluster-settings.js';
 import { daemonPaths } from '../../../pool/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { mountTable } from '../../../frontend/fuse/mount-table.js';
@@ -190,6 +191,7 @@ three seconds to finish.`,
   const mountsBefore = await mountIds(pool);
   const { pid, served } = await withDaemon(folders, definition, async (client) => {
     if (client === undefined) {
+      if (definition.cluster !== undefined) throw nodeNotRunning(pool, definition.cluster);
       refuse('ENOTCONN', `pool "${pool}" is not mounted`, `"ostraka ${mount}" starts the installed version.`);
     }
     if (definition.cluster !== undefined) await refuseSkippedRelease(client, definition.cluster.node.name);

@@ -80,19 +80,20 @@ export class HostConnection {
   }
 
   /** Works like `until`, for a step that has a result. */
-  async patiently<T>(step: () => Promise<T>): Promise<T> {
+  async patiently<T>(step: () => Promise<T>, hint?: string): Promise<T> {
     let result: T | undefined;
     await this.until(async () => {
       result = await step();
-    });
+    }, hint);
     return result as T;
   }
 
   /**
    * Repeats a step until it waits for nothing.
+   * @param hint what to do if the wait times out
    * @throws OperatingError ETIMEDOUT with what it waited for, and the step's lasting errors
    */
-  async until(step: () => Promise<Waiting | void>): Promise<void> {
+  async until(step: () => Promise<Waiting | void>, hint = 'Repeat the command to continue.'): Promise<void> {
     let sinceMs = systemClock.monotonicMs();
     for (;;) {
       const waiting = await step().catch((thrown: unknown): Waiting => {
@@ -108,7 +109,7 @@ export class HostConnection {
         refuse(
           'ETIMEDOUT',
           `the command has not finished: ${waiting.state}`,
-          `See ${hostLogPath(this.host, 'host')}. Repeat the command to continue.`,
+          `See ${hostLogPath(this.host, 'host')}. ${hint}`,
         );
       }
       await systemClock.sleep(POLL_MS);

@@ -9,7 +9,8 @@ import { PendingWork } from '../../../base/async/in-flight.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { allSettled, asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import { ownBuild } from '../../../base/own-build.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
+import { ownBuild, readInstalledBuild, refuseOtherBuild } from '../../../base/own-build.js';
 import { backoffMs } from '../../../base/tasks/backoff.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes, S3Limits, ServerLoad } from '../api/load.js';
@@ -276,6 +277,8 @@ function addBytes(sum: { bytesIn: number; bytesOut: number }, { bytesIn, bytesOu
  * @throws OperatingError if the address or the certificate cannot be used
  */
 export async function startWorkerServer(options: WorkerServerOptions): Promise<S3Server> {
+  // This comes before the port is tried, because the caller would close a working server to free it.
+  refuseOtherBuild(await readInstalledBuild().catch(ignoreAbsent));
   const listener = options.keeper?.take() ?? (await openListener(options));
   let server: WorkerServer;
   try {

@@ -5,10 +5,9 @@ import { Buffer } from 'node:buffer';
 import { Socket } from 'node:net';
 import { commonClock, systemClock, systemRandom } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
-import { refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import { ownBuild } from '../../../base/own-build.js';
+import { refuseOtherBuild } from '../../../base/own-build.js';
 import type { S3Server, S3ServerOptions } from '../api/server.js';
 import type { TlsKeyPair } from '../api/shared-load.js';
 import { sharedTablesBytes, WorkerTables } from '../overload/shared-tables.js';
@@ -82,9 +81,7 @@ export class S3Worker {
     partition,
     ...settings
   }: WorkerSettings): Promise<void> {
-    if (build !== ownBuild) {
-      refuse('EPROTO', 'the installed program has changed since the daemon started', 'Run "ostraka restart".');
-    }
+    refuseOtherBuild(build);
     const channel = this.#channel;
     const clock = this.#clock;
     // A core dump would hold the names, the content and the access keys of the pool (I13).

@@ -86,6 +86,10 @@ await t.test('a worker of another build refuses to start, until the daemon is re
   for (const name of ['node_modules', 'native']) await symlink(join(packageRoot, name), pool.scratch(name));
   await run(process.execPath, [pool.scratch('dist/bundle/ostraka.js'), 'restart', pool.name], { env: pool.env });
   await appendFile(pool.scratch('dist/bundle/build-id'), '\n');
+  const pids = await workerPids(s3);
+  const change = await pool.ostraka(['s3', 'set', pool.name, '--region', 'north'], { mayFail: true });
+  t.match(change.stderr, /has changed since the daemon started/);
+  t.same(await workerPids(s3), pids, 'a refused change leaves the server running');
   t.match(await replaceWorkers(), /has changed since the daemon started/);
   await pool.ostraka(['restart', pool.name]);
   t.equal((await workerPids(s3)).length, 2);
