@@ -21,10 +21,12 @@ async function reportOf(world: World, name: string) {
   );
 }
 
-async function claimNothingResent(world: World, name: string): Promise<void> {
+/** @param exceptBytes the size of a pack whose content may be sent again */
+async function claimNothingResent(world: World, name: string, exceptBytes = 0): Promise<void> {
   const { items } = await world.call('backup-points', { name });
   const added = items.slice(1).map((point) => point.added_bytes ?? Infinity);
-  claim(`the later points have added ${added.join()} bytes`, added.length > 0 && Math.max(...added) < LISTS_BYTES_MAX);
+  const isSmall = Math.max(...added) < LISTS_BYTES_MAX + exceptBytes;
+  claim(`the later points have added ${added.join()} bytes`, added.length > 0 && isSmall);
 }
 
 export const backupAccidents: readonly Action[] = [
@@ -61,14 +63,15 @@ export const backupAccidents: readonly Action[] = [
       await far.ostraka(words`backup add far ${name} --to ${address} --unencrypted --path /${name}`);
       await far.ostraka(words`backup run far ${name}`);
       const kind = dice.pick(['rot', 'ruin'] as const);
-      await damage(world, dice, backup, kind);
+      const packBytes = await damage(world, dice, backup, kind);
       await world.call('backup-add', { ...backup, path: '/docs' });
       return {
         command: words`backup run tank ${name}`,
         async check() {
           const { items } = await world.call('backup-points', { name });
           await claimRestores(world, backup, world.documents.state, items.at(-1)?.point);
-          if (kind === 'rot') await claimNothingResent(world, name);
+          // The run reads another pool's packs whole, and reuses no damaged one.
+          if (kind === 'rot') await claimNothingResent(world, name, packBytes);
         },
       };
     },

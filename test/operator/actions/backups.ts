@@ -61,13 +61,16 @@ export async function claimRestores(world: World, backup: Backup, state: State, 
   await rm(copy, { recursive: true });
 }
 
-/** Parity repairs a few rotten bytes. A run must notice a pack that is gone, and a check one that is ruined. */
+/**
+ * Damages a pack, and returns its size. Parity repairs a few rotten bytes. A run must notice a pack that is gone, and a
+ * check one that is ruined.
+ */
 export async function damage(
   world: World,
   dice: Dice,
   { address }: Backup,
   kind: 'rot' | 'ruin' | 'delete',
-): Promise<void> {
+): Promise<number> {
   const paths = await filesBelow(join(address, 'packs'));
   const packs = await Promise.all(paths.map(async (path) => ({ path, size: (await stat(path)).size })));
   // The names are random, and the seed decides only the sizes.
@@ -77,6 +80,7 @@ export async function damage(
   if (kind === 'delete') await rm(path);
   else if (kind === 'ruin') await overwrite(path, size >> 2, Buffer.alloc(size >> 1));
   else await overwrite(path, size >> 1, Buffer.from('!'));
+  return size;
 }
 
 async function claimPutBack(world: World, { path, content }: { path: string; content: Buffer }): Promise<void> {

@@ -21,7 +21,9 @@ export function countVanished({ knownPoints, lastState }: Backup, points: readon
 
 function hasNewPoint(known: readonly number[], points: readonly PointReport[]): boolean {
   const newest = known.at(-1) ?? 0;
-  return points.filter(({ at }) => at >= newest).length > known.filter((at) => at >= newest).length;
+  // The newest known point may have expired when the next one arrived.
+  if (points.some(({ at }) => at > newest)) return true;
+  return points.filter(({ at }) => at === newest).length > known.filter((at) => at === newest).length;
 }
 
 /** Of a very long history, the oldest and the newest points are remembered. */

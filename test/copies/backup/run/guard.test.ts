@@ -207,6 +207,14 @@ t.test("a mirror's own expiry is no loss, but a snapshot that is deleted there i
   t.has(await nas.report(), { vanished_points: { count: 1 } });
 });
 
+t.test('a mirror that expires its newest point when the next arrives has lost nothing', async (t) => {
+  const { nas, vault } = await pair(t);
+  vault.serves = { keep: parseKeep('last=1') };
+  for (let run = 0; run < 3; run++) await nas.copy();
+  t.equal(vault.snapshots.length, 1);
+  t.equal((await nas.report()).vanished_points, undefined);
+});
+
 t.test('no new point relies on a damaged pack that cannot be written again', async (t) => {
   const { world, nas, bucket } = await withStore(t);
   const digest = await writeNoise(nas, 'photo', 300 * KiB);
