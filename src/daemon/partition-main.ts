@@ -242,6 +242,7 @@ async function main(): Promise<number> {
   for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
   const beat = (): Promise<void> => tellNode({ heartbeat: true });
   const stopWaiting = repeatEvery(systemClock, STANDBY_HEARTBEAT_MS, beat);
+  keepMemory(systemClock);
 
   const clusterKeys = inheritedKeys(process.env);
   const assignment = await awaitAssignment();
@@ -253,7 +254,6 @@ async function main(): Promise<number> {
   const plainLog = await stderrLog(pool, poolPaths(ownFolders(), pool).log);
   const log = concealedLog(plainLog, () => clusterKeys !== undefined);
   onAnyBug((error) => die(log, 'internal error', EXIT_BUG, { error }));
-  keepMemory(systemClock);
 
   try {
     await lead(assignment, log, clusterKeys);

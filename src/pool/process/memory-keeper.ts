@@ -12,7 +12,7 @@ import { nativeIo } from '../../base/native/native-io.js';
 import { GARBAGE_BYTES_MIN, GARBAGE_SHARE, MEMORY_CHECK_INTERVAL_MS } from './limits.js';
 import { ownMemoryBytes } from './own-memory.js';
 
-/** V8's soft limit for external memory, at which it starts a collection. */
+/** V8's soft limit for the growth of external memory. It starts a collection when that is exceeded. */
 const EXTERNAL_BYTES_LIMIT = 64 * MiB;
 /**
  * The daemon is idle if it used little processor time in the last second. A collection alone stays below that
@@ -22,7 +22,8 @@ const QUIET_POLL_MS = 1000;
 const QUIET_CPU_MS = 200;
 /**
  * The steps that shrink an idle daemon, each with its delay after the previous one. A collection ends within two
- * seconds. The second collection and trim release the C memory and the V8 pages that the first one freed.
+ * seconds. The second collection and trim release the C memory and the V8 pages that the first one freed. That
+ * collection also shrinks the young generation, because it finds that little has been allocated since the first.
  */
 const REST: readonly { readonly afterMs: number; readonly what: 'beginCollection' | 'trim' }[] = [
   { afterMs: 5000, what: 'beginCollection' },
@@ -45,7 +46,8 @@ export interface ProcessMemory {
   trim(): void;
 }
 
-const ownMemory: ProcessMemory = {
+/** The operations on the memory of this process. */
+export const ownMemory: ProcessMemory = {
   bufferBytes: () => {
     try {
       return process.memoryUsage().arrayBuffers;
@@ -60,7 +62,7 @@ const ownMemory: ProcessMemory = {
     return (user + system) / 1000;
   },
   beginCollection: () => {
-    nativeIo().beginCollection(EXTERNAL_BYTES_LIMIT);
+    nativeIo().beginCollection(EXTERNAL_BYTES_LIMIT + 1);
   },
   trim: () => {
     nativeIo().trimMemory();

@@ -1,8 +1,10 @@
 /** Tests when the daemon triggers garbage collection and when it releases memory. */
 import t from 'tap';
+import { KEEP_CODE_FLAGS } from '../../../src/pool/process/launch.js';
 import { keepMemory } from '../../../src/pool/process/memory-keeper.js';
 import { MiB } from '../../../src/base/limits.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
+import { run } from '../../support/run.js';
 
 function bench() {
   const clock = new ManualClock();
@@ -63,4 +65,25 @@ t.test('memory is released after work, not during it', async (t) => {
   end();
   await clock.advance(100_000);
   t.equal(done.length, 9, 'it has ended');
+});
+
+t.test('V8 makes each collection, also in a process that has allocated nothing since the last', async (t) => {
+  const program = `
+    import { PerformanceObserver, constants } from 'node:perf_hooks';
+    import { ownMemory } from '${import.meta.resolve('../../../src/pool/process/memory-keeper.js')}';
+    let collected;
+    new PerformanceObserver((list) => {
+      if (list.getEntries().some(({ detail }) => detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR)) collected();
+    }).observe({ entryTypes: ['gc'] });
+    const alive = setInterval(() => {}, 20);
+    for (let round = 0; round < 5; round++) {
+      await new Promise((resolve) => {
+        collected = resolve;
+        ownMemory.beginCollection();
+      });
+    }
+    clearInterval(alive);`;
+  const args = [...KEEP_CODE_FLAGS, '--input-type=module', '--eval', program];
+  const { code } = await run(process.execPath, args, { limitMs: 30_000, mayFail: true });
+  t.equal(code, 0);
 });
