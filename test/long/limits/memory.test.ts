@@ -1,5 +1,5 @@
 /**
- * Tests that the daemon stays below 300 MiB resident while 2 GiB are written and read, 50,000 small files are created
+ * Tests that the daemon stays below 330 MiB resident while 2 GiB are written and read, 50,000 small files are created
  * and read cold, pages of the large file are overwritten at random, and everything is deleted. All phases share one
  * mount, so memory that one phase retains counts in the next.
  */
@@ -10,7 +10,11 @@ import { run } from '../../support/run.js';
 // The bounds on memory are those of a small machine. A larger one has larger caches.
 process.env.OSTRAKA_MEMORY = '512MiB';
 
-const LIMIT_BYTES = 300 * 1024 ** 2;
+/**
+ * The daemon's own memory peaks at up to 260 MiB, when a fast machine overwrites while the read cache is still full.
+ * The pages of Node's executable add between 20 and 50 MiB, as the kernel sees fit.
+ */
+const LIMIT_BYTES = 330 * 1024 ** 2;
 const SCRIPT = `
 import os, sys
 root = sys.argv[1]
