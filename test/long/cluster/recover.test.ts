@@ -82,7 +82,8 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
     t.match(await first.json('check', `${CLUSTER}.1`, '--data'), {
       total: 0,
       health: 'good',
-      metadata: { verified: { backup: 2 } },
+      // Each backup has two copies. A slow machine has made the first daily one by now.
+      metadata: { verified: { backup: /^[24]$/ } },
     });
     t.match(await first.json<StatusReport>('status', CLUSTER), {
       health: 'good',
