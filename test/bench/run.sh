@@ -21,6 +21,7 @@ cluster|cluster/main|cluster|the failover time of a cluster, and its rates compa
 processor|cluster/processor|cluster|the processor time of a cluster, compared with an earlier release and MinIO
 direct|cluster/direct|cluster|how much of the work for large requests falls on the leader
 growth|cluster/growth|cluster|whether checkpoints, failovers and reboots grow with a partition
+timeline|timeline|rotating|when the writer waits and when each rotating disk is busy, during a large copy
 write|big-write||the processor time of a big write
 index|index||the cost of an index transaction and of updating replicas
 encode|encode||the erasure code, compared with calling ISA-L directly

@@ -5,7 +5,8 @@
 // order of the offsets, at 4 ms for each jump. It serves one request at a time. It has not been compared with a real
 // disk.
 //
-// The attribute user.counts of FILE holds what the disk has done, as JSON.
+// The attribute user.counts of FILE holds what the disk has done, as JSON. If ROTATING_TRACE is set, each piece of work
+// adds a line to IMAGE.trace, with its kind and with its start and end in seconds of the monotonic clock.
 #define FUSE_USE_VERSION 31
 #include <fcntl.h>
 #include <fuse.h>
@@ -16,6 +17,7 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -30,6 +32,7 @@ struct Range {
 };
 
 int image;
+int trace = -1;
 std::vector<Range> cached;
 off_t cachedBytes;
 double busyUntil;
@@ -51,10 +54,15 @@ void waitUntilIdle() {
   if (left > 0) usleep(useconds_t(left * 1e6));
 }
 
+void note(const char* kind, double start, double end) {
+  if (trace >= 0) dprintf(trace, "%s %.6f %.6f\n", kind, start, end);
+}
+
 // Adds work, which may have begun `earlySeconds` ago if the disk was idle.
 void spend(double seconds, double earlySeconds = 0) {
   busyUntil = std::max(busyUntil, now() - earlySeconds) + seconds;
   counts.busySeconds += seconds;
+  note("busy", busyUntil - seconds, busyUntil);
 }
 
 void emptyCache() {
@@ -112,6 +120,7 @@ int flushDisk(const char*, int, fuse_file_info*) {
   counts.flushes++;
   emptyCache();
   waitUntilIdle();
+  note("flush", now(), now());
   return 0;
 }
 
@@ -130,6 +139,8 @@ int readCounts(const char*, const char* name, char* out, size_t room) {
 
 int main(int argc, char** argv) {
   if (argc != 3 || (image = open(argv[1], O_RDWR)) < 0) return 2;
+  if (getenv("ROTATING_TRACE") != nullptr)
+    trace = open((std::string(argv[1]) + ".trace").c_str(), O_WRONLY | O_CREAT | O_TRUNC, 0600);
   fuse_operations operations{};
   operations.init = [](fuse_conn_info* connection, fuse_config*) -> void* {
     connection->want |= connection->capable & (FUSE_CAP_SPLICE_READ | FUSE_CAP_SPLICE_WRITE);

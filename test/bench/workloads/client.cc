@@ -11,6 +11,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -138,6 +139,22 @@ void closeOrFail(int fd) {
   if (close(fd) != 0) fail("close");
 }
 
+/**
+ * Touches the free memory that writing so much will take: the page cache, the daemon's buffers and the images of
+ * rotating disks. A virtual machine that returns free pages to its host needs ten times as long for their first use, so
+ * the rate would depend on how long ago they were freed.
+ */
+void warmMemory(long writtenMebibytes) {
+  const size_t halfOfFree = size_t(sysconf(_SC_AVPHYS_PAGES) * sysconf(_SC_PAGESIZE)) / 2;
+  const size_t bytes = std::min(4 * size_t(writtenMebibytes) * kMiB, halfOfFree);
+  if (bytes == 0) return;
+  void* memory = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (memory == MAP_FAILED) fail("mmap");
+  madvise(memory, bytes, MADV_HUGEPAGE);
+  memset(memory, 1, bytes);
+  munmap(memory, bytes);
+}
+
 /** Writes a file in steps of a MiB, and syncs it. `first` is the number of its first MiB of content. */
 void writeFile(const std::string& path, long mebibytes, long first) {
   int fd = openOrFail(path, O_WRONLY | O_CREAT | O_TRUNC);
@@ -176,6 +193,7 @@ struct Streams {
 void streams(const Streams& written, const Streams& read, bool check) {
   makeBase();
   std::atomic<long> nextWritten{0}, nextRead{0};
+  warmMemory(written.count * written.mebibytes);
   begin(written.count * written.mebibytes + read.count * read.mebibytes);
   std::vector<std::thread> threads;
   for (long t = 0; t < written.threads; t++)
@@ -424,6 +442,7 @@ void run(Arguments a) {
   if (workload == "write" || workload == "read") {
     long mebibytes = a.number();
     makeBase();
+    if (workload == "write") warmMemory(mebibytes);
     begin(mebibytes);
     if (workload == "write")
       writeFile(path, mebibytes, 0);
