@@ -91,19 +91,21 @@ class StoreJob::WriteTask : public Task {
     const auto write = [&] { return transfer.write(record.offset, std::move(parts)); };
     const int64_t status = synced && transfer.direct() ? record.file->writeSynced(write) : write();
     if (synced && transfer.direct()) writeThrough.noteSyncedWrite(startMs, monotonicMs());
+    direct_ = transfer.direct();
     return static_cast<int>(-status);
   }
 
   void finished(int error) override {
     // After an error `run` may not have begun, or may still be under way on another thread.
     if (error == 0) store_.digests_[store_.records_[index_].shard] = digest_;
-    store_.recordDone(index_, error);
+    store_.recordDone(index_, error == 0 && direct_ ? kWrittenDirectly : error);
   }
 
  private:
   StoreJob& store_;
   const size_t index_;
   uint32_t digest_ = 0;
+  bool direct_ = false;
 };
 
 // Computes the digests that no write has yielded.
@@ -230,8 +232,8 @@ void StoreJob::start() {
   stepDone();
 }
 
-void StoreJob::recordDone(size_t record, int error) {
-  statuses[record] = error;
+void StoreJob::recordDone(size_t record, int status) {
+  statuses[record] = status;
   late_ &= ~(1u << records_[record].shard);
   stepDone();
 }

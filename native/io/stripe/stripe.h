@@ -101,6 +101,9 @@ class StripeJob : public Job {
 // that have no record or whose write failed. The digests are omitted only if the parity could not be computed.
 class StoreJob : public StripeJob {
  public:
+  // The status of a record that was written past the page cache.
+  static constexpr int kWrittenDirectly = -1;
+
   StoreJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records,
            const uint8_t* data, size_t dataBytes, std::vector<uint32_t> seeds = {});
   void start() override;
@@ -113,7 +116,7 @@ class StoreJob : public StripeJob {
   class WriteTask;
   class DigestTask;
   void push(size_t record);
-  void recordDone(size_t record, int error);
+  void recordDone(size_t record, int status);
   void stepDone();
   void completeWithDigests();
 

@@ -126,7 +126,7 @@ static void stripes() {
     // Its parity can go that way, its data cannot.
     store->route = Route::kDirect;
     submitter.run(store);
-    for (int32_t status : store->statuses) REQUIRE(status == 0);
+    for (int32_t status : store->statuses) REQUIRE(status == 0 || status == StoreJob::kWrittenDirectly);
     for (int round = 0; round < 20; round++) {
       std::vector<int> shards;
       const size_t lost = below(6), alsoLost = below(6);

@@ -22,6 +22,8 @@ export type Status = number;
 
 /** A record table has one row of this many numbers for each shard record. */
 export const RECORD_COLUMNS = 5;
+/** The status of a record that `store` has written past the page cache. */
+export const WRITTEN_DIRECTLY = -1;
 
 export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, NativeMessages, NativeWorkers {
   // ── Erasure code and checksums: synchronous, pure
@@ -175,7 +177,7 @@ export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, Native
   // digest or -1), `prefixes` 256 bytes ──
 
   /**
-   * Encodes and writes a stripe. Resolves with one status for each record: 0 or a positive errno.
+   * Encodes and writes a stripe. Resolves with one status for each record: 0, WRITTEN_DIRECTLY or a positive errno.
    * @param token identifies the call for `lateShards` and `giveUp`, or is 0
    * @param direct bypasses the page cache where possible
    * @param seeds empty, or the seeds of all k+m shards; their digests then follow the statuses, unless the parity could

@@ -5,6 +5,7 @@
 import { assert } from '../../base/assert.js';
 import { withFinally } from '../../base/async/awaitable.js';
 import { refuse, type OperatingError } from '../../base/errors.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../../base/data/ids.js';
 import {
   BLOB_BYTES_MAX,
@@ -251,9 +252,14 @@ class BlobStorage implements Storage {
     return makeBlobId(this.#pool.options.epoch, this.#blobs);
   }
 
-  /** Bounds the data that a crash can lose. A flush usually comes long before the bound is reached. */
+  /**
+   * Bounds the data that a crash can lose, and the time of a sync. A sync begins at half of the bound, so that the disks
+   * work while the other half is written.
+   */
   async #boundUnsynced(): Promise<void> {
-    while (this.#pool.tally.unsyncedBytes >= UNSYNCED_BYTES_MAX) await this.sync();
+    const { tally } = this.#pool;
+    if (tally.unsyncedBytes >= UNSYNCED_BYTES_MAX / 2 && !this.#syncer.isRunning) this.sync().catch(ignoreUntilRetry);
+    while (tally.unsyncedBytes >= UNSYNCED_BYTES_MAX) await this.sync();
   }
 
   read(location: Location, offset: number, out: Uint8Array): Promise<void> {

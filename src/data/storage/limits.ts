@@ -17,8 +17,13 @@ export const SEGMENT_BYTES_MAX = 1 * GiB;
 /** Segment files kept open for reading on each disk. */
 export const OPEN_SEGMENTS_MAX = 64;
 
-/** A store forces a sync when this much data is written but not yet synced. */
+/** A store waits for a sync when this much data is written but not yet synced. */
 export const UNSYNCED_BYTES_MAX = 256 * MiB;
+/**
+ * The share of its size with which a record counts toward that bound if it was written past the page cache. Its device
+ * has it already, so it adds little to the time of a sync, whereas each forced sync stops a stream for 100 ms.
+ */
+export const UNSYNCED_DIRECT_WEIGHT = 1 / 8;
 
 /**
  * The largest step in which a segment is preallocated, so that appends change no allocation metadata. A step is at most

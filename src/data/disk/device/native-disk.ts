@@ -273,6 +273,7 @@ export class NativeDirectory {
 
 /** An open file of a native directory. */
 export class NativeFile implements DiskFile {
+  bypassesCache = false;
   readonly #io: NativeIo;
   readonly #owner: Disk | undefined;
   #handle: FileHandle | undefined;

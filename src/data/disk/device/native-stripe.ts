@@ -7,7 +7,7 @@ import { constants } from 'node:os';
 import { assert, must } from '../../../base/assert.js';
 import { OperatingError } from '../../../base/errors.js';
 import { BLOB_SHARDS_MAX, FRAME_BYTES, FUSE_IO_BYTES_MAX, RECORD_PREFIX_BYTES } from '../../../base/limits.js';
-import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../../../base/native/native-io.js';
+import { nativeIo, RECORD_COLUMNS, WRITTEN_DIRECTLY, type NativeIo } from '../../../base/native/native-io.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
@@ -97,7 +97,7 @@ function pack(records: readonly ShardRecord[], writing: boolean): Packed {
 function collect(packed: Packed, statuses: Int32Array, action: 'write' | 'read'): ShardFailure[] {
   packed.records.forEach(({ record, file }, index) => {
     const errno = statuses[index] ?? 0;
-    if (errno === 0) return;
+    if (errno === 0 || errno === WRITTEN_DIRECTLY) return;
     // The caller stopped waiting, which does not count as a disk error.
     if (errno === constants.errno.ETIME) {
       packed.failures.push({
@@ -215,6 +215,10 @@ export class NativeStripeIo implements StripeIo {
     const statuses = await storing;
     ended?.();
     if (statuses.length > packed.records.length) digests?.computed(digestsFrom(statuses, packed.records.length));
+    if (streamed) {
+      for (const [index, { file }] of packed.records.entries())
+        file.bypassesCache = statuses[index] === WRITTEN_DIRECTLY;
+    }
     return collect(packed, statuses, 'write');
   }
 

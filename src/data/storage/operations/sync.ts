@@ -79,6 +79,11 @@ export class Syncer {
     );
   }
 
+  /** True during a round. */
+  get isRunning(): boolean {
+    return this.#running !== undefined;
+  }
+
   /** See `Storage.syncFailure`. */
   get failure(): OperatingError | undefined {
     return this.#failure;

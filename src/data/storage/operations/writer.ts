@@ -24,7 +24,7 @@ import { bytesPerRecord, shardRecord } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
 import type { RecordSlot } from '../segments/disk-segments.js';
 import { tooFewDisks } from '../disks/space.js';
-import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT } from '../limits.js';
+import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT, UNSYNCED_DIRECT_WEIGHT } from '../limits.js';
 
 /**
  * Why shards are written:
@@ -455,7 +455,8 @@ export class Writer {
     blob.location = write.location;
     const bytes = bytesPerRecord(blob.location.bytes, blob.location.k);
     for (const { shard, place } of write.landed.values()) {
-      place.segment.landed(place.offset, { blob, shard, bytes });
+      const isDirect = write.request.streamed === true && place.segment.file.bypassesCache === true;
+      place.segment.landed(place.offset, { blob, shard, bytes: isDirect ? bytes * UNSYNCED_DIRECT_WEIGHT : bytes });
       this.#wrote(bytes);
     }
     return { blob, unplaced: write.pending, reason: write.reason };

@@ -34,12 +34,13 @@ export interface LiveBlob {
 export interface UnsyncedShard {
   readonly blob: LiveBlob;
   readonly shard: number;
+  /** What the record counts toward UNSYNCED_BYTES_MAX. */
   readonly bytes: number;
 }
 
 /** Totals over all segments. */
 export interface SegmentTotals {
-  /** The size of the records that await a sync. */
+  /** The sum of `bytes` of the records that await a sync. */
   unsyncedBytes: number;
 }
 
