@@ -16,10 +16,15 @@ export const BUDGET_LEAVING_BYTES_MAX = 96 * MiB;
  */
 export const WRITE_SEQUENCE_WINDOWS = 6;
 /**
- * A single writer's data past this offset bypasses the disks' page cache. The writer then waits for the disks, also at
- * close, so with smaller files the disks would be idle between one file and the next.
+ * A blob of this size bypasses the disks' page cache, so that the disks work while the writer continues. Cached data
+ * reaches them only with the next sync.
  */
-export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
+export const DIRECT_WRITE_BYTES_MIN = 1 * MiB;
+/**
+ * The longest time for which the `fsync` of a large write waits for other large writes. Six rotating disks need that
+ * long for the windows that eight writers hold.
+ */
+export const SYNC_GATHER_MS_MAX = 500;
 /** The inode rows, and separately the name rows, that are cached in decoded form. */
 export const INODE_CACHE_MAX = 8_192;
 /** The hash slots (4 bytes each, at least two for each name) and the directories that `KnownNames` keeps. */

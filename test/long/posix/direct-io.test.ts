@@ -13,7 +13,6 @@ import type { Uuid } from '../../../src/base/data/ids.js';
 import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../../src/base/limits.js';
 import { openNativeDisk } from '../../../src/data/disk/device/identified-disk.js';
 import { NativeStripeIo } from '../../../src/data/disk/device/native-stripe.js';
-import { DIRECT_WRITE_OFFSET_MIN } from '../../../src/engine/namespace/limits.js';
 import { TestPool, until, type FileSystem } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
@@ -80,7 +79,7 @@ for (const fileSystem of ['ext4', 'xfs'] satisfies FileSystem[]) {
     // A commit in the middle of a window stores its halves as short files are.
     await pool.ostraka(['settings', pool.name, 'commit-interval=60s', 'upload-memory=64MiB']);
     await pool.mount();
-    const long = randomBytes(4 * DIRECT_WRITE_OFFSET_MIN + 12_345);
+    const long = randomBytes(128 * MiB + 12_345);
     const short = Array.from({ length: 16 }, (_, number) => randomBytes(100_000 + number));
     const file = await open(pool.at('long'), 'w');
     for (const [number, content] of short.entries()) {
@@ -121,6 +120,18 @@ for (const fileSystem of ['ext4', 'xfs'] satisfies FileSystem[]) {
     t.ok((await readFile(pool.at('long'))).equals(long), 'what that made is right');
   });
 }
+
+t.test('files of a few megabytes bypass the cache, and survive a power cut once they are synced', async (t) => {
+  const pool = await TestPool.create(t, DISKS);
+  await pool.mount();
+  const contents = [MiB, 3 * MiB, 2 * MiB + 1, 12 * MiB].map((bytes) => randomBytes(bytes));
+  for (const [number, content] of contents.entries()) await writeFile(pool.at(`${number}`), content, { flush: true });
+  const cached = await cachedBytes(pool.disks);
+  await pool.cutPower();
+  t.ok(cached < 8 * MiB, `${cached} bytes of shards were cached`);
+  await pool.mount();
+  for (const [number, content] of contents.entries()) t.ok((await readFile(pool.at(`${number}`))).equals(content));
+});
 
 t.test(
   'large objects bypass the cache from their start, and survive a power cut once they are acknowledged',

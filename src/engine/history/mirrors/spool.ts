@@ -29,7 +29,7 @@ import {
   type ShareChange,
 } from '../../namespace/api/tree-changes.js';
 import { putExtent } from '../../namespace/content/content.js';
-import { DEDUP_CHUNKS_PER_BLOB, DIRECT_WRITE_OFFSET_MIN } from '../../namespace/limits.js';
+import { DEDUP_CHUNKS_PER_BLOB, DIRECT_WRITE_BYTES_MIN } from '../../namespace/limits.js';
 import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { SPOOL_SESSION } from '../../namespace/transactions/mirror-set.js';
@@ -315,7 +315,7 @@ export class SpoolWriter {
         : writer.store(
             bytes,
             inodeStorageClass(file),
-            bytes.buffer === data.buffer && file.size >= DIRECT_WRITE_OFFSET_MIN,
+            bytes.buffer === data.buffer && bytes.length >= DIRECT_WRITE_BYTES_MIN,
           );
     const results = await allSettled(pieces.map(store));
     const stored = results.map((result) => (result.status === 'fulfilled' ? result.value : undefined));

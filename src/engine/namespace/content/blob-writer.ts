@@ -2,6 +2,8 @@
 import { asOperatingError, isErrno } from '../../../base/errors.js';
 import { COMPRESSION_LEVEL_DEFAULT } from '../../../base/values/compression.js';
 import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
+import type { Clock } from '../../../base/async/clock.js';
+import { Deferred } from '../../../base/async/waiting.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { RemoteContent } from '../../../data/storage/api/direct.js';
 import type { BlobProfile, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
@@ -18,6 +20,10 @@ export class BlobWriter {
   readonly #space: PoolSpace;
   readonly #buffers: BufferPool;
   readonly #slots = new Semaphore(STORES_IN_FLIGHT_MAX);
+  /** The streamed stores that are queued or running. */
+  #streamed = 0;
+  /** Called when there are none any more. */
+  readonly #onDrained = new Set<() => void>();
 
   /** @param buffers buffers of `blobBytesMax` bytes, for `gather` */
   constructor(storage: Storage, metadataStore: MetadataStore, space: PoolSpace, buffers: BufferPool) {
@@ -38,8 +44,30 @@ export class BlobWriter {
    * @param streamed see `Storage.store`
    * @throws OperatingError ENOSPC, EIO, EROFS
    */
-  store(data: Uint8Array, storageClass: number, streamed = false): Promise<StoredBlob> {
-    return this.#slots.run(() => this.#store(data, storageClass, streamed));
+  async store(data: Uint8Array, storageClass: number, streamed = false): Promise<StoredBlob> {
+    if (streamed) this.#streamed++;
+    try {
+      return await this.#slots.run(() => this.#store(data, storageClass, streamed));
+    } finally {
+      if (streamed) this.#streamEnded();
+    }
+  }
+
+  #streamEnded(): void {
+    this.#streamed--;
+    if (this.#streamed > 0) return;
+    for (const drained of this.#onDrained) drained();
+  }
+
+  /** Resolves when no streamed store is queued or running, or at the latest after `limitMs`. */
+  async drained(clock: Pick<Clock, 'after'>, limitMs: number): Promise<void> {
+    if (this.#streamed === 0) return;
+    const { promise, resolve } = new Deferred();
+    this.#onDrained.add(resolve);
+    const cancel = clock.after(limitMs, resolve);
+    await promise;
+    cancel();
+    this.#onDrained.delete(resolve);
   }
 
   /**

@@ -352,7 +352,7 @@ export class Files {
     const file = this.#file(ino, handle);
     const { active } = file;
     // An unlinked file need not be durable: it can outlive the daemon, but not the programs that have it open.
-    await this.#options.committer.commit(active);
+    await this.#options.committer.commitForSync(active);
     this.#report(file);
     if (active.row.links > 0) await this.#options.index.durable();
     this.#report(file);

@@ -45,8 +45,6 @@ export class WriteBuffer {
   cutOffset = Infinity;
   /** The mode bits that its commit clears. */
   modeLost = 0;
-  /** True if other large files were being written at the same time. */
-  concurrent = false;
   frozen = false;
   dead = false;
   /** The places in `UnsavedFiles` of the last written range, and of the earlier ones. */

@@ -11,9 +11,8 @@ import { COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { StoredBlob } from '../../../data/storage/api/storage.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import { FREE_SHARE_OF_POOL, PACK_EXTENT_BYTES_MIN } from '../limits.js';
+import { DIRECT_WRITE_BYTES_MIN, FREE_SHARE_OF_POOL, PACK_EXTENT_BYTES_MIN } from '../limits.js';
 import { repackedBytesMin } from '../transactions/blob-usage.js';
-import { bypassesCache } from './window-sequences.js';
 
 /** Adjacent dirty bytes in one window. */
 interface DirtyRange {
@@ -76,14 +75,8 @@ export class CommitPlanner {
       if (range.end - range.start < aloneBytesMin) {
         small.push(range);
       } else {
-        stores.push({
-          ranges: [range],
-          stored: this.#storeRanges(
-            [range],
-            storageClass,
-            bypassesCache(writeBuffer, range.start, range.end - range.start),
-          ),
-        });
+        const streamed = range.end - range.start >= DIRECT_WRITE_BYTES_MIN;
+        stores.push({ ranges: [range], stored: this.#storeRanges([range], storageClass, streamed) });
       }
     }
     const inline = this.#gatherSmall(small, stores, storageClass);

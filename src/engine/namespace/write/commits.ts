@@ -29,7 +29,7 @@ import type { ActiveInode } from '../inodes/active-inode.js';
 import { withWriteBuffer } from '../inodes/active-inode.js';
 import { abortWriteBack, dropStagedBlobs } from '../content/staged-blobs.js';
 import type { UnsavedFiles } from '../inodes/unsaved.js';
-import { YIELD_EXTENTS } from '../limits.js';
+import { SYNC_GATHER_MS_MAX, YIELD_EXTENTS } from '../limits.js';
 import { CommitPlanner, type Prepared } from './commit-plan.js';
 import type { WriteBack } from './write-back.js';
 
@@ -74,8 +74,7 @@ export interface CommitterOptions extends Pick<
   CoreDependencies,
   'metadataStore' | 'storage' | 'writer' | 'memory' | 'space'
 > {
-  /** Used to yield between the steps of a long commit. */
-  readonly clock: Pick<Clock, 'yield'>;
+  readonly clock: Pick<Clock, 'yield' | 'after' | 'monotonicMs'>;
   readonly writeBack: WriteBack;
   readonly unsaved: UnsavedFiles;
   /**
@@ -109,6 +108,25 @@ export class Committer {
    */
   commit(active: ActiveInode): Promise<void> | undefined {
     return this.#commitUpTo(active, active.sequence);
+  }
+
+  /**
+   * Works like `commit`, for a caller that will sync. A file with full windows then lets other large writes finish, so
+   * that they share the sync: each one interrupts all streams on a rotating disk. It waits no longer than its own data
+   * has taken.
+   */
+  commitForSync(active: ActiveInode): Promise<void> | undefined {
+    const large = [active.committing, active.current].find(
+      (buffer) => buffer !== undefined && buffer.staged.length > 0,
+    );
+    return large === undefined ? this.commit(active) : this.#commitAndGather(active, large.sinceMs);
+  }
+
+  async #commitAndGather(active: ActiveInode, sinceMs: number): Promise<void> {
+    const { clock, writer } = this.#options;
+    await this.commit(active);
+    const ageMs = clock.monotonicMs() - sinceMs;
+    await writer.drained(clock, Math.min(SYNC_GATHER_MS_MAX, ageMs));
   }
 
   #commitUpTo(active: ActiveInode, target: number): Promise<void> | undefined {

@@ -21,7 +21,7 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { StoredBlob } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { WriteBuffer } from '../inodes/write-buffer.js';
-import { bypassesCache, WindowSequences } from './window-sequences.js';
+import { WindowSequences } from './window-sequences.js';
 import { StaleSizes } from './stale-sizes.js';
 import type { DirtyChunk, ChunkMemory } from '../inodes/memory.js';
 import { privilegesLost } from '../api/modes.js';
@@ -36,7 +36,7 @@ import {
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import type { UnsavedFile } from '../inodes/unsaved-records.js';
 import type { UnsavedFiles } from '../inodes/unsaved.js';
-import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
+import { DIRECT_WRITE_BYTES_MIN, FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
 
 export interface WriteBackOptions extends Pick<
   CoreDependencies,
@@ -363,11 +363,7 @@ export class WriteBack {
     let stored: StoredBlob | undefined;
     try {
       const data = must(chunk.buffer, 'a window being stored has memory').subarray(chunk.storedFrom - chunk.base);
-      stored = await writer.store(
-        data,
-        inodeStorageClass(active.row),
-        bypassesCache(writeBuffer, chunk.base, data.length),
-      );
+      stored = await writer.store(data, inodeStorageClass(active.row), data.length >= DIRECT_WRITE_BYTES_MIN);
       const { blob } = stored.location;
       if (writeBuffer.dead) {
         await writer.abandon(stored);

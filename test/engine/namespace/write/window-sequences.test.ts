@@ -60,6 +60,13 @@ t.test('files that are written side by side are stored in sequences of whole win
   t.same(await intact(), Array(4).fill(true));
 });
 
+t.test('files that grow at the same rate do not all wait for a full sequence', async (t) => {
+  const windows = WRITE_SEQUENCE_WINDOWS - 2;
+  const { storage, writeUpTo } = await writers(t, 8, windows, 64);
+  await writeUpTo(windows * WINDOW);
+  t.ok(storage.stores >= 3 * windows, `${storage.stores} windows have been stored`);
+});
+
 t.test('the windows of a single writer are not held', async (t) => {
   const { storage, writeUpTo } = await writers(t, 1, 2, 64);
   await writeUpTo(2 * WINDOW);
@@ -113,8 +120,8 @@ t.test('the rest of a window that a commit has cut is stored as soon as it is co
 });
 
 t.test('a failed store of a held window fails its file alone, and strands nothing', async (t) => {
-  const { pool, namespace, storage, files, writeUpTo, intact } = await writers(t, 2, 3, 64);
-  await writeUpTo(3 * WINDOW);
+  const { pool, namespace, storage, files, writeUpTo, intact } = await writers(t, 2, 2, 64);
+  await writeUpTo(2 * WINDOW);
   storage.failStores = { count: 1, code: 'EIO' };
   const flushed = [];
   for (const { ino, handle } of files) {
@@ -123,25 +130,25 @@ t.test('a failed store of a held window fails its file alone, and strands nothin
   t.match(flushed, ['ok', /Error/]);
   t.same(await intact(), [true, false]);
   await collect(pool);
-  t.equal(storage.blobs.size, 3);
+  t.equal(storage.blobs.size, 2);
 });
 
 t.test('the held windows of a removed file are never stored', async (t) => {
-  const { namespace, storage, files, writeUpTo } = await writers(t, 2, 3, 64);
-  await writeUpTo(3 * WINDOW);
+  const { namespace, storage, files, writeUpTo } = await writers(t, 2, 2, 64);
+  await writeUpTo(2 * WINDOW);
   await namespace.unlink(ROOT, 'f1', root);
   for (const { ino, handle } of files) await namespace.release(ino, handle);
   await setImmediate();
-  t.equal(storage.stores, 3);
+  t.equal(storage.stores, 2);
 });
 
 t.test('an open file without a name, which is never committed, does not keep its windows in memory', async (t) => {
   const clock = new ManualClock();
-  const { pool, namespace, storage, writeUpTo } = await writers(t, 2, 3, 64, clock);
+  const { pool, namespace, storage, writeUpTo } = await writers(t, 2, 2, 64, clock);
   for (const name of ['f0', 'f1']) await namespace.unlink(ROOT, name, root);
-  await writeUpTo(3 * WINDOW);
-  t.equal(storage.stores, 3);
+  await writeUpTo(2 * WINDOW);
+  t.equal(storage.stores, 2);
   await clock.advance(pool.settings.commitIntervalMs);
   await setImmediate();
-  t.equal(storage.stores, 6);
+  t.equal(storage.stores, 4);
 });
