@@ -10,8 +10,8 @@ import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { LogHistory } from '../history/history.js';
 import {
   REPLICA_BATCHES_BEHIND_MAX,
-  REPLICA_DELAY_BYTES_MAX,
   REPLICA_DELAY_MS_MAX,
+  REPLICA_DELAY_ROWS_MAX,
   REPLICA_INTERVAL_MS,
 } from '../limits.js';
 import type { VoterLink } from './voter-link.js';
@@ -21,7 +21,7 @@ export type FedVoter = Pick<VoterLink, 'online' | 'applicable' | 'replicaBehind'
 
 export interface ReplicaFeederOptions {
   readonly clock: Clock;
-  readonly history: Pick<LogHistory, 'lastBatchEnd' | 'batchesBehind' | 'pushedBytes'>;
+  readonly history: Pick<LogHistory, 'lastBatchEnd' | 'batchesBehind'>;
   readonly voters: {
     readonly all: readonly FedVoter[];
     /** The position that the replicas of a majority have reached. */
@@ -38,6 +38,8 @@ export class ReplicaFeeder {
   #followed = 0;
   #cancel: Cancel | undefined;
   #changedMs = 0;
+  /** The rows that all appended entries have changed. */
+  #rows = 0;
   #stopped = false;
 
   constructor(options: ReplicaFeederOptions) {
@@ -52,6 +54,11 @@ export class ReplicaFeeder {
     return this.#options.history.batchesBehind(this.#followed) > REPLICA_BATCHES_BEHIND_MAX;
   }
 
+  /** Notes an entry that changes so many rows. */
+  appended(rows: number): void {
+    this.#rows += rows;
+  }
+
   /**
    * Feeds complete batches now, and the rest after the interval. Called when a voter has synced more entries or changed
    * its state.
@@ -63,14 +70,14 @@ export class ReplicaFeeder {
   }
 
   #later(): void {
-    const { clock, history } = this.#options;
+    const { clock } = this.#options;
     this.#changedMs = clock.monotonicMs();
     if (this.#cancel !== undefined || this.#stopped) return;
     const latestMs = this.#changedMs + REPLICA_DELAY_MS_MAX;
-    const pushedBytesMax = history.pushedBytes + REPLICA_DELAY_BYTES_MAX;
+    const rowsMax = this.#rows + REPLICA_DELAY_ROWS_MAX;
     const feedIfDue = (): void => {
       const leftMs = Math.min(this.#changedMs + REPLICA_INTERVAL_MS, latestMs) - clock.monotonicMs();
-      const waits = leftMs >= 1 && history.pushedBytes < pushedBytesMax;
+      const waits = leftMs >= 1 && this.#rows < rowsMax;
       this.#cancel = waits ? clock.after(leftMs, feedIfDue) : undefined;
       if (!waits) this.#feedAll(() => Infinity);
     };
