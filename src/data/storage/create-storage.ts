@@ -253,8 +253,8 @@ class BlobStorage implements Storage {
   }
 
   /**
-   * Bounds the data that a crash can lose, and the time of a sync. A sync begins at half of the bound, so that the disks
-   * work while the other half is written.
+   * Bounds the data that a crash can lose, and the time of a sync. A sync begins at half of the bound, so that the
+   * disks work while the other half is written.
    */
   async #boundUnsynced(): Promise<void> {
     const { tally } = this.#pool;

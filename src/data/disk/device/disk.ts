@@ -27,7 +27,7 @@ export interface DiskFile {
   readonly path: string;
   /** True after a failed sync. The file's unsynced data cannot be trusted, and no later call can make it durable. */
   readonly poisoned: boolean;
-  /** True if the last streamed record was written past the page cache, which not every file system and device allows. */
+  /** True if the last streamed record bypassed the page cache, which not every file system and device allows. */
   readonly bypassesCache?: boolean;
   /** Writes all of `buffers` one after the other at `offset` (pwritev). Short writes are continued or fail. */
   write(offset: number, buffers: readonly Uint8Array[]): Promise<void>;

@@ -216,8 +216,9 @@ export class NativeStripeIo implements StripeIo {
     ended?.();
     if (statuses.length > packed.records.length) digests?.computed(digestsFrom(statuses, packed.records.length));
     if (streamed) {
-      for (const [index, { file }] of packed.records.entries())
+      for (const [index, { file }] of packed.records.entries()) {
         file.bypassesCache = statuses[index] === WRITTEN_DIRECTLY;
+      }
     }
     return collect(packed, statuses, 'write');
   }
