@@ -115,6 +115,16 @@ t.test('a folder above the mount point gets another name', { skip: longOnly }, a
   t.same(await readdir(join(after, 'mnt')), []);
 });
 
+t.test('unmount and destroy succeed although the last mount point is gone', { skip: longOnly }, async (t) => {
+  const pool = await TestPool.create(t);
+  const before = join(pool.root, 'before');
+  await mkdir(join(before, 'mnt'), { recursive: true });
+  await pool.ostraka(['mount', pool.name, join(before, 'mnt')]);
+  await rename(before, join(pool.root, 'after'));
+  t.match(await pool.ostraka(['unmount', pool.name], { mayFail: true }), { code: 0, stderr: /^$/ });
+  t.match(await pool.ostraka(['destroy', pool.name, '--confirm', pool.name], { mayFail: true }), { code: 0 });
+});
+
 t.test('a restart does not take a bind mount for the mount that was removed', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const other = join(pool.root, 'other');

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { ignoreAbsent } from '../../base/expected-errors.js';
 
 export interface MountEntry {
   /** The kernel's mount id. It is unique among current mounts, and does not change with the path. */
@@ -99,6 +100,12 @@ export function isInMemory(table: readonly MountEntry[], path: string): boolean 
 export async function listMountsAtPath(path: string): Promise<MountEntry[]> {
   const wanted = await tablePath(path);
   return (await mountTable()).filter((entry) => entry.mountpoint === wanted);
+}
+
+/** Works like `listMountsAtPath` for a stored path, whose parent may have been renamed or removed since. */
+export async function listMountsAtStoredPath(path: string): Promise<MountEntry[]> {
+  const mounts = await listMountsAtPath(path).catch(ignoreAbsent);
+  return mounts ?? [];
 }
 
 /** The minor number of a mount's device, which is also that of its connection below /sys/fs/fuse. */

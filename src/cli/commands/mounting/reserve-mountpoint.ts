@@ -6,7 +6,7 @@ import { ignoreCodes, ignoreOptionalStep, ignoreReportedElsewhere } from '../../
 import { belowMounts } from '../../../base/native/native-fuse.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import { isMountpointLocked, lockMountpoint, unlockMountpoint } from '../../../frontend/fuse/mountpoint-lock.js';
-import { listMountsAtPath } from '../../../frontend/fuse/mount-table.js';
+import { listMountsAtPath, listMountsAtStoredPath } from '../../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount, MOUNT_TYPE } from '../../../frontend/fuse/stale-mount.js';
 import {
   findBindMountBelow,
@@ -125,7 +125,7 @@ async function isUsedAtBoot({ folders }: CommandContext, path: string): Promise<
 
 /** Sets the lock that a user could not set while a mount covered the directory. */
 export async function lockAfterUnmount(context: CommandContext, path: string): Promise<void> {
-  const isCovered = (await listMountsAtPath(path)).length > 0;
+  const isCovered = (await listMountsAtStoredPath(path)).length > 0;
   if (mayMount() || isCovered || !(await isUsedAtBoot(context, path))) return;
   await lockOrWarn(context, path, true);
 }
@@ -135,7 +135,7 @@ export async function releaseMountpoint(context: CommandContext, mountpoint: str
   const { output } = context;
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
-  const isMounted = (await listMountsAtPath(path)).some(({ type }) => type === MOUNT_TYPE);
+  const isMounted = (await listMountsAtStoredPath(path)).some(({ type }) => type === MOUNT_TYPE);
   if (isMounted || (await isUsedAtBoot(context, path))) {
     if ((await isMountpointLocked(path)) === false) return;
     const command = `${mayMount() ? 'chattr -i' : 'chmod +x'} ${shellWordForMessage(path)}`;

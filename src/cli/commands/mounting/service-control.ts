@@ -4,7 +4,7 @@ import type { StatusReport } from '../../../admin/monitoring/api/status-report.j
 import { orElse, refuse } from '../../../base/errors.js';
 import { packageRoot } from '../../../base/package-root.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
-import { listMountsAtPath, findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { listMountsAtStoredPath, findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import { parseMountOptions } from '../../../pool/config/mount-options.js';
@@ -93,7 +93,7 @@ async function mountDifference(
   if (mountpoint === undefined) return status?.mountpoint ? `is still mounted at ${status.mountpoint}` : undefined;
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
-  const mount = (await listMountsAtPath(path)).at(-1);
+  const mount = (await listMountsAtStoredPath(path)).at(-1);
   if (mount?.source !== pool) return `is not mounted at ${mountpoint}`;
 
   const wanted = parseMountOptions([mountOptions]);
