@@ -5,6 +5,7 @@
 import t from 'tap';
 import { asOperatingError } from '../../src/base/errors.js';
 import { KiB, MiB } from '../../src/base/limits.js';
+import { REPLICA_INTERVAL_MS } from '../../src/metadata/quorum/limits.js';
 import { caller, writeFile } from '../pool/pool-rig.js';
 import { World } from './world/world.js';
 
@@ -68,4 +69,28 @@ t.test('a voter whose disk has no room for a whole step of its log stays online'
   for (const disk of [1, 2, 3]) world.medium(disk).failNext('preallocate', 'ENOSPC', 2, 'quorum/');
   await t.resolves(world.within(fillLog(), LIMIT_MS, 'the writes'));
   t.notMatch(world.describe(), 'is offline');
+});
+
+t.test('a writer that lacks room for the backlog of the index does not wait for the next batch', async (t) => {
+  const world = new World({ disks: 3, code: { k: 2, m: 1 }, durability: 'interval' }, 1);
+  await world.create();
+  const pool = await world.start();
+  const { namespace, storage } = pool;
+  const ino = await world.within(writeFile(pool, 'file', Buffer.alloc(KiB, 'a')), LIMIT_MS, 'the write');
+  await world.time.pass(10_000);
+  // A disk's reserve shrinks with its size, so the room is approached in steps.
+  for (let step = 0; step < 5; step++) {
+    const roomBytes = await world.within(storage.indexRoomBytes(), LIMIT_MS, 'the measurement');
+    for (const disk of [1, 2, 3]) world.medium(disk).capacityBytes -= roomBytes - 4 * MiB;
+    await world.time.pass(2000);
+  }
+  await world.within(Promise.resolve(namespace.statfs()), LIMIT_MS, 'statfs');
+
+  const startMs = world.time.nowMs;
+  const change = async (): Promise<void> => {
+    for (let round = 0; round < 50; round++) await namespace.setxattr(ino, 'user.a', Buffer.alloc(32 * KiB, round), 0);
+  };
+  await world.within(change(), LIMIT_MS, 'the changes');
+  t.ok(pool.index.appliedBytes > MiB / 2, 'the writer has needed the replicas');
+  t.ok(world.time.nowMs - startMs < REPLICA_INTERVAL_MS, `it has waited ${world.time.nowMs - startMs} ms`);
 });

@@ -102,6 +102,10 @@ class LogIndex implements IndexStore {
     return this.#backlog.appliedBytes;
   }
 
+  hurryReplicas(): void {
+    this.#log.hurryReplicas?.();
+  }
+
   get(key: Uint8Array): Buffer | undefined {
     return this.#working.get(key);
   }

@@ -1,7 +1,7 @@
 /**
  * Decides whether the index may grow. A commit reaches the voters' replicas seconds later, so the free space that the
  * disks report is too high by what is still on its way. That backlog is subtracted, and a writer that finds no room
- * waits for the replicas before it is refused.
+ * has the replicas updated before it is refused.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { KiB, REPLICA_STALL_MS } from '../../../base/limits.js';
@@ -69,6 +69,7 @@ export class IndexSpace {
     const endMs = this.#clock.monotonicMs() + REPLICA_STALL_MS;
     while (index.appliedBytes < target) {
       if (durable !== true || !index.writable || this.#clock.monotonicMs() > endMs) return false;
+      index.hurryReplicas?.();
       await this.#clock.sleep(POLL_MS);
     }
     return true;

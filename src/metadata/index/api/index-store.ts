@@ -90,6 +90,8 @@ export interface IndexStore {
    * voters' disks.
    */
   readonly appliedBytes: number;
+  /** Starts applying what is durable to those replicas, for a caller that waits for `appliedBytes`. */
+  hurryReplicas?(): void;
 }
 
 /** Returns the error with which a read-only pool rejects a change. */

@@ -212,6 +212,8 @@ export interface QuorumLog {
    * background.
    */
   setVoterDisk(number: number, disk: Disk | undefined): void;
+  /** Starts applying the durable entries to the voters' replicas, which otherwise wait for a larger batch. */
+  hurryReplicas?(): void;
   voters(): VoterStatus[];
   /**
    * Verifies the voters' files and the working replica, and repairs the voters' files if asked to.

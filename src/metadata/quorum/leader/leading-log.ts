@@ -210,6 +210,10 @@ export class LeadingLog implements QuorumLog {
     if (link !== undefined && !this.#closed) void link.setDisk(disk);
   }
 
+  hurryReplicas(): void {
+    if (this.#serving) this.#feeder.hurry();
+  }
+
   voters(): VoterStatus[] {
     return this.#voters.status();
   }

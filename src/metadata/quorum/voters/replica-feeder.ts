@@ -4,7 +4,7 @@
  * owns it.
  *
  *   idle ──a full batch is durable──▶ each replica that lacks it is fed to the end of a batch ──all are done──▶ idle
- *     └───the log pauses or grows fast, or much time passes──▶ each replica is fed as far as possible
+ *     └───the log pauses or grows fast, much time passes, or a caller waits──▶ each replica is fed as far as possible
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { LogHistory } from '../history/history.js';
@@ -67,6 +67,11 @@ export class ReplicaFeeder {
     this.#followed = this.#options.voters.replicasAt();
     this.#feedAll((link) => this.#options.history.lastBatchEnd(link.applicable));
     this.#later();
+  }
+
+  /** Feeds all that is durable now, because a caller waits for the replicas. */
+  hurry(): void {
+    if (!this.#stopped) this.#feedAll(() => Infinity);
   }
 
   #later(): void {

@@ -188,3 +188,12 @@ t.test('a log that grows fast puts nothing off', async (test) => {
   }
   test.same(feedsOf(voters), [[seconds]]);
 });
+
+t.test('a caller that waits has a partial batch fed at once', (test) => {
+  const { voters, feeder, durable } = world(2);
+  durable(7);
+  test.same(feedsOf(voters), [[], []]);
+  feeder.hurry();
+  test.same(feedsOf(voters), [[7], [7]]);
+  test.end();
+});
