@@ -9,7 +9,7 @@ import type { RemoteContent } from '../../../data/storage/api/direct.js';
 import type { BlobProfile, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { readOnlyError } from '../../../metadata/index/api/index-store.js';
-import { PACK_EXTENT_BYTES_MIN, UNPACKED_BYTES_MAX } from '../limits.js';
+import { DIRECT_WRITE_BYTES_MIN, PACK_EXTENT_BYTES_MIN, UNPACKED_BYTES_MAX } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { PoolSpace } from './space.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
@@ -41,10 +41,14 @@ export class BlobWriter {
 
   /**
    * Stores `data`, which must not change meanwhile.
-   * @param streamed see `Storage.store`
+   * @param streamed see `Storage.store`; by default, the size decides
    * @throws OperatingError ENOSPC, EIO, EROFS
    */
-  async store(data: Uint8Array, storageClass: number, streamed = false): Promise<StoredBlob> {
+  async store(
+    data: Uint8Array,
+    storageClass: number,
+    streamed = data.length >= DIRECT_WRITE_BYTES_MIN,
+  ): Promise<StoredBlob> {
     if (streamed) this.#streamed++;
     try {
       return await this.#slots.run(() => this.#store(data, storageClass, streamed));

@@ -11,7 +11,7 @@ import { COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { StoredBlob } from '../../../data/storage/api/storage.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import { DIRECT_WRITE_BYTES_MIN, FREE_SHARE_OF_POOL, PACK_EXTENT_BYTES_MIN } from '../limits.js';
+import { FREE_SHARE_OF_POOL, PACK_EXTENT_BYTES_MIN } from '../limits.js';
 import { repackedBytesMin } from '../transactions/blob-usage.js';
 
 /** Adjacent dirty bytes in one window. */
@@ -75,8 +75,7 @@ export class CommitPlanner {
       if (range.end - range.start < aloneBytesMin) {
         small.push(range);
       } else {
-        const streamed = range.end - range.start >= DIRECT_WRITE_BYTES_MIN;
-        stores.push({ ranges: [range], stored: this.#storeRanges([range], storageClass, streamed) });
+        stores.push({ ranges: [range], stored: this.#storeRanges([range], storageClass) });
       }
     }
     const inline = this.#gatherSmall(small, stores, storageClass);
@@ -154,12 +153,12 @@ export class CommitPlanner {
     return ranges;
   }
 
-  #storeRanges(ranges: readonly DirtyRange[], storageClass: number, streamed = false): Promise<StoredBlob> {
+  #storeRanges(ranges: readonly DirtyRange[], storageClass: number): Promise<StoredBlob> {
     const parts = ranges.flatMap((range) => range.parts);
     const only = parts[0];
     const { writer } = this.#options;
     return parts.length === 1 && only !== undefined
-      ? writer.store(only, storageClass, streamed)
+      ? writer.store(only, storageClass)
       : writer.gather(parts, storageClass);
   }
 

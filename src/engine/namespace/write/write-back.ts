@@ -36,7 +36,7 @@ import {
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import type { UnsavedFile } from '../inodes/unsaved-records.js';
 import type { UnsavedFiles } from '../inodes/unsaved.js';
-import { DIRECT_WRITE_BYTES_MIN, FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
+import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
 
 export interface WriteBackOptions extends Pick<
   CoreDependencies,
@@ -363,7 +363,7 @@ export class WriteBack {
     let stored: StoredBlob | undefined;
     try {
       const data = must(chunk.buffer, 'a window being stored has memory').subarray(chunk.storedFrom - chunk.base);
-      stored = await writer.store(data, inodeStorageClass(active.row), data.length >= DIRECT_WRITE_BYTES_MIN);
+      stored = await writer.store(data, inodeStorageClass(active.row));
       const { blob } = stored.location;
       if (writeBuffer.dead) {
         await writer.abandon(stored);

@@ -12,12 +12,14 @@ import {
   readFileSync,
   readSync,
   rmSync,
+  statfsSync,
   truncateSync,
   writeSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { seededRandom } from '../../../../src/base/async/clock.js';
+import { BufferPool } from '../../../../src/base/data/buffers.js';
 import type { Uuid } from '../../../../src/base/data/ids.js';
 import { FRAME_BYTES, MiB, RECORD_PREFIX_BYTES } from '../../../../src/base/limits.js';
 import { nativeIo } from '../../../../src/base/native/native-io.js';
@@ -114,6 +116,20 @@ void t.test('a read returns to disks that it has given up, if it then depends on
 void t.test('conformance', (t) => {
   stripeConformance(t, subject);
   t.end();
+});
+
+const EXT4_AND_XFS = [0xef53, 0x58465342];
+
+each('a file knows whether its last streamed record has bypassed the page cache', 3, async (t, { io, files }) => {
+  const geometry = { k: 2, m: 1, shardBytes: MiB / 2 };
+  const aligned = new BufferPool(2 * MiB, { keepMax: 0 }).take();
+  const allowsDirect = EXT4_AND_XFS.includes(statfsSync(tmpdir()).type);
+  const [first] = files;
+
+  await io.store(geometry, aligned.subarray(0, MiB), recordsOf(files, 1), undefined, true);
+  t.equal(first?.bypassesCache, allowsDirect);
+  await io.store(geometry, aligned.subarray(1, MiB + 1), recordsOf(files, 2, MiB), undefined, true);
+  t.equal(first?.bypassesCache, false, 'data at an odd address goes through the cache');
 });
 
 each('the bytes of a record are those of the format', 3, async (t, { io, files }) => {
