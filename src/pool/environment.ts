@@ -5,7 +5,7 @@
  */
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { systemClock, systemRandom, type Clock, type Random } from '../base/async/clock.js';
+import { systemClock } from '../base/async/clock.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import type { DiskNumber } from '../base/data/ids.js';
 import { ignoreAbsent } from '../base/expected-errors.js';
@@ -20,23 +20,19 @@ import { LOCK_FILE } from '../data/disk/device/native-disk.js';
 import { NativeStripeIo } from '../data/disk/device/native-stripe.js';
 import type { StripeIo } from '../data/disk/device/stripe.js';
 import type { DiskSet } from '../data/disk/disk-set.js';
-import type { DiskOpener } from '../data/disk/identity/disk-opener.js';
 import type { OptionalFeature } from '../data/disk/identity/features.js';
 import { MixedStripeIo } from '../data/disk/object/mixed-stripe.js';
-import { placeOpener } from '../data/disk/places.js';
 import type { ReadableReplica } from '../metadata/index/kv/readable-replica.js';
 import { createIndexStore } from '../metadata/index/log-index.js';
-import { ReplicaThreads } from '../metadata/index/sqlite/replica-threads.js';
-import { SqliteReplicaStore } from '../metadata/index/sqlite/sqlite-durable.js';
 import { openWorkingReplica } from '../metadata/index/sqlite/sqlite-working.js';
 import { currentBootId } from '../metadata/index/sqlite/working-files.js';
 import { createNamespace } from '../engine/filesystem/served-namespace.js';
 import type { Journal, OpenQuorumLog } from '../metadata/quorum/api/quorum-log.js';
-import type { ReplicaStore } from '../metadata/quorum/api/state-machine.js';
 import { openSharedJournal } from '../metadata/quorum/files/journal.js';
 import { openQuorumLog } from '../metadata/quorum/open.js';
 import { threadedCodec, type ChunkCodec } from '../data/storage/codec/chunk-codec.js';
 import { createStorage } from '../data/storage/create-storage.js';
+import { creationEnvironment, type CreationEnvironment } from './creation-environment.js';
 import { JOURNAL_BYTES } from './limits.js';
 import { membersSharingDevices } from './members/inspect.js';
 import { PlannedOutages } from './members/planned-outages.js';
@@ -60,18 +56,10 @@ export interface NodeFeatures {
   readonly check: (feature: OptionalFeature) => Promise<void>;
 }
 
-export interface PoolEnvironment {
-  readonly clock: Clock;
-  readonly random: Random;
-  /** The keys of an encrypted pool. Every layer that stores data receives them from here (I13). */
-  readonly keys?: PoolKeys | undefined;
-  /** Opens the directories of disks. */
-  readonly opener: DiskOpener;
+export interface PoolEnvironment extends CreationEnvironment {
   readonly stripeIo: StripeIo;
   /** Compresses and encrypts blobs. The default works without threads. */
   readonly chunkCodec?: ChunkCodec;
-  /** Opens the voters' durable replicas. */
-  readonly replicas: ReplicaStore;
   /** The user who first mounts a pool becomes the owner of its root directory. */
   readonly owner: ProcessIdentity;
   /** Opens the working replica as the last process left it. After a reboot it has no log point, and must be rebuilt. */
@@ -111,20 +99,6 @@ export interface Layers {
 /** Returns the environment's layers, with the defaults filled in. */
 export function resolveLayers({ layers }: PoolEnvironment): Layers {
   return { openQuorumLog, createIndexStore, createStorage, createNamespace, ...layers };
-}
-
-/** The part of the environment that creating a pool needs. */
-export type CreationEnvironment = Pick<PoolEnvironment, 'clock' | 'random' | 'keys' | 'opener' | 'replicas'>;
-
-/** Returns the real environment for creating a pool. */
-export function creationEnvironment(log: Log, keys?: PoolKeys): CreationEnvironment {
-  return {
-    clock: systemClock,
-    random: systemRandom,
-    keys,
-    opener: placeOpener(),
-    replicas: new SqliteReplicaStore({ clock: systemClock, log, threads: new ReplicaThreads(systemClock, keys) }),
-  };
 }
 
 export interface NativeOptions {

@@ -13,7 +13,7 @@ import { findPools, type FoundPool } from '../data/disk/identity/find-pools.js';
 import type { Membership } from '../data/disk/identity/membership.js';
 import { openWatchedDiskSet } from '../data/disk/watched-disk-set.js';
 import { Lineage } from '../metadata/quorum/lineage/lineage.js';
-import type { CreationEnvironment } from './environment.js';
+import type { CreationEnvironment } from './creation-environment.js';
 import type { PoolDefinition } from './config/pool-definition.js';
 import { checkKeys } from './key-check.js';
 

@@ -12,7 +12,7 @@ import {
   replicationRuleSchema,
   readOutboxRules,
 } from '../../engine/namespace/api/outbox.js';
-import { checkBucketName } from '../../engine/objects/bucket-store.js';
+import { checkBucketName } from '../../engine/objects/keys.js';
 import { noSuchTarget } from '../../engine/objects/outbox/target-queues.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import { BACKLOG_DEFAULT } from '../../copies/targets/limits.js';

@@ -12,7 +12,7 @@ import type { Hasher } from '../../frontend/s3/hashing/hasher.js';
 import { ObjectError, type Bucket, type ObjectStore, type FileOwner } from '../../engine/namespace/api/object-store.js';
 import type { ImportedVersions } from '../../engine/objects/imports/imported-versions.js';
 import type { Origins } from '../../engine/objects/imports/origins.js';
-import { checkBucketName } from '../../engine/objects/bucket-store.js';
+import { checkBucketName } from '../../engine/objects/keys.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import { LeftOut } from './download.js';

@@ -40,6 +40,7 @@ import type { Multipart } from './multipart.js';
 import type { ObjectChanges } from './object-changes.js';
 import { withVersioning } from './versioning-rules.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
+import { checkBucketName } from './keys.js';
 
 export interface BucketStoreOptions {
   readonly metadataStore: MetadataStore;
@@ -65,14 +66,6 @@ export interface BucketSharing {
   change<T>(bucket: Bucket, commit: () => Promise<T>, startsVersioning: boolean): Promise<T>;
   /** Brings the ranges of a bucket that is to be deleted into this partition. @throws ObjectError BucketNotEmpty */
   gather(bucket: Bucket): Promise<void>;
-}
-
-/** Applies the naming rules of Amazon S3. @throws ObjectError InvalidBucketName */
-export function checkBucketName(name: string): void {
-  if (/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name) && !/\.\.|\.-|-\.|^\d+(\.\d+){3}$/.test(name)) return;
-  const hint =
-    'Use 3 to 63 lower-case letters, digits, hyphens and dots. Begin and end each part between dots with a letter or a digit.';
-  throw new ObjectError('InvalidBucketName', `"${name}" is not a valid bucket name`, hint);
 }
 
 /** The user may have been deleted since the caller found it. */

@@ -96,3 +96,11 @@ export function escapedKeyPath(key: string): string[] {
     rest = rest.slice(end);
   }
 }
+
+/** Applies the naming rules of Amazon S3. @throws ObjectError InvalidBucketName */
+export function checkBucketName(name: string): void {
+  if (/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name) && !/\.\.|\.-|-\.|^\d+(\.\d+){3}$/.test(name)) return;
+  const hint =
+    'Use 3 to 63 lower-case letters, digits, hyphens and dots. Begin and end each part between dots with a letter or a digit.';
+  throw new ObjectError('InvalidBucketName', `"${name}" is not a valid bucket name`, hint);
+}

@@ -11,7 +11,7 @@ import type { Membership } from '../../data/disk/identity/membership.js';
 import { clearMarks } from '../../data/disk/identity/unfinished.js';
 import { openWatchedDiskSet } from '../../data/disk/watched-disk-set.js';
 import { initialiseVoters } from '../../metadata/quorum/open.js';
-import type { CreationEnvironment } from '../environment.js';
+import type { CreationEnvironment } from '../creation-environment.js';
 
 /**
  * Makes the directories of a membership the disks and voters of an empty pool.

@@ -5,7 +5,7 @@ import { createSlot } from '../../../src/base/crypto/key-slots.js';
 import { KEY_BYTES, PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { Secret } from '../../../src/base/crypto/secret.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
-import type { CreationEnvironment } from '../../../src/pool/environment.js';
+import type { CreationEnvironment } from '../../../src/pool/creation-environment.js';
 import type { Storage } from '../../../src/data/storage/api/storage.js';
 import { isCompressed, isEncryptedBlob } from '../../../src/data/storage/codec/layout.js';
 import { expect } from '../violation.js';

@@ -11,7 +11,7 @@ import {
   checkAccountName,
   refuseBuiltInPolicy,
 } from '../../../engine/objects/accounts/account-transaction.js';
-import { checkBucketName } from '../../../engine/objects/bucket-store.js';
+import { checkBucketName } from '../../../engine/objects/keys.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { validConfiguration, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { parsePolicy } from '../../../frontend/s3/policy/document.js';

@@ -28,7 +28,7 @@ import {
 import { checkCertificate, isExposed } from '../../../pool/config/s3-settings.js';
 import { withServerOptions, type ServerOptions } from '../../../pool/config/server-settings.js';
 import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
-import { checkBucketName } from '../../../engine/objects/bucket-store.js';
+import { checkBucketName } from '../../../engine/objects/keys.js';
 import { launchDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
 import { onStopSignal } from '../../../pool/process/stop-signals.js';
 import { readPassword } from '../../keys/read-secret.js';

@@ -16,7 +16,7 @@ import type { Bucket } from '../../namespace/api/object-store.js';
 import { hasRules, keepOutboxRules } from '../../namespace/api/outbox.js';
 import type { CarriedBucket, NodeId } from '../../namespace/api/tree-changes.js';
 import { BUCKETS_MAX } from '../../namespace/limits.js';
-import { checkBucketName } from '../../objects/bucket-store.js';
+import { checkBucketName } from '../../objects/keys.js';
 import { withVersioning } from '../../objects/versioning-rules.js';
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
 import { type ApplyPlan, ApplyStep } from './apply-step.js';
