@@ -24,11 +24,12 @@ const QUIET_CPU_MS = 200;
  * The steps that shrink an idle daemon, each with its delay after the previous one. A collection ends within two
  * seconds. The second collection and trim release the C memory and the V8 pages that the first one freed. That
  * collection also shrinks the young generation, because it finds that little has been allocated since the first.
+ * Growing it again slows the next few thousand requests by a quarter, so a short pause must not cause it.
  */
 const REST: readonly { readonly afterMs: number; readonly what: 'beginCollection' | 'trim' }[] = [
   { afterMs: 5000, what: 'beginCollection' },
   { afterMs: 3000, what: 'trim' },
-  { afterMs: 12_000, what: 'beginCollection' },
+  { afterMs: 112_000, what: 'beginCollection' },
   { afterMs: 3000, what: 'trim' },
 ];
 /** The shortest interval between two runs of these steps, so that bursty work is not slowed after every pause. */

@@ -43,24 +43,24 @@ t.test('memory is released after work, not during it', async (t) => {
     await clock.advance(1000);
   }
   t.same(done, [], 'busy');
-  for (let second = 0; second < 100; second++) {
+  for (let second = 0; second < 200; second++) {
     state.cpuMs += 150;
     await clock.advance(1000);
   }
-  const rest = ['35000 collect', '38000 trim', '50000 collect', '53000 trim'];
+  const rest = ['35000 collect', '38000 trim', '150000 collect', '153000 trim'];
   t.same(done, rest, 'once after each busy time');
   state.cpuMs += 500;
   await clock.advance(5000);
   t.same(done.length, 4);
   await clock.advance(1000);
-  t.same(done.slice(4), ['136000 collect']);
+  t.same(done.slice(4), ['236000 collect']);
   state.cpuMs += 500;
   await clock.advance(30_000);
   t.same(done.slice(5), [], 'not again within a minute');
   await clock.advance(30_000);
-  t.same(done.slice(5), ['196000 collect'], 'and made up for then');
-  await clock.advance(30_000);
-  t.same(done.slice(6), ['199000 trim', '211000 collect', '214000 trim']);
+  t.same(done.slice(5), ['296000 collect'], 'and made up for then');
+  await clock.advance(130_000);
+  t.same(done.slice(6), ['299000 trim', '411000 collect', '414000 trim']);
   state.cpuMs += 500;
   end();
   await clock.advance(100_000);
