@@ -38,7 +38,7 @@ import { findServiceManager, type ServiceManager } from '../pool/process/service
 import { surviveHangups } from '../pool/process/stop-signals.js';
 import { execNextDaemon, CONNECTION_NAME, findTakeover } from '../pool/process/takeover.js';
 import { checkDescriptorLimit } from '../data/storage/segments/descriptor-budget.js';
-import { Daemon } from './daemon.js';
+import type { Daemon } from './daemon.js';
 import { reopenWhenWritable } from './reopen.js';
 import { StopRequests } from './stop-requests.js';
 
@@ -189,6 +189,8 @@ async function main(args: readonly string[]): Promise<number> {
       );
     }
 
+    // A node and its mounts need only a part of what a pool's daemon loads.
+    const { Daemon } = await import('./daemon.js');
     daemon = new Daemon({
       folders,
       definition,
