@@ -36,16 +36,22 @@ const PRIVATE_MEMORY: BufferMemory = {
   },
 };
 
+/** When a pool drops its free buffers. */
+export interface BufferRest {
+  /** The free buffers that are never dropped. */
+  readonly keepMax: number;
+  readonly clock: Clock;
+  /** The others go after this long without use. The default is BUFFERS_REST_MS. */
+  readonly afterMs?: number | undefined;
+}
+
 export interface BufferPoolOptions {
   /** The default is this process's own memory. */
   readonly memory?: BufferMemory | undefined;
   /** The free buffers that are kept for reuse. */
   readonly keepMax: number;
-  /**
-   * The free buffers that are kept indefinitely. The others are dropped after BUFFERS_REST_MS without use. By default
-   * all are kept.
-   */
-  readonly resting?: { readonly keepMax: number; readonly clock: Clock };
+  /** By default, free buffers are kept indefinitely. */
+  readonly resting?: BufferRest;
 }
 
 export class BufferPool {
@@ -98,7 +104,7 @@ export class BufferPool {
     const { resting } = this.#options;
     if (resting === undefined || this.#cancel !== undefined || this.#free.length <= resting.keepMax) return;
     this.#unused = this.#free.length;
-    this.#cancel = resting.clock.after(BUFFERS_REST_MS, () => {
+    this.#cancel = resting.clock.after(resting.afterMs ?? BUFFERS_REST_MS, () => {
       this.#cancel = undefined;
       // Buffers in use are not affected, and return later.
       const surplus = this.#free.splice(Math.max(resting.keepMax, this.#free.length - this.#unused));

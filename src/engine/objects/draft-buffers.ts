@@ -2,8 +2,7 @@
  * The buffers in which uploads collect their next blob. With many uploads at once the buffers get smaller, so the
  * memory stays bounded and no upload has to wait for a slow client of another.
  */
-import type { Clock } from '../../base/async/clock.js';
-import { BufferPool, type BufferMemory } from '../../base/data/buffers.js';
+import { BufferPool, type BufferMemory, type BufferRest } from '../../base/data/buffers.js';
 import { OwnCounts, type Counts } from '../../base/data/counts.js';
 import { refuse } from '../../base/errors.js';
 import { must } from '../../base/assert.js';
@@ -24,7 +23,7 @@ export class DraftBuffers {
   /** The worker processes of a server give `taken` and `users` that they share, and memory that the daemon can read. */
   constructor(
     { blobBytesMax, uploadMemoryBytes }: DraftSizes,
-    clock: Clock,
+    rest: Omit<BufferRest, 'keepMax'>,
     private readonly taken: Counts = new OwnCounts(),
     private readonly users: Counts = new OwnCounts(),
     memory?: BufferMemory,
@@ -32,7 +31,7 @@ export class DraftBuffers {
     this.#bytesMax = Math.max(DRAFT_BLOBS_IN_MEMORY * blobBytesMax, uploadMemoryBytes);
     // Several uploads often end together, and new pages cost as much as hashing them.
     const fullKept = Math.floor(this.#bytesMax / blobBytesMax / 3);
-    const resting = { keepMax: 0, clock };
+    const resting = { ...rest, keepMax: 0 };
     this.#pools = FRACTIONS.map(
       (fraction) =>
         new BufferPool(Math.ceil(blobBytesMax / fraction), {

@@ -86,7 +86,7 @@ export class PoolObjects implements api.ObjectStore {
     const { storage, clock, directories, activeInodes, xattrs, uploadMemoryBytes } = options;
     this.#options = {
       ...options,
-      buffers: new DraftBuffers({ blobBytesMax: storage.blobBytesMax, uploadMemoryBytes }, clock),
+      buffers: new DraftBuffers({ blobBytesMax: storage.blobBytesMax, uploadMemoryBytes }, { clock }),
       sharedBlobs: new SharedBlobs(options),
       fullPieces: { count: 0 },
     };

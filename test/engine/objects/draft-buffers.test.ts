@@ -7,7 +7,7 @@ import { ManualClock } from '../../data/disk/manual-clock.js';
 const BLOB = 64 * KiB;
 
 function sizesFor(uploads: number, uploadMemoryBytes: number): number[] {
-  const buffers = new DraftBuffers({ blobBytesMax: BLOB, uploadMemoryBytes }, new ManualClock());
+  const buffers = new DraftBuffers({ blobBytesMax: BLOB, uploadMemoryBytes }, { clock: new ManualClock() });
   for (let n = 0; n < uploads; n++) buffers.join();
   return [...new Set(Array.from({ length: uploads }, () => buffers.take(Infinity).length))];
 }

@@ -17,7 +17,7 @@ import { ignoreDisconnect } from '../../../base/expected-errors.js';
 export function createTransferServer(options: DirectStoresOptions): Server {
   const { clock, random } = options;
   const stores = new DirectStores(options);
-  const buffers = new DraftBuffers({ blobBytesMax: BLOB_BYTES_MAX, uploadMemoryBytes: 0 }, clock);
+  const buffers = new DraftBuffers({ blobBytesMax: BLOB_BYTES_MAX, uploadMemoryBytes: 0 }, { clock });
   const hasher = new Hasher(clock);
   const resources = { clock, random, stores, buffers, hasher, bufferedBytes: 0 };
   /** The connections whose partners have not arrived yet. The router's limit on transfers bounds them. */

@@ -27,6 +27,11 @@ export const METADATA_ENTRY_OVERHEAD_BYTES = 128;
 
 /** Shared memory is mapped in pieces of this size. */
 export const SLAB_BYTES = BLOB_BYTES_MAX;
+/**
+ * A worker keeps its free buffers for this long. Large requests come in bursts, and both processes must fault in the
+ * pages of a new buffer, which halves the rate of a short burst.
+ */
+export const SHARED_BUFFERS_REST_MS = 60_000;
 /** The owner maps no more of one worker. The limits on requests and uploads keep a worker far below this. */
 export const SLABS_MAX = 4096;
 /**

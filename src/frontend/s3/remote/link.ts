@@ -18,6 +18,7 @@ import {
   PIECES_AHEAD,
   PIECES_MAX,
   RUN_BLOBS_MAX,
+  SHARED_BUFFERS_REST_MS,
   SMALL_BUFFERS_KEPT,
   SMALL_CONTENT_BYTES,
 } from './limits.js';
@@ -64,12 +65,12 @@ export class OwnerLink {
   constructor({ channel, slabs, blobBytesMax, uploadMemoryBytes, counts, clock, isPartition = false }: LinkOptions) {
     const memory = new SlabAllocator(slabs);
     this.#memory = memory;
-    const resting = { keepMax: 0, clock };
+    const resting = { keepMax: 0, clock, afterMs: SHARED_BUFFERS_REST_MS };
     this.channel = channel;
     this.runBlobsMax = isPartition ? 1 : RUN_BLOBS_MAX;
     this.blobs = new DraftBuffers(
       { blobBytesMax, uploadMemoryBytes },
-      clock,
+      resting,
       counts('uploadBytes'),
       counts('uploads'),
       memory,

@@ -57,3 +57,13 @@ void t.test("memory of large buffers that go is the system's at once", async (t)
   pool.close();
   t.same(discarded(), [true, true, true]);
 });
+
+t.test('a pool may keep its free buffers for longer', async (t) => {
+  const clock = new ManualClock();
+  const pool = new BufferPool(100, { keepMax: 8, resting: { keepMax: 0, clock, afterMs: 10 * BUFFERS_REST_MS } });
+  pool.give(pool.take());
+  await clock.advance(9 * BUFFERS_REST_MS);
+  t.equal(pool.kept, 1);
+  await clock.advance(BUFFERS_REST_MS);
+  t.equal(pool.kept, 0);
+});
