@@ -26,7 +26,7 @@ import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
 import { areAllMarked } from '../../../data/disk/identity/unfinished.js';
 import { placeOpener } from '../../../data/disk/places.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
-import { createPool, type NewEncryption } from '../../../pool/offline/create-pool.js';
+import type { NewEncryption } from '../../../pool/offline/create-pool.js';
 import { findForeignDisks } from '../../../pool/pool-disks.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { credentialFile } from '../../keys/unlock-pool.js';
@@ -154,6 +154,8 @@ async function create(
   }
   await refuseBareDirectories(all);
   await beforeCreating();
+  // Only the first start needs this, which is a fifth of the command's code.
+  const { createPool } = await import('../../../pool/offline/create-pool.js');
   const made: string[] = [];
   try {
     for (const directory of all) {
