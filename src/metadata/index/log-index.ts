@@ -214,7 +214,7 @@ class LogIndex implements IndexStore {
     // A handler may have caught a programmer error. Nothing is committed between that and the end of the process.
     assert(reportedBug() === undefined, 'no commit follows a programmer error');
     this.#commits++;
-    const position = this.#log.append(writes.encode(), writes.size);
+    const position = this.#log.append(writes.encode());
     this.#backlog.add(position, writes.payloadBytes);
     onCommit?.();
     return position;

@@ -78,10 +78,10 @@ export const REPLICA_INTERVAL_MS = 5_000;
  */
 export const REPLICA_DELAY_MS_MAX = 30_000;
 /**
- * A busy log stops putting off a replica's batch once this many rows have changed. A larger batch of deletions would
- * take tens of MiB more to apply. Bytes do not count, because a delay lets inline data be packed before it is applied.
+ * A busy log stops putting off a replica's batch once the log has grown by this much. Streams of large writes stay
+ * below it, while a larger batch of deletions would take tens of MiB more to apply.
  */
-export const REPLICA_DELAY_ROWS_MAX = 32_768;
+export const REPLICA_DELAY_BYTES_MAX = 1 * MiB;
 /** The retry interval for a voter that failed while its disk stayed online, for example because the disk is full. */
 export const VOTER_RETRY_MS = 5_000;
 /** How often recovery is attempted if voters fail during it. After that the log opens read-only. */

@@ -31,8 +31,6 @@ export class FakeLog implements QuorumLog {
   durablePosition = 0;
   /** All data entries since the log was made. */
   readonly entries: LogEntry[] = [];
-  /** The number of rows that was given with each. */
-  readonly rows: (number | undefined)[] = [];
   /** False: `durable` waits for `flush`. */
   flushAtOnce = true;
   #full: { promise: Promise<void>; open: () => void } | undefined;
@@ -58,12 +56,11 @@ export class FakeLog implements QuorumLog {
     return this.#full?.promise;
   }
 
-  append(payload: Uint8Array, rows?: number): number {
+  append(payload: Uint8Array): number {
     if (!this.writable) throw new OperatingError('EROFS', 'no majority');
     assert(this.#full === undefined, 'appended without room');
     const entry = nextEntry(this.head, payload);
     this.entries.push(entry);
-    this.rows.push(rows);
     this.head = entry.point;
     this.working.apply(entry);
     return entry.point.position;

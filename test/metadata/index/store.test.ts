@@ -26,7 +26,6 @@ t.test('a transaction is one log entry; one that only reads is none', async (t) 
   const read = await store.transact(async (tx) => text(await tx.get(key(1))));
   t.same(read, { value: 'one', position: 0 });
   t.equal(log.entries.length, 1);
-  t.same(log.rows, [3], 'the log learns how many rows have changed');
   const writes = decodeWrites(log.entries[0]?.payload ?? Buffer.alloc(0));
   t.same(
     writes.map((write) => [write.key.toString('hex'), text(write.value)]),

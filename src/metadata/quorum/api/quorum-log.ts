@@ -198,10 +198,9 @@ export interface QuorumLog {
    * Copies the payload into the journal as a data entry, applies it to the working replica, and returns its position.
    * The entry is committed when this returns. The caller must have checked for room with `reserve` in the same
    * event-loop tick.
-   * @param rows the rows that the entry changes, by which the log estimates the memory that applying it takes
    * @throws OperatingError with `refusalCode` if the log is not writable.
    */
-  append(payload: Uint8Array, rows?: number): number;
+  append(payload: Uint8Array): number;
   /**
    * Resolves when all entries up to `position` are durable, and starts a flush if needed. Rejects if the flush fails or
    * the majority is lost.

@@ -186,11 +186,10 @@ export class LeadingLog implements QuorumLog {
     return room;
   }
 
-  append(payload: Uint8Array, rows = 1): number {
+  append(payload: Uint8Array): number {
     if (!this.writable) throw this.#readOnlyError();
     assert(this.#hasRoom(payload.length), 'appended without room: reserve first');
     this.#lastData = this.#put('data', 0, payload);
-    this.#feeder.appended(rows);
     if (this.#journalHalfFull()) this.#startFlush();
     else this.#arm();
     return this.#lastData;

@@ -10,8 +10,8 @@ import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { LogHistory } from '../history/history.js';
 import {
   REPLICA_BATCHES_BEHIND_MAX,
+  REPLICA_DELAY_BYTES_MAX,
   REPLICA_DELAY_MS_MAX,
-  REPLICA_DELAY_ROWS_MAX,
   REPLICA_INTERVAL_MS,
 } from '../limits.js';
 import type { VoterLink } from './voter-link.js';
@@ -21,7 +21,7 @@ export type FedVoter = Pick<VoterLink, 'online' | 'applicable' | 'replicaBehind'
 
 export interface ReplicaFeederOptions {
   readonly clock: Clock;
-  readonly history: Pick<LogHistory, 'lastBatchEnd' | 'batchesBehind'>;
+  readonly history: Pick<LogHistory, 'lastBatchEnd' | 'batchesBehind' | 'pushedBytes'>;
   readonly voters: {
     readonly all: readonly FedVoter[];
     /** The position that the replicas of a majority have reached. */
@@ -38,8 +38,6 @@ export class ReplicaFeeder {
   #followed = 0;
   #cancel: Cancel | undefined;
   #changedMs = 0;
-  /** The rows that all appended entries have changed. */
-  #rows = 0;
   #stopped = false;
 
   constructor(options: ReplicaFeederOptions) {
@@ -52,11 +50,6 @@ export class ReplicaFeeder {
    */
   get behind(): boolean {
     return this.#options.history.batchesBehind(this.#followed) > REPLICA_BATCHES_BEHIND_MAX;
-  }
-
-  /** Notes an entry that changes so many rows. */
-  appended(rows: number): void {
-    this.#rows += rows;
   }
 
   /**
@@ -75,14 +68,14 @@ export class ReplicaFeeder {
   }
 
   #later(): void {
-    const { clock } = this.#options;
+    const { clock, history } = this.#options;
     this.#changedMs = clock.monotonicMs();
     if (this.#cancel !== undefined || this.#stopped) return;
     const latestMs = this.#changedMs + REPLICA_DELAY_MS_MAX;
-    const rowsMax = this.#rows + REPLICA_DELAY_ROWS_MAX;
+    const pushedBytesMax = history.pushedBytes + REPLICA_DELAY_BYTES_MAX;
     const feedIfDue = (): void => {
       const leftMs = Math.min(this.#changedMs + REPLICA_INTERVAL_MS, latestMs) - clock.monotonicMs();
-      const waits = leftMs >= 1 && this.#rows < rowsMax;
+      const waits = leftMs >= 1 && history.pushedBytes < pushedBytesMax;
       this.#cancel = waits ? clock.after(leftMs, feedIfDue) : undefined;
       if (!waits) this.#feedAll(() => Infinity);
     };

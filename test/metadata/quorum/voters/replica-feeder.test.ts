@@ -2,8 +2,8 @@
 import t from 'tap';
 import {
   REPLICA_BATCHES_BEHIND_MAX,
+  REPLICA_DELAY_BYTES_MAX,
   REPLICA_DELAY_MS_MAX,
-  REPLICA_DELAY_ROWS_MAX,
   REPLICA_INTERVAL_MS,
 } from '../../../../src/metadata/quorum/limits.js';
 import { ReplicaFeeder, type FedVoter } from '../../../../src/metadata/quorum/voters/replica-feeder.js';
@@ -42,7 +42,7 @@ class FakeVoter implements FedVoter {
 /** Each hundred entries are a batch. */
 function world(
   count: number,
-  entryRows = 4,
+  entryBytes = 100,
 ): {
   readonly voters: FakeVoter[];
   readonly clock: ManualClock;
@@ -58,6 +58,9 @@ function world(
   const feeder = new ReplicaFeeder({
     clock,
     history: {
+      get pushedBytes() {
+        return head * entryBytes;
+      },
       lastBatchEnd: (position) => Math.floor(Math.min(position, head) / 100) * 100,
       batchesBehind: (position) => Math.floor(head / 100) - Math.floor(position / 100),
     },
@@ -69,7 +72,6 @@ function world(
     moved: () => moves++,
   });
   const durable = (position: number, late = position): void => {
-    feeder.appended((position - head) * entryRows);
     head = position;
     for (const [at, voter] of voters.entries()) voter.applicable = at === count - 1 ? late : position;
     feeder.schedule();
@@ -180,7 +182,7 @@ t.test('a busy log puts a partial batch off, but not for ever', async (test) => 
 });
 
 t.test('a log that grows fast puts nothing off', async (test) => {
-  const { voters, clock, durable } = world(1, REPLICA_DELAY_ROWS_MAX);
+  const { voters, clock, durable } = world(1, REPLICA_DELAY_BYTES_MAX);
   const seconds = REPLICA_INTERVAL_MS / 1000;
   for (let second = 1; second <= seconds; second++) {
     durable(second);
