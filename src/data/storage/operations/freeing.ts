@@ -241,6 +241,8 @@ export class Freeing {
       try {
         await work(held.file);
       } finally {
+        // Such a handle would fail every later sync, also when the disk works again.
+        if (held.file.poisoned) diskSegments.dropHandle(segment);
         held.release();
       }
       return true;

@@ -289,6 +289,11 @@ export class DiskSegments {
     }
   }
 
+  /** Has the next `acquire` open the segment's file again. */
+  dropHandle(segment: SegmentId): void {
+    this.#files?.forget(segment);
+  }
+
   /** Forgets an empty segment that is being deleted. */
   forget(segment: SegmentId): void {
     this.#files?.forget(segment);
