@@ -141,7 +141,7 @@ t.test('imports point down the layers and sub-folders', async (t) => {
 });
 
 t.test('the daemon of a single machine loads no code of the cluster', async (t) => {
-  const loaded = new Set(['daemon/main.js', 'daemon/s3-worker-main.js']);
+  const loaded = new Set(['daemon/main.js', 'daemon/daemon.js', 'daemon/s3-worker-main.js']);
   for (const file of loaded) {
     const code = await readFile(join(packageRoot, 'dist/src', file), 'utf8');
     for (const [, imported = ''] of code.matchAll(/^(?:import|export) .*['"](\.[^'"]+\.js)['"];$/gm)) {
