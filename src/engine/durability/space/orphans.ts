@@ -8,10 +8,11 @@
  * A record whose blob has a row is an old copy of a shard, which the blob may need (old-copies.ts).
  *
  * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs
- * it after a start, and it first makes the index durable.
+ * it after a start, and it first makes the index durable. An error of a disk only postpones its record (I16).
  */
 import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Location } from '../../../base/data/location.js';
+import { asOperatingError, type OperatingError } from '../../../base/errors.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { blobKey, freeRangeOfBlob } from '../../../metadata/index/schema/tables.js';
 import { blobEpoch } from '../../../data/storage/format/location-codec.js';
@@ -85,7 +86,7 @@ export async function isKnown(
 
 /**
  * Finds and frees stranded records.
- * @throws errors of the index and of decoding; records that were not yet examined stay
+ * @throws errors of the index and of decoding, after which the other records stay; at the end, an error of a disk
  */
 export async function freeStranded(options: StrandedOptions): Promise<StrandedReport> {
   const search = await Search.begin(options);
@@ -104,6 +105,8 @@ export async function freePostponed(options: StrandedOptions): Promise<StrandedR
 class Search {
   readonly #report: StrandedReport = { records: 0, strandedRecords: 0, freedBytes: 0, reusedRecords: 0 };
   #steps = 0;
+  /** The first error of a disk in the present pass. */
+  #failure: OperatingError | undefined;
 
   private constructor(private readonly options: StrandedOptions) {}
 
@@ -119,19 +122,27 @@ class Search {
     for await (const record of storage.scan(filter)) {
       if (!(await this.#proceeds())) break;
       this.#report.records++;
-      if (!(await isKnown(index, storage, record))) await this.#settle(record);
+      if (!(await isKnown(index, storage, record))) await this.#trySettle(record);
     }
   }
 
+  /** Linux reports an old write-back error of a file once more, so only a second failure counts. */
   async retryPostponed(): Promise<void> {
+    const failure = (await this.#passOverPostponed()) && (await this.#passOverPostponed());
+    if (failure !== undefined) throw failure;
+  }
+
+  async #passOverPostponed(): Promise<OperatingError | undefined> {
     const { index, storage } = this.options;
+    this.#failure = undefined;
     for (const record of storage.postponed()) {
       if (!(await this.#proceeds())) break;
       const row = await findNamingRow(index, storage, record);
       // The collector postpones a record before it deletes its free row.
       if (row === 'free') storage.postpone(record);
-      else if (row === undefined) await this.#settle(record);
+      else if (row === undefined) await this.#trySettle(record);
     }
+    return this.#failure;
   }
 
   end(): StrandedReport {
@@ -150,6 +161,17 @@ class Search {
     if (this.#steps % COLLECT_BLOBS_MAX === 0) await clock.yield();
     while (givesWay?.() === true && !stopped()) await clock.sleep(PACE_SLEEP_MS);
     return !stopped();
+  }
+
+  async #trySettle(record: FoundRecord): Promise<void> {
+    try {
+      await this.#settle(record);
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      if (error.disk === undefined) throw error;
+      this.#failure ??= error;
+      this.options.storage.postpone(record);
+    }
   }
 
   /** Frees, reuses or postpones a record that no row names. */

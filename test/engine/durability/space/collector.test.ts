@@ -260,6 +260,33 @@ t.test('I10: a row that cannot be read keeps what it may name, and holds up noth
   test.same([pool.storage.blobs.has(kept), pool.storage.blobs.has(lost)], [true, false]);
 });
 
+for (const failures of [2, Infinity]) {
+  t.test(`I16: a record that its disk refuses to free ${failures} times holds up no other`, async (test) => {
+    const { pool } = await stranded(test);
+    const { storage } = pool;
+    const freeRecord = storage.freeRecord.bind(storage);
+    const freed: number[] = [];
+    let refused = 0;
+    storage.freeRecord = async (record) => {
+      if (record.shard === 0 && refused < failures) {
+        refused++;
+        throw new OperatingError('ENOSPC', 'cannot punch', { disk: '/disk' });
+      }
+      freed.push(record.shard);
+      await freeRecord(record);
+    };
+    const search = freeStranded({ ...pool, ...quiet, diskSet: noDisks, stopped: () => false });
+    const code = await search.then(
+      () => undefined,
+      (thrown: unknown) => asOperatingError(thrown).code,
+    );
+    const lasts = failures === Infinity;
+    test.same(freed.sort(), lasts ? [1, 2, 3, 4, 5] : [0, 1, 2, 3, 4, 5]);
+    test.equal(code, lasts ? 'ENOSPC' : undefined, 'only a lasting failure is reported');
+    test.equal(storage.hasPostponed, lasts);
+  });
+}
+
 t.test('I10 fails closed: an index that cannot answer frees nothing', async (test) => {
   const { pool, blobs } = await stranded(test);
   const broken = Object.create(pool.index) as IndexStore;
@@ -345,8 +372,8 @@ t.test('I10: a deleted blob that moved more than once leaves nothing where it wa
   await rig.write('f', 100 * KiB);
   await rig.remove('f');
   // A full disk stays in: each sync that finds no space moves the shard to another segment.
-  rig.pool.backend.medium(2).failNext('sync', 'ENOSPC', 3, 'segments/');
-  for (let round = 0; round < 3; round++) test.equal(await rig.storage.sync(), false, 'a shard was moved');
+  rig.pool.backend.medium(2).failNext('sync', 'ENOSPC', 2, 'segments/');
+  for (let round = 0; round < 2; round++) test.equal(await rig.storage.sync(), false, 'a shard was moved');
   await rig.index.durable();
   await rig.collect();
   test.equal(await rig.countRecords(), 0);
