@@ -70,10 +70,10 @@ t.test('appended to after failed write-back', async (t) => {
       30_000,
     );
     await appendFile(pool.at('f'), 'again');
-    t.ok(
-      (await readFile(pool.at('f'))).equals(Buffer.concat([OLD, Buffer.from('again')])),
-      'once reopened, it can be appended to',
-    );
+    const appended = await readFile(pool.at('f'));
+    t.equal(appended.length, OLD.length + 'again'.length, 'once reopened, it can be appended to');
+    t.equal(appended.subarray(OLD.length).toString(), 'again');
+    t.ok(appended.subarray(0, OLD.length).equals(OLD), 'its old content stays');
   } else {
     t.comment(`Linux ${release()} cannot be told to forget a file: it is emptied instead`);
     await writeFile(pool.at('f'), OLD);
