@@ -344,7 +344,7 @@ export class StorageState {
     return error;
   }
 
-  /** Notes that a disk has nothing unsynced. */
+  /** Notes that a disk's sync has ended without an error. */
   syncSucceeded(number: DiskNumber): void {
     this.#refusedSyncs.delete(number);
   }

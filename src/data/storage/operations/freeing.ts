@@ -241,7 +241,7 @@ export class Freeing {
       try {
         await work(held.file);
       } finally {
-        // Such a handle would fail every later sync, also when the disk works again.
+        // A handle whose sync has failed refuses every later one, also when the disk works again.
         if (held.file.poisoned) diskSegments.dropHandle(segment);
         held.release();
       }

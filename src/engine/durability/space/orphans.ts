@@ -105,8 +105,6 @@ export async function freePostponed(options: StrandedOptions): Promise<StrandedR
 class Search {
   readonly #report: StrandedReport = { records: 0, strandedRecords: 0, freedBytes: 0, reusedRecords: 0 };
   #steps = 0;
-  /** The first error of a disk in the present pass. */
-  #failure: OperatingError | undefined;
 
   private constructor(private readonly options: StrandedOptions) {}
 
@@ -128,21 +126,26 @@ class Search {
 
   /** Linux reports an old write-back error of a file once more, so only a second failure counts. */
   async retryPostponed(): Promise<void> {
-    const failure = (await this.#passOverPostponed()) && (await this.#passOverPostponed());
-    if (failure !== undefined) throw failure;
+    const firstFailure = await this.#passOverPostponed();
+    if (firstFailure === undefined) return;
+    const secondFailure = await this.#passOverPostponed();
+    if (secondFailure !== undefined) throw secondFailure;
   }
 
+  /** Returns the first error of a disk. */
   async #passOverPostponed(): Promise<OperatingError | undefined> {
     const { index, storage } = this.options;
-    this.#failure = undefined;
+    let firstFailure: OperatingError | undefined;
     for (const record of storage.postponed()) {
       if (!(await this.#proceeds())) break;
       const row = await findNamingRow(index, storage, record);
       // The collector postpones a record before it deletes its free row.
       if (row === 'free') storage.postpone(record);
-      else if (row === undefined) await this.#trySettle(record);
+      if (row !== undefined) continue;
+      const failure = await this.#trySettle(record);
+      firstFailure ??= failure;
     }
-    return this.#failure;
+    return firstFailure;
   }
 
   end(): StrandedReport {
@@ -163,14 +166,16 @@ class Search {
     return !stopped();
   }
 
-  async #trySettle(record: FoundRecord): Promise<void> {
+  /** If the record's disk fails, this postpones the record and returns the error. */
+  async #trySettle(record: FoundRecord): Promise<OperatingError | undefined> {
     try {
       await this.#settle(record);
+      return undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (error.disk === undefined) throw error;
-      this.#failure ??= error;
       this.options.storage.postpone(record);
+      return error;
     }
   }
 

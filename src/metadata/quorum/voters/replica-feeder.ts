@@ -62,7 +62,7 @@ export class ReplicaFeeder {
     this.#later();
   }
 
-  /** Feeds all that is durable now, because a caller waits for the replicas. */
+  /** Feeds all that is durable now, without waiting for a full batch. */
   hurry(): void {
     if (!this.#stopped) this.#feedAll(() => Infinity);
   }
@@ -77,7 +77,7 @@ export class ReplicaFeeder {
       const leftMs = Math.min(this.#changedMs + REPLICA_INTERVAL_MS, latestMs) - clock.monotonicMs();
       const waits = leftMs >= 1 && history.pushedBytes < pushedBytesMax;
       this.#cancel = waits ? clock.after(leftMs, feedIfDue) : undefined;
-      if (!waits) this.#feedAll(() => Infinity);
+      if (!waits) this.hurry();
     };
     feedIfDue();
   }
