@@ -16,6 +16,11 @@ export const BUDGET_LEAVING_BYTES_MAX = 96 * MiB;
  */
 export const WRITE_SEQUENCE_WINDOWS = 6;
 /**
+ * The windows of all files that may be held while the disks run out of work. Without this bound, files that grow at the
+ * same rate would all be due at once, and the disks would be idle until then.
+ */
+export const WRITE_HELD_WINDOWS_MAX = 3;
+/**
  * A blob of this size bypasses the disks' page cache, so that the disks work while the writer continues. Cached data
  * reaches them only with the next sync.
  */

@@ -1,33 +1,38 @@
 /**
  * Orders the stores of full windows, so that files which are written side by side lie on the disks in long sequences
  * and can be read back with few seeks. The file that was stored last continues at once. Another file's windows are held
- * until they make a sequence, or until the file is committed or memory is short, so holding them delays no commit.
+ * until they make a sequence, the disks run out of work, the file is committed or memory is short. Holding them
+ * therefore delays no commit, and sequences are longest when the disks are the limit.
  */
+import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import { WRITE_SEQUENCE_WINDOWS } from '../limits.js';
+import { WRITE_HELD_WINDOWS_MAX, WRITE_SEQUENCE_WINDOWS } from '../limits.js';
+
+/** Begins the store of a window. The promise resolves when the store has ended. */
+type StartStore = () => Promise<void>;
 
 export class WindowSequences {
-  /** The functions that start the held stores. The oldest file comes first. The budget bounds them. */
-  readonly #held = new Map<WriteBuffer, (() => void)[]>();
+  /** The held stores. The oldest file comes first. The budget bounds them. */
+  readonly #held = new Map<WriteBuffer, StartStore[]>();
+  #heldWindows = 0;
+  /** The stores that have been started and have not ended. */
+  #storing = 0;
   #last: WriteBuffer | undefined;
 
   /** Calls `start` when the window's store may begin. */
-  add(writeBuffer: WriteBuffer, start: () => void): void {
+  add(writeBuffer: WriteBuffer, start: StartStore): void {
     const sequence = [...(this.#held.get(writeBuffer) ?? []), start];
     this.#held.set(writeBuffer, sequence);
+    this.#heldWindows++;
     if (this.#last === undefined || this.#last === writeBuffer || sequence.length >= WRITE_SEQUENCE_WINDOWS) {
       this.#start(writeBuffer);
-    } else if (this.#meanLength() >= WRITE_SEQUENCE_WINDOWS / 2) {
-      // Files that grow at the same rate would otherwise all be due at once, and the disks would be idle until then.
-      // Taking the longest staggers them, after which each reaches about twice the mean.
-      this.startLongest();
     }
+    this.#keepDisksBusy();
   }
 
-  #meanLength(): number {
-    let windows = 0;
-    for (const sequence of this.#held.values()) windows += sequence.length;
-    return windows / this.#held.size;
+  /** Starts a sequence early if no store waits for its turn. */
+  #keepDisksBusy(): void {
+    if (this.#storing <= STORES_IN_FLIGHT_MAX && this.#heldWindows > WRITE_HELD_WINDOWS_MAX) this.startLongest();
   }
 
   /** Starts the windows of a buffer that is being committed or dropped, or has waited for a commit interval. */
@@ -47,6 +52,13 @@ export class WindowSequences {
     const sequence = this.#held.get(writeBuffer) ?? [];
     this.#held.delete(writeBuffer);
     this.#last = writeBuffer;
-    for (const start of sequence) start();
+    this.#heldWindows -= sequence.length;
+    this.#storing += sequence.length;
+    for (const start of sequence) void start().finally(this.#storeEnded);
   }
+
+  readonly #storeEnded = (): void => {
+    this.#storing--;
+    this.#keepDisksBusy();
+  };
 }

@@ -354,7 +354,7 @@ export class WriteBack {
       return stored;
     };
     // A commit waits for this only after it has frozen the buffer, which starts every store.
-    this.sequences.add(writeBuffer, () => void (chunk.settled = start()));
+    this.sequences.add(writeBuffer, () => (chunk.settled = start()));
   }
 
   async #store(active: ActiveInode, writeBuffer: WriteBuffer, chunk: DirtyChunk): Promise<void> {

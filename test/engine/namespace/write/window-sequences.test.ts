@@ -5,8 +5,8 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { KiB } from '../../../../src/base/limits.js';
-import { WRITE_SEQUENCE_WINDOWS } from '../../../../src/engine/namespace/limits.js';
-import { ManualClock } from '../../../data/disk/manual-clock.js';
+import { WRITE_HELD_WINDOWS_MAX, WRITE_SEQUENCE_WINDOWS } from '../../../../src/engine/namespace/limits.js';
+import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { collect, contentOf, O_RDWR, openPool, pattern, readAll, root, ROOT, type Test } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 
@@ -45,10 +45,12 @@ async function writers(test: Test, count: number, windows: number, budgetWindows
   return { pool, namespace, storage, files, writeUpTo, flush, intact, blobs };
 }
 
-t.test('files that are written side by side are stored in sequences of whole windows', async (t) => {
+t.test('while the disks are busy, files are stored in long sequences of whole windows', async (t) => {
   const windows = 3 * WRITE_SEQUENCE_WINDOWS;
-  const { files, writeUpTo, flush, intact, blobs } = await writers(t, 4, windows, 64);
+  const { storage, files, writeUpTo, flush, intact, blobs } = await writers(t, 4, windows, 128);
+  storage.hold();
   await writeUpTo(windows * WINDOW);
+  storage.letGo();
   await flush();
   t.same(
     blobs().map(({ length }) => length),
@@ -60,11 +62,20 @@ t.test('files that are written side by side are stored in sequences of whole win
   t.same(await intact(), Array(4).fill(true));
 });
 
-t.test('files that grow at the same rate do not all wait for a full sequence', async (t) => {
-  const windows = WRITE_SEQUENCE_WINDOWS - 2;
-  const { storage, writeUpTo } = await writers(t, 8, windows, 64);
-  await writeUpTo(windows * WINDOW);
-  t.ok(storage.stores >= 3 * windows, `${storage.stores} windows have been stored`);
+t.test('idle disks do not wait for full sequences of files that grow at the same rate', async (t) => {
+  const { storage, writeUpTo } = await writers(t, 8, 2, 64);
+  await writeUpTo(2 * WINDOW);
+  t.ok(storage.stores >= 16 - WRITE_HELD_WINDOWS_MAX, `${storage.stores} windows have been stored`);
+  t.ok(storage.stores < 16, 'a few are held');
+});
+
+t.test('disks that run out of work get the held windows, although nothing more is written', async (t) => {
+  const { storage, writeUpTo } = await writers(t, 8, 2, 64);
+  storage.hold();
+  await writeUpTo(2 * WINDOW);
+  storage.letGo();
+  await settle();
+  t.ok(storage.blobs.size >= 16 - WRITE_HELD_WINDOWS_MAX, `${storage.blobs.size} windows have been stored`);
 });
 
 t.test('the windows of a single writer are not held', async (t) => {
