@@ -496,6 +496,18 @@ await t.test('a witness takes the vote if no disk can, and a dead witness passes
   t.same(scene.voters, [1, 2, 3]);
 });
 
+await t.test('a witness gets its vote before a removed disk loses one', async (t) => {
+  const scene = await Scene.create({ disks: 3, code: { k: 1, m: 1 } });
+  const { diskSet } = scene.pool;
+  const voterCounts: number[] = [];
+  diskSet.onChange(() => voterCounts.push(diskSet.membership.members.filter(({ voter }) => voter).length));
+  await scene.ask({ verb: 'disk-drain', disk: '3', on: true });
+  await scene.pass(2);
+  await scene.ask({ verb: 'disk-remove', disk: '3', force: false });
+  t.same(scene.voters, [1, 2, 4]);
+  t.equal(Math.min(...voterCounts), 3, 'one voter may be lost at any time');
+});
+
 await t.test('a class that fits is rebuilt within its group, although another does not fit', async (t) => {
   const scene = await Scene.create({}, 0);
   await scene.ask({ verb: 'class-group', group: 'g', disks: ['1', '2', '3'] });

@@ -33,7 +33,7 @@ import type { QuorumLog } from '../../metadata/quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
 import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
-import { nextStepAround, type Chooses, type DeadMembers } from './voter-placement.js';
+import { nextStepAround, nextVoterStep, type Chooses, type DeadMembers } from './voter-placement.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
 
@@ -507,13 +507,22 @@ export class MembershipChanger {
         `disk ${number} holds the only copy of the index, and no other member can take it over`,
       );
     }
-    if (member.voter) await this.#setVoter(number, false);
+    if (member.voter) await this.#dropVote(number);
     await this.#options.leaving?.(number);
     await this.#change(this.membership.members.filter((each) => each.number !== number));
     this.#options.log('info', `disk ${number} has left the pool`, { disk: number, directory: member.directory });
     await this.#options.quorum.dropLearner(number);
     await this.#options.left(number);
     await this.#settle();
+  }
+
+  /** If the pool will need a witness without this member, the witness gets its vote first (I7). */
+  async #dropVote(number: DiskNumber): Promise<void> {
+    const members = this.membership.members.filter((each) => each.number !== number);
+    const next = nextVoterStep({ ...this.membership, members }, (other) => this.#canVote(other));
+    const needsWitness = next !== undefined && 'witness' in next;
+    if (needsWitness && (await this.#addWitness())) await this.#setVoter(this.membership.lastNumber, true);
+    await this.#setVoter(number, false);
   }
 
   #settleOrRetry(): Promise<void> {
