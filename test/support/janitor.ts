@@ -91,6 +91,15 @@ async function loopsOf(folders: readonly string[]): Promise<string[]> {
     .map(([name = '']) => name);
 }
 
+/** Detaches the loop devices whose files lie in the directories, and returns their number. */
+async function detachLoops(folders: readonly string[]): Promise<number> {
+  const devices = await loopsOf(folders);
+  for (const device of devices) {
+    await run('losetup', ['-d', device], { mayFail: true, limitMs: 20_000 }).catch(String);
+  }
+  return devices.length;
+}
+
 /**
  * Deletes the journals that killed daemons left in shared memory. `config` is the directory of their pool definitions.
  */
@@ -122,6 +131,8 @@ async function clean(folders: readonly string[]): Promise<void> {
       await run('umount', ['-l', place], { mayFail: true, limitMs: 20_000 }).catch(String);
     }
   };
+  // A device whose file is a mount forgets its path when that is unmounted. One that is in use detaches itself later.
+  await detachLoops(folders);
   await unmountAll();
   for (let round = 0; round < 50; round++) {
     const pids = await pidsOf(folders);
@@ -137,11 +148,7 @@ async function clean(folders: readonly string[]): Promise<void> {
   }
   // A file system that was unmounted lazily lets go of its device a moment later.
   for (let round = 0; round < 20; round++) {
-    const devices = await loopsOf(folders);
-    if (devices.length === 0) break;
-    for (const device of devices) {
-      await run('losetup', ['-d', device], { mayFail: true, limitMs: 20_000 }).catch(String);
-    }
+    if ((await detachLoops(folders)) === 0) break;
     await setTimeout(round === 0 ? 0 : 250);
   }
   for (const folder of folders) await removeFolder(folder).catch(String);
