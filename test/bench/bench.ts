@@ -8,15 +8,20 @@ import { cpus, release, tmpdir, totalmem } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
+import { REPLICA_INTERVAL_MS } from '../../src/metadata/quorum/limits.js';
 import { buildClient } from './workloads/client.js';
 import { Janitor } from '../support/janitor.js';
 import { measureGroup, peakBytes, type Sample } from './measure-group.js';
 import { picture } from './reports/picture.js';
 import { disksTable, figuresTable, processorTable, REPORT_FORMAT, type Report } from './reports/report.js';
 import { makeSubject, subjectNames } from './subjects/all.js';
+import { createImageFolder } from './subjects/rotating.js';
 import type { Subject } from './subjects/subject.js';
 import { makeTree } from './workloads/tree-input.js';
 import { groups, sizes, type Group } from './workloads/workloads.js';
+
+/** The update of the replicas occupies rotating disks for half a second, which must not fall into the next row. */
+const ROTATING_REST_MS = REPLICA_INTERVAL_MS + 1000;
 
 const HELP = `npm run bench -- mount [options]
   --quick              about a minute a subject and round, one round
@@ -115,13 +120,14 @@ class Runner {
   async run(chosen: readonly Group[]): Promise<Run> {
     const client = await buildClient(this.#root, options.compressible);
     const tree = await makeTree(this.#root, sizes[size].treeFiles);
+    const runSizes = options.rotating && size !== 'tiny' ? { ...sizes[size], restMs: ROTATING_REST_MS } : sizes[size];
     await this.#bringUp();
     for (let round = 1; round <= rounds; round++) {
       for (const [g, group] of chosen.entries()) {
         say(`${new Date().toISOString().slice(11, 19)} round ${round} of ${rounds}: ${group.name}`);
         for (const subject of rotated(this.#subjects, round + g)) {
           if (group.losesDisks === true && subject.loseTwoDisks === undefined) continue;
-          const conditions = { client, tree, sizes: sizes[size], limitSeconds, round, say };
+          const conditions = { client, tree, sizes: runSizes, limitSeconds, round, say };
           this.#samples.push(...(await measureGroup(subject, group, conditions)));
           const peak = await peakBytes(await subject.pids());
           this.#peaks.set(subject.name, Math.max(peak, this.#peaks.get(subject.name) ?? 0));
@@ -227,9 +233,10 @@ async function main(): Promise<void> {
     throw new Error('--rotating needs loop devices, so it cannot be used with --folders');
   }
   const chosen = chosenGroups();
-  const images = await mkdtemp(
-    join(options.images ?? (options.rotating ? '/dev/shm' : '/var/tmp'), 'ostraka-bench-images-'),
-  );
+  const images =
+    options.rotating && options.images === undefined
+      ? await createImageFolder()
+      : await mkdtemp(join(options.images ?? '/var/tmp', 'ostraka-bench-images-'));
   const root = await mkdtemp(join(tmpdir(), 'ostraka-bench-'));
   const janitor = new Janitor();
   janitor.watch(root, images);

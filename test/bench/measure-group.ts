@@ -83,8 +83,8 @@ export async function peakBytes(pids: readonly number[]): Promise<number> {
 /** Waits until processes are at rest, at least `leastMs`; for what they put off. */
 export async function rest(pids: readonly number[], leastMs: number): Promise<void> {
   if (pids.length === 0 || leastMs === 0) return;
-  const end = performance.now() + REST_MS_MAX;
   await sleep(leastMs);
+  const end = performance.now() + REST_MS_MAX;
   for (let before = await processorSeconds(pids); performance.now() < end;) {
     await sleep(REST_WINDOW_MS);
     const now = await processorSeconds(pids);

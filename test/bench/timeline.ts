@@ -11,6 +11,7 @@ import { Command } from 'commander';
 import { GiB, MiB } from '../../src/base/limits.js';
 import { Janitor } from '../support/janitor.js';
 import { makeSubject } from './subjects/all.js';
+import { createImageFolder } from './subjects/rotating.js';
 
 const COLUMNS = 100;
 const SAMPLE_MS = 10;
@@ -103,7 +104,7 @@ function draw(name: string, periods: readonly Period[], from: number): string {
 }
 
 process.env.ROTATING_TRACE = '1';
-const images = await mkdtemp('/dev/shm/ostraka-bench-images-');
+const images = await createImageFolder();
 const root = await mkdtemp(join(tmpdir(), 'ostraka-bench-'));
 const janitor = new Janitor();
 janitor.watch(root, images);

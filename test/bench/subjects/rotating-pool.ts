@@ -1,10 +1,9 @@
 /** Puts the disks of a `TestPool` on models of rotating disks, each with an ext4. */
-import { mkdtemp, readFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { basename } from 'node:path';
-import { leaveNothing } from '../../support/janitor.js';
 import type { Teardown, TestPool } from '../../support/pool.js';
 import { LoopDisks } from './loop-disks.js';
-import { countsIn, type DiskCounts } from './rotating.js';
+import { countsIn, createImageFolder, type DiskCounts } from './rotating.js';
 
 const DISK_BYTES = 8 * 1024 ** 3;
 
@@ -19,8 +18,7 @@ export class RotatingDisks {
 
   /** This is for `PoolOptions.prepare`. */
   readonly attach = async ({ root, disks, loops }: TestPool): Promise<void> => {
-    this.#images = await mkdtemp('/dev/shm/ostraka-bench-images-');
-    leaveNothing(this.#images);
+    this.#images = await createImageFolder();
     this.#disks = new LoopDisks({ root, images: this.#images, diskBytes: DISK_BYTES, folders: false, rotating: true });
     // The pool unmounts a disk that has an entry here.
     loops.push(...disks.map(() => ''));

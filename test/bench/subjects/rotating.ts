@@ -2,9 +2,10 @@
  * Puts the model of a rotating disk (rotating-disk.cc) between an image and its loop device, and reads what the model
  * has counted.
  */
-import { access, readdir, writeFile } from 'node:fs/promises';
+import { access, mkdtemp, readdir, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';
+import { leaveNothing } from '../../support/janitor.js';
 import { run } from '../../support/run.js';
 import { markdownTable } from '../reports/markdown.js';
 
@@ -20,6 +21,18 @@ export interface DiskCounts {
   readonly writtenBytes: number;
   /** The time that the disk has needed for all of it. */
   readonly busySeconds: number;
+}
+
+/**
+ * Creates a directory in memory for the images of models, which is removed when this process exits. It has huge pages
+ * if the kernel offers them. Allocating small ones would take the models as much processor time as the subject needs.
+ */
+export async function createImageFolder(): Promise<string> {
+  const mountPoint = await mkdtemp('/dev/shm/ostraka-bench-images-');
+  leaveNothing(mountPoint);
+  await run('mount', ['-t', 'tmpfs', '-o', 'huge=always,size=75%,mode=700', 'tmpfs', mountPoint], { mayFail: true });
+  // Callers remove their directory, which therefore cannot be the mount point.
+  return mkdtemp(join(mountPoint, 'ostraka-bench-images-'));
 }
 
 /** Starts the model of an image, and returns the file on which it is mounted. Unmounting that ends it. */
