@@ -108,8 +108,6 @@ export class StorageState {
   readonly #sectors = new Map<DiskNumber, number[]>();
   /** The segments that were reported as missing, by the object of their disk. */
   readonly #goneSegments = new WeakMap<object, Set<SegmentId>>();
-  /** The disks whose last sync has failed for lack of space. */
-  readonly #refusedSyncs = new Set<DiskNumber>();
   #segments = 0;
 
   constructor(options: StorageOptions) {
@@ -329,10 +327,9 @@ export class StorageState {
     log('warn', `${kind} on disk ${number} failed: ${error.message}`, { disk: number, code: error.code });
     if (error.code === 'ENOENT') this.#fileGone(disk, segment);
     if (isFull(error)) {
-      // After a sync failed with ENOSPC the disk may have room again. Rewriting the records finds out, but only once:
-      // a full thin volume accepts every cached write, and the copies would fill its file system.
-      if (kind !== 'sync' || this.#refusedSyncs.has(number)) this.space.setFull(number);
-      if (kind === 'sync') this.#refusedSyncs.add(number);
+      // After a sync failed with ENOSPC the disk may have room again. Rewriting the records finds out, possibly by
+      // allocating on this disk.
+      if (kind !== 'sync') this.space.setFull(number);
       diskSet.countError(number, kind);
     } else if (kind === 'read' && badRecord.has(error.code)) {
       diskSet.countError(number, 'checksum');
@@ -342,11 +339,6 @@ export class StorageState {
       diskSet.reportFailure(number, error);
     }
     return error;
-  }
-
-  /** Notes that a disk's sync has ended without an error. */
-  syncSucceeded(number: DiskNumber): void {
-    this.#refusedSyncs.delete(number);
   }
 
   /**

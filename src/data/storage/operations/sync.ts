@@ -187,7 +187,6 @@ export class Syncer {
         if (!object?.remote) othersMs = options.clock.monotonicMs() - startedMs;
         for (const suspect of outcome.suspects) this.#suspects.add(suspect);
         if (outcome.error) this.#pool.ioFailed(diskSegments.number, object, 'sync', outcome.error);
-        else this.#pool.syncSucceeded(diskSegments.number);
       };
       const done = sync().catch((thrown: unknown) => {
         crashOnBug(thrown);

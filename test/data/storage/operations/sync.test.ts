@@ -239,18 +239,6 @@ void t.test('a sync without space, and no other disk: the same disk takes the sh
   t.ok((await rig.get(now)).equals(data), 'the moved shard counts');
 });
 
-void t.test('a disk whose syncs keep failing for lack of space gets one more copy, and no further', async (t) => {
-  const rig = await simulatedRig(shape);
-  const data = rig.content(90_000);
-  const old = await rig.put(data);
-  const full = must(old.shards[0], 'shard').disk;
-  rig.backend.medium(full).failNext('sync', 'ENOSPC', 100, 'segments/');
-  const rounds = [await rig.storage.sync(), await rig.storage.sync(), await rig.storage.sync()];
-  t.same(rounds, [false, false, true]);
-  t.same(rig.moved.at(-1)?.now.missing, [0], 'the blob is reported as endangered');
-  t.ok((await rig.get(must(rig.locations.get(old.blob), 'known'))).equals(data));
-});
-
 void t.test('an old copy whose sync has failed can be synced once the disk works again', async (t) => {
   const rig = await simulatedRig(shape);
   const old = await rig.put(rig.content(90_000));
