@@ -10,6 +10,7 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { createPool } from '../../../src/pool/offline/create-pool.js';
+import { changeMembers, describeVoters } from '../../../src/metadata/quorum/change-membership.js';
 import { nativeEnvironment } from '../../../src/pool/environment.js';
 import type { Folders } from '../../../src/pool/config/folders.js';
 import type { MembershipChanger } from '../../../src/pool/members/membership-changer.js';
@@ -455,18 +456,27 @@ t.test(
   'a change that is refused for want of a majority leaves nothing that the next start would believe',
   async (t) => {
     const rig = await Rig.create(t, 2);
-    const { pool, members } = await rig.open();
+    const { pool } = await rig.open();
     await rename(rig.disk(2), `${rig.disk(2)}.away`);
     await pool.diskSet.probeNow();
-    const witness = must(
-      pool.diskSet.membership.members.find(({ role }) => role === 'witness'),
-      'two disks have one',
-    );
-    await t.rejects(members.remove(witness.number, false), { code: 'EROFS' });
+    const members = pool.diskSet.membership.members.map((member) => ({ ...member, voter: member.role === 'data' }));
+    await t.rejects(changeMembers({ log: pool.log, disks: pool.diskSet }, members), { code: 'EROFS' });
     await rig.close();
     t.equal((await rig.open()).pool.log.readOnlyReason, undefined);
   },
 );
+
+t.test('a witness can be replaced while a disk is offline', async (t) => {
+  const rig = await Rig.create(t, 2);
+  const { pool, members } = await rig.open();
+  await rename(rig.disk(2), `${rig.disk(2)}.away`);
+  await pool.diskSet.probeNow();
+  t.ok(await members.remove(3, false));
+  await rig.close();
+  const reopened = (await rig.open()).pool;
+  t.equal(reopened.log.readOnlyReason, undefined);
+  t.same(describeVoters(reopened.diskSet.membership).voters, [1, 2, 4]);
+});
 
 t.test('a witness whose removal is refused stays in use', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 2);
