@@ -14,7 +14,6 @@ type StartStore = () => Promise<void>;
 export class WindowSequences {
   /** The held stores. The oldest file comes first. The budget bounds them. */
   readonly #held = new Map<WriteBuffer, StartStore[]>();
-  #heldWindows = 0;
   /** The stores that have been started and have not ended. */
   #storing = 0;
   #last: WriteBuffer | undefined;
@@ -23,7 +22,6 @@ export class WindowSequences {
   add(writeBuffer: WriteBuffer, start: StartStore): void {
     const sequence = [...(this.#held.get(writeBuffer) ?? []), start];
     this.#held.set(writeBuffer, sequence);
-    this.#heldWindows++;
     if (this.#last === undefined || this.#last === writeBuffer || sequence.length >= WRITE_SEQUENCE_WINDOWS) {
       this.#start(writeBuffer);
     }
@@ -32,7 +30,9 @@ export class WindowSequences {
 
   /** Starts a sequence early if no store waits for its turn. */
   #keepDisksBusy(): void {
-    if (this.#storing <= STORES_IN_FLIGHT_MAX && this.#heldWindows > WRITE_HELD_WINDOWS_MAX) this.startLongest();
+    if (this.#storing > STORES_IN_FLIGHT_MAX) return;
+    const heldWindows = [...this.#held.values()].reduce((sum, { length }) => sum + length, 0);
+    if (heldWindows > WRITE_HELD_WINDOWS_MAX) this.startLongest();
   }
 
   /** Starts the windows of a buffer that is being committed or dropped, or has waited for a commit interval. */
@@ -52,7 +52,6 @@ export class WindowSequences {
     const sequence = this.#held.get(writeBuffer) ?? [];
     this.#held.delete(writeBuffer);
     this.#last = writeBuffer;
-    this.#heldWindows -= sequence.length;
     this.#storing += sequence.length;
     for (const start of sequence) void start().finally(this.#storeEnded);
   }
