@@ -371,7 +371,7 @@ t.test('I10: a deleted blob that moved more than once leaves nothing where it wa
   const rig = await DurabilityRig.create(test, { disks: 4, k: 2, m: 2 });
   await rig.write('f', 100 * KiB);
   await rig.remove('f');
-  // A full disk stays in: the first failed sync moves the shard to another segment, and the second leaves it out.
+  // A full disk stays in: each sync that finds no space moves the shard to another segment.
   rig.pool.backend.medium(2).failNext('sync', 'ENOSPC', 2, 'segments/');
   for (let round = 0; round < 2; round++) test.equal(await rig.storage.sync(), false, 'a shard was moved');
   await rig.index.durable();
