@@ -29,12 +29,24 @@ export interface BufferMemory {
   release(buffer: Buffer): void;
 }
 
-const PRIVATE_MEMORY: BufferMemory = {
-  allocate,
-  release: (buffer) => {
-    if (buffer.length >= LARGE_BYTES_MIN) nativeIo().discardPages(buffer);
-  },
-};
+/**
+ * This process's own memory, for buffers of one size. A large buffer is used again after its pages have been returned,
+ * because V8 marks its whole heap for each 64 MiB of new buffers.
+ */
+class PrivateMemory implements BufferMemory {
+  /** These take only address space. They never outnumber the buffers that were once in use at the same time. */
+  readonly #emptied: Buffer[] = [];
+
+  allocate(bytes: number): Buffer {
+    return this.#emptied.pop() ?? allocate(bytes);
+  }
+
+  release(buffer: Buffer): void {
+    if (buffer.length < LARGE_BYTES_MIN) return;
+    nativeIo().discardPages(buffer);
+    this.#emptied.push(buffer);
+  }
+}
 
 /** When a pool drops its free buffers. */
 export interface BufferRest {
@@ -68,7 +80,7 @@ export class BufferPool {
   constructor(bytes: number, options: BufferPoolOptions) {
     this.bytes = bytes;
     this.#options = options;
-    this.#memory = options.memory ?? PRIVATE_MEMORY;
+    this.#memory = options.memory ?? new PrivateMemory();
   }
 
   /** The number of buffers in use. */
