@@ -11,10 +11,11 @@
  * to orphans.ts. Each round is bounded, runs more slowly while the pool is in use, and never blocks the mount. The
  * daemon runs it in the background.
  *
- * Every ten seconds, compaction searches for segments larger than 1 MiB of which less than a quarter is live, and for
- * disks with more than 64 segments that hold less than 16 MiB each. It moves their records as a drain does, at most 64
- * MiB in a round, and the file is deleted with its last record. The live size of a segment from an earlier epoch is
- * known only after a scan, so each round scans up to 16 small or partly freed segments on each disk.
+ * Every ten seconds, compaction searches for segments larger than 1 MiB of which less than a quarter is live (and at
+ * most 64 MiB, if the rest is holes), and for disks with more than 64 segments that hold less than 16 MiB each. It
+ * moves their records as a drain does, at most 64 MiB in a round, and the file is deleted with its last record. The
+ * live size of a segment from an earlier epoch is known only after a scan, so each round scans up to 16 small or partly
+ * freed segments on each disk.
  *
  * Where holes cannot be punched, it also takes fuller segments while their disk is short of room, and for a write that
  * waits (I18).
@@ -62,9 +63,13 @@ export function worthEmptying(segments: readonly SegmentUse[]): SegmentUse[] {
     small.length > SMALL_SEGMENTS_MAX
       ? new Set(small.slice(0, small.length - SMALL_SEGMENTS_MAX / 2))
       : new Set<SegmentUse>();
-  const sparse = ({ bytes, liveBytes }: SegmentUse): boolean =>
-    bytes >= COMPACT_SEGMENT_BYTES_MIN && liveBytes < bytes * COMPACT_LIVE_SHARE;
-  return live.filter((segment) => sparse(segment) || tooMany.has(segment));
+  return live.filter((segment) => isNearlyEmpty(segment) || tooMany.has(segment));
+}
+
+/** Where holes have returned the space already, only a file is saved, which is worth one round at most. */
+function isNearlyEmpty({ bytes, liveBytes, deadBytes }: SegmentUse): boolean {
+  if (bytes < COMPACT_SEGMENT_BYTES_MIN || liveBytes >= bytes * COMPACT_LIVE_SHARE) return false;
+  return deadBytes > 0 || liveBytes <= COMPACT_BYTES_MAX;
 }
 
 /** Returns the segments whose freed records still take space, the most profitable first. */

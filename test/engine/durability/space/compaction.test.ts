@@ -214,9 +214,10 @@ t.test('which segments are worth it', async (test) => {
   });
   const full = use(1, 1024 * MiB, 1000 * MiB);
   const half = use(2, 1024 * MiB, 500 * MiB);
-  const sparse = use(3, 1024 * MiB, 200 * MiB);
-  const sparser = use(4, 1024 * MiB, 100 * MiB);
+  const sparse = { ...use(3, 1024 * MiB, 200 * MiB), deadBytes: 824 * MiB };
+  const sparser = use(4, 1024 * MiB, 60 * MiB);
   test.same(worthEmptying([full, half, sparse, sparser, use(5, 1024 * MiB, 0, 0)]), [sparser, sparse]);
+  test.same(worthEmptying([use(3, 1024 * MiB, 200 * MiB)]), [], 'holes have returned the space already');
   const small = Array.from({ length: 65 }, (_, index) => use(10 + index, 4 * MiB, 3 * MiB - index));
   test.same(worthEmptying(small.slice(0, 64)), [], 'a few small ones do no harm');
   test.equal(worthEmptying(small).length, 33);
