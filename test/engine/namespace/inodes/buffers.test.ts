@@ -67,3 +67,14 @@ t.test('a pool may keep its free buffers for longer', async (t) => {
   await clock.advance(BUFFERS_REST_MS);
   t.equal(pool.kept, 0);
 });
+
+void t.test('a large buffer is used again after its pages were returned', async (t) => {
+  const pool = new BufferPool(4 * 1024 * 1024, { keepMax: 0 });
+  const first = pool.take().fill(1);
+  pool.give(first);
+  t.equal(pool.kept, 0);
+  const second = pool.take();
+  t.ok(second === first);
+  t.equal(second[second.length / 2], 0, 'the system has taken its pages');
+  t.ok(pool.take() !== first);
+});
