@@ -29,7 +29,7 @@ import { concealedLog } from '../pool/process/concealed-log.js';
 import { serialiseError } from '../base/serialised-error.js';
 import { KeptListeners } from '../pool/process/kept-listeners.js';
 import { inheritedKeys } from '../pool/process/key-descriptor.js';
-import { daemonCommand, FOR_SERVER, SERVE, type LaunchMessage } from '../pool/process/launch.js';
+import { daemonCommand, FIRST_PARTITION_ONLY, FOR_SERVER, SERVE, type LaunchMessage } from '../pool/process/launch.js';
 import { startWatchdog } from '../pool/process/liveness.js';
 import { stderrLog } from '../pool/process/logger.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
@@ -175,8 +175,9 @@ async function main(args: readonly string[]): Promise<number> {
       if (work === undefined) {
         const { runNodeMount } = await import('./mount-main.js');
         const attended = process.connected;
+        const wholeCluster = cluster.partition === 0 && process.env[FIRST_PARTITION_ONLY] !== '1';
         return await runNodeMount(
-          { folders, pool: name, cluster, mountpoint, mountOptions, attended, log },
+          { folders, pool: name, cluster, wholeCluster, mountpoint, mountOptions, attended, log },
           { manager, notifyLauncher },
           stops,
         );

@@ -24,6 +24,8 @@ export interface CommandSession extends CommandContext {
   readonly context: CommandSession;
   /** The name of the pool. Empty if the command names no pool. */
   readonly pool: string;
+  /** The command line names partition 0 of a cluster, whose pool has the name of the cluster. */
+  readonly namesFirstPartition?: boolean;
   /** In a cluster: which partitions a definition concerns, unless the daemon decides that. */
   readonly partitions?: 'all' | 'one' | undefined;
   /** The cluster, if the command covers all its partitions. `forPartitions` then reaches them. */
@@ -411,10 +413,8 @@ async function begin(
   }
   const mayBeFirstPartition = store === undefined && typeof typedPool === 'string' && typedPool.endsWith('.0');
   let remote = mayBeFirstPartition ? await connectRemote(context, endpoint) : undefined;
-  if (typedPool !== undefined) {
-    const cluster = await firstPartition({ ...context, remote }, title, typedPool);
-    values[poolPlace] = cluster ?? typedPool;
-  }
+  const clusterOfFirst = await firstPartition({ ...context, remote }, title, typedPool);
+  if (clusterOfFirst !== undefined) values[poolPlace] = clusterOfFirst;
   if (endpoint === undefined && store === undefined) await resolveArguments(context, chosen);
   const turns = combinations.map((own) => parseValues(parameters, { ...options, ...own }, values));
   const [given = {}] = turns;
@@ -423,7 +423,9 @@ async function begin(
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const typedVerb = chosen.parent?.args[0];
-  const session = createSession({ ...context, folders, remote, keyFile, pool, title, usage, typedVerb });
+  const namesFirstPartition = clusterOfFirst !== undefined;
+  const named = { pool, namesFirstPartition, title, typedVerb };
+  const session = createSession({ ...context, ...named, folders, remote, keyFile, usage });
 
   const namesPool = store === undefined && pool !== '';
   return { session, turns, choice: namesPool ? readChoice(parameters, options, typedPool === pool) : undefined };

@@ -10,6 +10,7 @@ import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import type { Folders } from '../../pool/config/folders.js';
+import { mountSources } from '../../pool/config/partition-name.js';
 import {
   definedPools,
   definitionPath,
@@ -94,9 +95,9 @@ export async function findPoolsAtPath(folders: Folders, path: string): Promise<P
   const mount = mounts.findLast(({ mountpoint, type }) => mountpoint === path && type === MOUNT_TYPE);
   const found: PoolDefinition[] = [];
   for (const name of await definedPools(folders)) {
-    if (mount !== undefined && name !== mount.source) continue;
     const definition = await findDefinition(folders, name).catch(ignoreAsUnknown);
     if (definition === undefined) continue;
+    if (mount !== undefined && !mountSources(definition).includes(mount.source)) continue;
     if (definition.lastMountpoint === path || (mount !== undefined && (await hasMoved(folders, definition, mount)))) {
       found.push(definition);
     }

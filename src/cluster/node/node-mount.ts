@@ -22,6 +22,7 @@ import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js'
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import type { MountOptions } from '../../pool/config/mount-options.js';
+import { mountSource } from '../../pool/config/partition-name.js';
 import type { Mount } from '../../frontend/api/mount.js';
 import { mountWithBinding } from '../../frontend/bindings.js';
 import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
@@ -36,6 +37,8 @@ const RETRY_MS = 1000;
 
 export interface NodeMountOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'log'> {
   readonly pool: string;
+  /** The operator has named the cluster, and not one partition. `pool` is then that of partition 0. */
+  readonly wholeCluster: boolean;
   readonly mountpoint: string;
   readonly mountOptions: MountOptions;
   /** A command waits for the mount, and can report a failure. */
@@ -177,7 +180,7 @@ export class NodeMount {
       mountpoint,
       namespace,
       describe,
-      source: pool,
+      source: mountSource(cluster, this.#options.wholeCluster),
       uncached: true,
       spinMicroseconds: 0,
       onStrayFiles: nonEmpty ? undefined : onStrayFiles,

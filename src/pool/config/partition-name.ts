@@ -1,3 +1,8 @@
+interface NamedPool {
+  readonly name: string;
+  readonly cluster?: { readonly name: string; readonly partition: number } | undefined;
+}
+
 /** Returns the name of the pool that is a partition of a cluster. */
 export function partitionName(cluster: string, partition: number): string {
   return partition === 0 ? cluster : `${cluster}.${partition}`;
@@ -22,6 +27,19 @@ export function clusterOfPartition(pool: string, partition: number): string {
 export function partitionSuffix(pool: string): number | undefined {
   const digits = /\.(\d+)$/.exec(pool)?.[1];
   return digits === undefined ? undefined : Number(digits);
+}
+
+/** Returns the source that the mount table shows for a mount on a node: NAME for the cluster, or else NAME.N. */
+export function mountSource(
+  { name, partition }: { readonly name: string; readonly partition: number },
+  wholeCluster: boolean,
+): string {
+  return wholeCluster ? name : `${name}.${partition}`;
+}
+
+/** Returns the sources that a mount of this pool can have. Partition 0 also serves the mount of its cluster. */
+export function mountSources({ name, cluster }: NamedPool): string[] {
+  return cluster?.partition === 0 ? [name, `${name}.0`] : [name];
 }
 
 /** Returns the name of the pool that is the store of a cluster's host. */

@@ -70,6 +70,9 @@ export const SERVED_BACKUP = 'backup serve';
 /** The environment variable that passes `LaunchOptions.forServer` to the keeper and its daemons. */
 export const FOR_SERVER = 'OSTRAKA_FOR_SERVER';
 
+/** The environment variable that passes `LaunchOptions.firstPartitionOnly` to the keeper and its daemons. */
+export const FIRST_PARTITION_ONLY = 'OSTRAKA_FIRST_PARTITION_ONLY';
+
 export const launchMessageSchema = v.union([
   /** Sent before each step that may be slow. */
   v.object({ progress: v.string() }),
@@ -98,6 +101,8 @@ export interface LaunchOptions {
    * it.
    */
   readonly work?: string;
+  /** The mount shows partition 0 alone, and not the cluster whose name its pool has. */
+  readonly firstPartitionOnly?: boolean;
   /** As given by `-o`. */
   readonly mountOptions: string;
   /** The keys of an encrypted pool. */
@@ -174,7 +179,14 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
  */
 export function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
-  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR, FOR_SERVER]) {
+  for (const name of [
+    'NOTIFY_SOCKET',
+    'WATCHDOG_USEC',
+    'WATCHDOG_PID',
+    KEY_DESCRIPTOR,
+    FOR_SERVER,
+    FIRST_PARTITION_ONLY,
+  ]) {
     Reflect.deleteProperty(env, name);
   }
   return env;
@@ -213,7 +225,10 @@ function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'm
  * the environment are kept. Returns only on failure, with the error.
  */
 export async function becomeDaemon(
-  options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'work' | 'keys'>,
+  options: Pick<
+    LaunchOptions,
+    'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'firstPartitionOnly' | 'work' | 'keys'
+  >,
 ): Promise<OperatingError> {
   await ensureFolder((await settleState(options.folders, options.pool)).state, false).catch(unlessDiskRefuses);
   const io = nativeIo();
@@ -226,7 +241,8 @@ export async function becomeDaemon(
   if (key !== undefined && storedDescriptor(process.env, process.pid, KEY_NAME) === undefined) {
     await findServiceManager(process.env, process.pid)?.keep(systemClock, KEY_NAME, key);
   }
-  const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(key) };
+  const passed: NodeJS.ProcessEnv = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(key) };
+  if (options.firstPartitionOnly === true) passed[FIRST_PARTITION_ONLY] = '1';
   const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT, ...passed });
   // Pass on the connection that the service manager kept from the last daemon.
   const kept = findTakeover(process.env, process.pid)?.connection ?? -1;
@@ -262,6 +278,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const key = options.keys && createKeyDescriptor(options.keys);
   const stdio: StdioOptions = ['ignore', output, output, 'ipc'];
   const passed: NodeJS.ProcessEnv = options.forServer === true ? { [FOR_SERVER]: '1' } : {};
+  if (options.firstPartitionOnly === true) passed[FIRST_PARTITION_ONLY] = '1';
   if (key !== undefined) {
     passed[KEY_DESCRIPTOR] = String(stdio.length);
     stdio.push(key);

@@ -24,7 +24,7 @@ import { becomeDaemon, SERVE, type Launched } from '../../../pool/process/launch
 import { findServiceManager } from '../../../pool/process/service-manager.js';
 import { findTakeover } from '../../../pool/process/takeover.js';
 import { unlockPool, unlockService } from '../../keys/unlock-pool.js';
-import { command } from '../../shared/command.js';
+import { command, type CommandSession } from '../../shared/command.js';
 import type { CommandContext } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
@@ -100,9 +100,12 @@ Example:
 const isService = (foreground = false): boolean =>
   foreground && findServiceManager(process.env, process.pid) !== undefined;
 
+type MountContext = CommandContext & Pick<CommandSession, 'namesFirstPartition'>;
+
 interface CheckedMount {
   readonly folders: Folders;
   readonly pool: string;
+  readonly firstPartitionOnly: boolean;
   readonly mountpoint: string;
   readonly mountOptions: string;
   readonly keys: PoolKeys | undefined;
@@ -117,13 +120,13 @@ function optionWarnings(lists: readonly string[]): string[] {
  * pool.
  */
 export async function checkMount(
-  context: CommandContext,
+  context: MountContext,
   pool: string,
   mountpoint: string,
   optionLists: readonly string[],
   { asService = false } = {},
 ): Promise<CheckedMount> {
-  const { folders, output } = context;
+  const { folders, output, namesFirstPartition: firstPartitionOnly = false } = context;
   const { nonEmpty, keyFile } = parseMountOptions(optionLists);
   context.keyFile ??= keyFile;
   for (const warning of optionWarnings(optionLists)) output.warning(warning);
@@ -149,7 +152,8 @@ export async function checkMount(
   const unlock = asService ? unlockService : unlockPool;
   // On a node of a cluster, only the partition's leader decrypts.
   const keys = definition.cluster === undefined ? await unlock(context, definition) : undefined;
-  return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(','), keys };
+  const mountOptions = splitMountOptions(optionLists).join(',');
+  return { folders, pool, firstPartitionOnly, mountpoint: target, mountOptions, keys };
 }
 
 /**
@@ -157,7 +161,7 @@ export async function checkMount(
  * usable.
  */
 export async function mountPool(
-  context: CommandContext,
+  context: MountContext,
   name: string,
   mountpoint: string,
   optionLists: readonly string[],

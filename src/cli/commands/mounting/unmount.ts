@@ -16,6 +16,7 @@ import { shellWordForMessage } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { nodeNotRunning } from '../../../pool/config/cluster-settings.js';
 import { daemonPaths } from '../../../pool/config/folders.js';
+import { mountSources } from '../../../pool/config/partition-name.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { mountTable } from '../../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE, cleanStaleMount } from '../../../frontend/fuse/stale-mount.js';
@@ -59,10 +60,10 @@ export const unmount = command(
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
 export function unmountPool(context: CommandContext, definition: PoolDefinition, lazy: boolean): Promise<void> {
-  const { name, cluster } = definition;
+  const { cluster } = definition;
   return cluster === undefined
     ? stopDaemon(context, definition, lazy)
-    : unmountOnNode(context, name, cluster.name, lazy);
+    : unmountOnNode(context, definition, cluster.name, lazy);
 }
 
 /** Stops the daemon that answers on the pool's socket. In a cluster, that is the node. */
@@ -146,15 +147,16 @@ function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }
  */
 async function unmountOnNode(
   { folders, output }: CommandContext,
-  pool: string,
+  definition: PoolDefinition,
   cluster: string,
   lazy: boolean,
 ): Promise<void> {
+  const pool = definition.name;
   const result = { pool, durable: true, stalled_disks: [] };
   const client = await reachNodeMount(folders, pool);
   if (client === undefined) {
     for (const { type, source, mountpoint } of await mountTable()) {
-      if (type !== MOUNT_TYPE || source !== pool) continue;
+      if (type !== MOUNT_TYPE || !mountSources(definition).includes(source)) continue;
       const removedMounts = await cleanStaleMount(mountpoint).catch(ignoreAbsent);
       if (removedMounts === undefined || removedMounts === 0) continue;
       output.line(`The daemon of the mount of pool "${pool}" had died. Its stale mount at ${mountpoint} was removed.`);
