@@ -376,6 +376,11 @@ export interface Operations {
           /** Counts those that have ended unasked since the server started. */
           replaced: number;
         };
+        /** After a change in a cluster: the running nodes that have not confirmed it. It is absent if all have. */
+        unconfirmed?: ReadonlyArray<{
+          node: string;
+          reason: string;
+        }>;
         /** Null while no server runs. */
         load: {
           connections: number;
@@ -923,6 +928,11 @@ export interface Operations {
         /** Counts those that have ended unasked since the server started. */
         replaced: number;
       };
+      /** After a change in a cluster: the running nodes that have not confirmed it. It is absent if all have. */
+      unconfirmed?: ReadonlyArray<{
+        node: string;
+        reason: string;
+      }>;
       /** Null while no server runs. */
       load: {
         connections: number;

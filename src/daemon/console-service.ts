@@ -72,7 +72,14 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
 
   constructor(options: ConsoleServiceOptions) {
     const { cluster } = options.definition;
-    super(options, (settings) => this.#listen(settings), cluster === undefined ? undefined : { console: BEHIND_NODES });
+    super(
+      options,
+      {
+        listen: (settings) => this.#listen(settings),
+        update: (server, settings) => server.update({ ...settings, domains: listConsoleHostNames(settings) }),
+      },
+      cluster === undefined ? undefined : { console: BEHIND_NODES },
+    );
     this.#options = options;
     this.operator = new OperatorAccount(options.pool.index);
     this.#readiness = new Readiness(options.status, systemClock);

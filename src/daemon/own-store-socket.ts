@@ -29,6 +29,10 @@ export class OwnStoreSocket {
   /** Applies the settings of the pool's S3 server. Without them, the socket is closed. It never rejects. */
   follow(settings: S3Settings | undefined): Promise<void> {
     return this.#changing.enqueue(async () => {
+      if (settings !== undefined && this.#server !== undefined) {
+        await this.#server.update({ ...settings, tls: undefined });
+        return;
+      }
       await this.#server?.close();
       this.#server = undefined;
       try {

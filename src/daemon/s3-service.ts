@@ -12,7 +12,8 @@ import { readDefinition } from '../pool/config/pool-definition.js';
 import { formatListen, type S3Settings } from '../pool/config/s3-settings.js';
 import type { RequestAudit } from '../frontend/s3/api/audit.js';
 import type { S3Server } from '../frontend/s3/api/server.js';
-import { startWorkerServer, type ListenerKeeper } from '../frontend/s3/workers/worker-server.js';
+import type { ListenerKeeper } from '../frontend/s3/workers/listening-socket.js';
+import { startWorkerServer } from '../frontend/s3/workers/worker-server.js';
 import { S3Meters, type S3Counters } from '../admin/monitoring/metrics/s3-meters.js';
 import type { ObjectStore } from '../engine/namespace/api/object-store.js';
 import type { PartitionFront } from '../cluster/node/partition/front.js';
@@ -63,7 +64,7 @@ export interface S3ServiceOptions extends S3RunnerOptions {
   readonly encrypted?: boolean;
   readonly audit?: RequestAudit | undefined;
   /** Starts the server if the pool is a partition of a cluster. */
-  readonly front?: Pick<PartitionFront, 'startS3'> | undefined;
+  readonly front?: Pick<PartitionFront, 'startS3' | 'followS3Settings'> | undefined;
   /**
    * Returns the settings that a partition takes from its cluster instead of its definition. The server follows their
    * changes.
@@ -81,7 +82,7 @@ export class S3Service extends S3Runner {
   readonly #ownSocket: OwnStoreSocket;
 
   constructor(options: S3ServiceOptions) {
-    const { folders, definition, sharedS3Settings: shared } = options;
+    const { folders, definition, front, sharedS3Settings: shared } = options;
     super(options, {
       isPartition: shared !== undefined,
       settings: shared?.() ?? definition.s3,
@@ -90,7 +91,8 @@ export class S3Service extends S3Runner {
         const { s3 } = await readDefinition(folders, definition.name);
         return s3;
       },
-      listen: (settings) => this.#listen(options, settings),
+      listen: (settings, predecessor) => this.#listen(options, settings, predecessor),
+      fixedPart: ({ workers }) => workers,
     });
     this.#listeners = options.listeners;
     this.#audit = {
@@ -102,7 +104,9 @@ export class S3Service extends S3Runner {
     const { store, encrypted, log } = options;
     const serving = { store, encrypted, log, clock: systemClock, random: systemRandom, audit: this.#audit };
     this.#ownSocket = new OwnStoreSocket(folders, definition.name, serving);
-    if (shared !== undefined) repeatEvery(systemClock, SHARED_SETTINGS_MS, () => this.follow(shared));
+    if (shared === undefined) return;
+    repeatEvery(systemClock, SHARED_SETTINGS_MS, async () => void (await this.follow(shared)));
+    if (front !== undefined) front.followS3Settings = () => this.follow(shared);
   }
 
   override get failure(): OperatingError | undefined {
@@ -132,10 +136,10 @@ export class S3Service extends S3Runner {
 
   /** Undefined while S3 is not enabled. */
   get counters(): S3Counters | undefined {
-    return this.settings === undefined ? undefined : this.#meters.counters(this.server);
+    return this.settings === undefined ? undefined : this.#meters.counters(this.figures);
   }
 
-  #listen(service: S3ServiceOptions, settings: ServerSettings): Promise<S3Server> {
+  #listen(service: S3ServiceOptions, settings: ServerSettings, predecessor: S3Server | undefined): Promise<S3Server> {
     const { store, encrypted, log, front, definition } = service;
 
     const fitting = workersWithin(ownMemoryBytes());
@@ -158,7 +162,7 @@ export class S3Service extends S3Runner {
       log,
       audit: this.#audit,
     };
-    if (front !== undefined) return front.startS3(settings, (cluster) => startWorkerServer({ ...options, ...cluster }));
-    return startWorkerServer({ ...options, keeper: keeperOf(service, settings) });
+    if (front === undefined) return startWorkerServer({ ...options, keeper: keeperOf(service, settings) }, predecessor);
+    return front.startS3(settings, (cluster) => startWorkerServer({ ...options, ...cluster }, predecessor));
   }
 }

@@ -9,9 +9,8 @@ import type { LoginReport } from '../api/operation-context.js';
 import { OperatingError } from '../../base/errors.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
 import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../../pool/config/pool-definition.js';
-import type { S3Server } from '../../frontend/s3/api/server.js';
 import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
-import { ServerRunner } from '../../pool/process/server-runner.js';
+import { ServerRunner, type RunningServer, type ServerRunnerOptions } from '../../pool/process/server-runner.js';
 
 /**
  * Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on.
@@ -34,16 +33,13 @@ export interface ConsoleRunnerOptions {
   readonly log: Log;
 }
 
-export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> extends ServerRunner<
-  ConsoleSettings,
-  Server
-> {
+export class ConsoleRunner<Server extends RunningServer> extends ServerRunner<ConsoleSettings, Server> {
   readonly #pool: string;
 
   /** @param fixed holds the settings if they are not those of the pool's definition */
   constructor(
     { folders, definition, log }: ConsoleRunnerOptions,
-    listen: (settings: ConsoleSettings) => Promise<Server>,
+    source: Pick<ServerRunnerOptions<ConsoleSettings, Server>, 'listen' | 'update'>,
     fixed?: Pick<PoolDefinition, 'console'>,
   ) {
     super({
@@ -53,8 +49,7 @@ export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> exten
       settings: (fixed ?? definition).console,
       read: async () => (fixed ?? (await readDefinition(folders, definition.name))).console,
       store: (settings) => storeConsoleSettings(folders, definition.name, settings),
-      listen,
-      fixedPart: (settings) => ({ ...settings, metricsTokenSha256: undefined }),
+      ...source,
     });
     this.#pool = definition.name;
   }

@@ -3,7 +3,6 @@
  * enabled.
  */
 import { hostname } from 'node:os';
-import { isDeepStrictEqual } from 'node:util';
 import type { Log } from '../../base/log.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { must } from '../../base/assert.js';
@@ -15,7 +14,7 @@ import {
   storeWebsiteSettings,
 } from '../../pool/config/pool-definition.js';
 import type { S3Settings, WebsiteSettings } from '../../pool/config/s3-settings.js';
-import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
+import type { S3Server, ServerFigures, WebsiteHosts } from '../../frontend/s3/api/server.js';
 import {
   s3Report,
   type S3Report,
@@ -34,8 +33,8 @@ export interface S3RunnerOptions {
 
 export type ServerSettings = S3Settings & { readonly websites?: WebsiteHosts };
 
-interface Source extends Pick<ServerRunnerOptions<S3Settings, S3Server>, 'settings' | 'read'> {
-  readonly listen: (settings: ServerSettings) => Promise<S3Server>;
+interface Source extends Pick<ServerRunnerOptions<S3Settings, S3Server>, 'settings' | 'read' | 'fixedPart'> {
+  readonly listen: (settings: ServerSettings, predecessor: S3Server | undefined) => Promise<S3Server>;
   /** A partition of a cluster stores no settings, and leaves websites to the nodes. */
   readonly isPartition?: boolean;
 }
@@ -43,7 +42,7 @@ interface Source extends Pick<ServerRunnerOptions<S3Settings, S3Server>, 'settin
 export class S3Runner extends ServerRunner<S3Settings, S3Server> {
   protected readonly websites: ServerRunner<WebsiteSettings, S3Server>;
   #started = false;
-  /** The S3 settings that the server of websites was last started with. */
+  /** The S3 settings that the server of websites follows. They stay while it closes. */
   #forWebsites: S3Settings | undefined;
 
   constructor(
@@ -53,11 +52,18 @@ export class S3Runner extends ServerRunner<S3Settings, S3Server> {
     const { name } = definition;
     const store = (settings: S3Settings | undefined): Promise<void> =>
       isPartition ? Promise.resolve() : storeS3Settings(folders, name, settings);
-    super({ name: 'S3', verb: 's3', log, store, ...source });
+    super({ name: 'S3', verb: 's3', log, store, update: (server, settings) => server.update(settings), ...source });
     const reserved = (): string[] => {
       const settings = consoleSettings?.();
       return settings === undefined ? [] : [settings.host, hostname().toLowerCase(), ...(settings.domains ?? [])];
     };
+    const complete = ({ host, port, tls, domain }: WebsiteSettings): ServerSettings => ({
+      ...must(this.#forWebsites, 'S3 is enabled'),
+      host,
+      port,
+      tls,
+      websites: { domain, reserved },
+    });
     this.websites = new ServerRunner({
       name: 'the address of websites',
       verb: 'website',
@@ -65,13 +71,29 @@ export class S3Runner extends ServerRunner<S3Settings, S3Server> {
       settings: isPartition ? undefined : definition.website,
       read: async () => (isPartition ? undefined : (await readDefinition(folders, name)).website),
       store: (settings) => storeWebsiteSettings(folders, name, settings),
-      listen: ({ host, port, tls, domain }) =>
-        source.listen({ ...must(this.#forWebsites, 'S3 is enabled'), host, port, tls, websites: { domain, reserved } }),
+      listen: (settings, predecessor) => source.listen(complete(settings), predecessor),
+      update: (server, settings) => server.update(complete(settings)),
+      fixedPart: () => this.#forWebsites && source.fixedPart?.(this.#forWebsites),
     });
   }
 
+  /** The running server's figures, with the connections and the requests of the servers that it has replaced. */
+  get figures(): ServerFigures | undefined {
+    const { server } = this;
+    if (server === undefined) return undefined;
+    const { url, limits, workers } = server;
+    const all = [server, ...this.retiring];
+    const sum = (figure: (each: S3Server) => number): number => all.reduce((total, each) => total + figure(each), 0);
+    const connections = sum(({ load }) => load.connections);
+    const requests = sum(({ load }) => load.requests);
+    const bytesIn = sum(({ bytesInFlight }) => bytesInFlight.bytesIn);
+    const bytesOut = sum(({ bytesInFlight }) => bytesInFlight.bytesOut);
+    const load = { ...server.load, connections, requests };
+    return { url, limits, load, bytesInFlight: { bytesIn, bytesOut }, ...(workers && { workers }) };
+  }
+
   get report(): S3Report | null {
-    const report = s3Report(this.settings, this.server, this.failure?.message);
+    const report = s3Report(this.settings, this.figures, this.failure?.message);
     const website = this.#websiteReport();
     return report && website ? { ...report, website } : report;
   }
@@ -112,9 +134,8 @@ export class S3Runner extends ServerRunner<S3Settings, S3Server> {
   /** Both calls enter the runner's queue at once, so concurrent changes take effect in order. */
   async #followS3(): Promise<void> {
     const { settings, websites } = this;
-    const runs = this.#started && settings !== undefined;
-    const stopped = runs && isDeepStrictEqual(settings, this.#forWebsites) ? undefined : websites.stop();
     this.#forWebsites = settings ?? this.#forWebsites;
-    await Promise.all([stopped, runs ? websites.start() : undefined]);
+    if (this.#started && settings !== undefined) await Promise.all([websites.reapply(), websites.start()]);
+    else await websites.stop();
   }
 }

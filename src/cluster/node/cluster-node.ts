@@ -47,6 +47,8 @@ import type { ConsoleSettings } from '../../pool/config/console-settings.js';
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../../pool/config/folders.js';
 import { findDefinition, readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
+import type { S3Settings } from '../../pool/config/s3-settings.js';
+import type { S3Report } from '../../admin/monitoring/api/server-report.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { AdminLog } from '../../admin/monitoring/audit/admin-log.js';
 import { closeAll, type Closing } from '../../pool/pool.js';
@@ -250,7 +252,13 @@ export class ClusterNode {
     const relay = new ControlRelay(async (partition, connection) =>
       ControlClient.over(await peers.connect(partition, 'control', connection)),
     );
-    const whole = new WholeClusterService({ ...this.#options, kv, view, peers });
+    const whole = new WholeClusterService({
+      ...this.#options,
+      kv,
+      view,
+      peers,
+      followSettings: () => router.catchUp(),
+    });
     this.#closers.push(() => whole.stop());
     await whole.start();
     this.#components = { whole, web, kv, view, buckets, relay, router };
@@ -270,7 +278,7 @@ export class ClusterNode {
         rememberFeatures(kv, view.registry, self).catch(ignoreUntilRetry),
       ),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => this.#stopUnlessMember(view)),
-      repeatEvery(systemClock, MEMBER_CHECK_MS, () => router.followCluster()),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, async () => void (await router.followCluster())),
       repeatEvery(systemClock, DEFINITIONS_MS, () => this.#updateDefinitions()),
     );
     this.#watchForOutage(view);
@@ -569,7 +577,7 @@ export class ClusterNode {
       },
       stop: () => this.stop().then(() => ({ stalled_disks: [], durable: true, served: true })),
       stopProgress: () => this.#stopProgress(),
-      configureS3: (settings) => router.change(settings).then(() => router.report),
+      configureS3: (settings) => this.#configureS3(settings),
       configureWebsites: (settings) => router.configureWebsites(settings),
       configureConsole: (settings) => web.configure(settings).then(() => web.report),
       login: (origin) =>
@@ -577,6 +585,15 @@ export class ClusterNode {
       clusterReport: () => readClusterReport(kv),
       whole,
     };
+  }
+
+  async #configureS3(settings: S3Settings | undefined): Promise<S3Report | null> {
+    const { router, whole } = must(this.#components, 'the node is running');
+    await router.change(settings);
+    const unconfirmed = settings === undefined ? [] : await whole.spreadSettings();
+    const { report } = router;
+    if (report === null || unconfirmed.length === 0) return report;
+    return { ...report, unconfirmed };
   }
 
   /** Records a request that the node carries out itself. The leaders record the others. */

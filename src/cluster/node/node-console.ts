@@ -10,8 +10,9 @@ import { NO_LEADER_MS } from '../peers/limits.js';
 import type { Peers } from '../peers/peers.js';
 import { listPartitions } from '../registry/registry.js';
 import type { WatchedCluster } from '../registry/watch-cluster.js';
-import { startRouter, type RouterOptions } from '../routing/router.js';
+import { startRouter, type RouterOptions, type RouterSettings } from '../routing/router.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
+import { HTTP_LIMITS } from '../../frontend/console/api/limits.js';
 import type { S3Server } from '../../frontend/s3/api/server.js';
 import { type ConsoleRunnerOptions, ConsoleRunner, listConsoleHostNames } from '../../admin/servers/console-runner.js';
 
@@ -24,13 +25,16 @@ export interface NodeConsoleOptions extends ConsoleRunnerOptions, Pick<RouterOpt
   readonly routes: () => boolean;
 }
 
-export class NodeConsole extends ConsoleRunner<S3Server> {
+export class NodeConsole extends ConsoleRunner<S3Server<RouterSettings>> {
   readonly #options: NodeConsoleOptions;
   /** When a health check first found that no partition has a leader. */
   #leaderlessSinceMs: number | undefined;
 
   constructor(options: NodeConsoleOptions) {
-    super(options, (settings) => this.#listen(settings));
+    super(options, {
+      listen: (settings) => this.#listen(settings),
+      update: (server, { tls, trustedProxies }) => server.update({ tls, trustedProxies, limits: HTTP_LIMITS }),
+    });
     this.#options = options;
   }
 
@@ -54,10 +58,9 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
     return routes() && view.failure === undefined && leaderlessForMs < NO_LEADER_MS;
   }
 
-  async #listen(settings: ConsoleSettings): Promise<S3Server> {
+  async #listen(settings: ConsoleSettings): Promise<S3Server<RouterSettings>> {
     const { peers, buckets, log, definition, self, view, status } = this.#options;
-    const [{ HTTP_LIMITS }, { screenRequest }, { NodeMetrics }] = await Promise.all([
-      import('../../frontend/console/api/limits.js'),
+    const [{ screenRequest }, { NodeMetrics }] = await Promise.all([
       import('../../frontend/console/screen.js'),
       import('./node-metrics.js'),
     ]);
@@ -69,7 +72,7 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
       metricsTokenSha256: () => this.settings?.metricsTokenSha256,
     };
 
-    const names = [settings.host, ...listConsoleHostNames(settings)];
+    const names = (): string[] => [settings.host, ...listConsoleHostNames(this.settings ?? settings)];
     const { host, port, tls, trustedProxies } = settings;
 
     return startRouter({
@@ -83,7 +86,7 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
       clock: systemClock,
       random: systemRandom,
       log,
-      console: (request) => screenRequest(request, names, backend),
+      console: (request) => screenRequest(request, names(), backend),
     });
   }
 }

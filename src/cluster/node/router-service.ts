@@ -2,6 +2,9 @@
 import { availableParallelism } from 'node:os';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
+import type { OperatingError } from '../../base/errors.js';
+import { CALL_SERVICE, callsOver } from '../partitions/calls.js';
+import { listPartitions } from '../registry/registry.js';
 import { TRANSFER_WORKERS_MAX } from '../routing/limits.js';
 import { startRouter, type RouterOptions } from '../routing/router.js';
 import { TransferWorkers } from '../routing/transfer-workers.js';
@@ -9,7 +12,7 @@ import { serviceSocket } from '../../pool/config/cluster-settings.js';
 import { readDefinition } from '../../pool/config/pool-definition.js';
 import type { S3Settings } from '../../pool/config/s3-settings.js';
 import { launchWorker } from '../../pool/process/launch-worker.js';
-import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
+import { readLatest, shareSettings, withSharedSettings, type SettingsFollower } from './partition/shared-settings.js';
 import { S3Runner, type S3RunnerOptions } from '../../admin/servers/s3-runner.js';
 import { ignoreUntilRetry } from '../../base/expected-errors.js';
 
@@ -78,11 +81,28 @@ export class RouterService extends S3Runner {
     }
   }
 
-  /** Applies what has changed through another node. */
-  async followCluster(): Promise<void> {
+  /** Applies what has changed through another node, and returns the failure if it cannot. */
+  async followCluster(): Promise<OperatingError | undefined> {
     const { settings } = this;
-    if (settings !== undefined && this.#changesInProgress === 0) {
-      await this.follow(() => withSharedSettings(settings, this.#options.view.registry));
-    }
+    if (settings === undefined || this.#changesInProgress > 0) return undefined;
+    return this.follow(() => withSharedSettings(settings, this.#options.view.registry));
+  }
+
+  /**
+   * Resolves when the router and the partitions that this node leads obey the settings that etcd has now.
+   * @throws OperatingError
+   */
+  async catchUp(): Promise<void> {
+    const { view, cluster } = this.#options;
+    await readLatest(view);
+    const led = listPartitions(view).filter((partition) => view.leaderOf(partition)?.name === cluster.node.name);
+    const [failure] = await Promise.all([this.followCluster(), ...led.map((partition) => this.#tellLeader(partition))]);
+    if (failure !== undefined) throw failure;
+  }
+
+  async #tellLeader(partition: number): Promise<void> {
+    const socket = await this.#options.peers.attempt(partition, CALL_SERVICE);
+    const call = callsOver<SettingsFollower>(socket);
+    await call('followSettings', undefined).finally(() => socket.destroy());
   }
 }

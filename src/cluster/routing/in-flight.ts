@@ -35,7 +35,7 @@ export class RequestSlots {
   readonly #offered = new Map<() => void, string>();
 
   constructor(
-    private readonly limits: S3Limits,
+    public limits: S3Limits,
     private readonly refusals: Refusals,
   ) {}
 

@@ -8,7 +8,7 @@ import { randomIdText } from '../../base/data/ids.js';
 import type { RequestPeer } from '../../frontend/s3/api/caller.js';
 import type { Compat, S3Response } from '../../frontend/s3/api/exchange.js';
 import type { BodyBytes, S3Limits } from '../../frontend/s3/api/load.js';
-import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
+import type { ListenerSettings, S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
 import type { ScreenedRequest } from '../../frontend/s3/api/application.js';
 import type { HttpConnection } from '../../frontend/s3/http/connection.js';
 import { checkHeaderCount, type AcceptedRequest } from '../../frontend/s3/http/dispatcher.js';
@@ -48,6 +48,9 @@ export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partitio
    */
   readonly console?: (request: ScreenedRequest) => Promise<S3Response | undefined>;
 }
+
+/** What a router can change while it runs. */
+export type RouterSettings = ListenerSettings & Pick<RouterOptions, 'domain' | 'compat' | 'websites'>;
 
 /**
  * `Connection: close` would cost the router its connection to the leader, so that header is dropped unless it may be
@@ -111,18 +114,18 @@ function streamedBody(connection: HttpConnection, incoming: HttpRequestReader, s
   };
 }
 
-class Router implements Responder {
+class Router implements Responder<RouterSettings> {
   closing = false;
   /** The partitions count the bytes. */
   readonly bytesInFlight: BodyBytes = { bytesIn: 0, bytesOut: 0 };
-  readonly #domain: string | undefined;
+  #domain: string | undefined;
   readonly #idPrefix: string;
   readonly #inFlight: RequestSlots;
   #requests = 0;
   #loggedMs = -Infinity;
 
   constructor(
-    private readonly options: RouterOptions,
+    private options: RouterOptions,
     private readonly pool: ConnectionPool,
     private readonly admission: RequestAdmission,
     private readonly proxies: Proxies,
@@ -131,6 +134,12 @@ class Router implements Responder {
     this.#domain = options.domain?.toLowerCase();
     this.#idPrefix = randomIdText(options.random, 4);
     this.#inFlight = new RequestSlots(limits, admission.refusals);
+  }
+
+  update({ domain, compat, websites }: RouterSettings, limits: S3Limits): void {
+    this.options = { ...this.options, compat, websites };
+    this.#domain = domain?.toLowerCase();
+    this.#inFlight.limits = limits;
   }
 
   nextId(): string {
@@ -278,7 +287,7 @@ class Router implements Responder {
 }
 
 /** Starts the router's listener. @throws OperatingError if the certificate or the address cannot be used */
-export function startRouter(options: RouterOptions): Promise<S3Server> {
+export function startRouter(options: RouterOptions): Promise<S3Server<RouterSettings>> {
   const pool = new ConnectionPool(options.peers, options.console === undefined ? 's3' : 'console');
   return startListener(
     { graceMs: ROUTER_GRACE_MS, ...options },

@@ -65,7 +65,7 @@ function setCookie(request: ApplicationRequest, value: string, seconds: number):
 
 export class ConsoleApplication implements HttpApplication {
   readonly headers: HttpApplication['headers'];
-  readonly #names: readonly string[];
+  #names: readonly string[] = [];
   readonly #sso: SingleSignOn;
 
   constructor(
@@ -76,8 +76,12 @@ export class ConsoleApplication implements HttpApplication {
   ) {
     // Partition 0 adds them to what it passes on.
     this.headers = options.isDelegate === true ? {} : COMMON_HEADERS;
-    this.#names = [options.host, ...(options.domains ?? [])];
+    this.setDomains(options.domains);
     this.#sso = new SingleSignOn(options.namespace.objects.accounts, options);
+  }
+
+  setDomains(domains: readonly string[] = []): void {
+    this.#names = [this.options.host, ...domains];
   }
 
   async answer(request: ApplicationRequest): Promise<S3Response> {

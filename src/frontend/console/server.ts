@@ -36,15 +36,29 @@ export async function startConsole(options: ConsoleOptions): Promise<ConsoleServ
     }
     return handler(request);
   };
-  const http = await listen({ ...fixed, ...settings }, hasher, runS3);
+  const http = await listen({ ...fixed, ...settings }, hasher, () => runS3);
+  const interruptTasks = (): void => {
+    connections.close();
+    backend.api.close();
+  };
+  const ended = http.ended.then(() => {
+    interruptTasks();
+    return files.close();
+  });
   return {
     url: http.url,
+    ended,
     createLink: (user) => sessions.createLink(user),
+    update: async ({ tls, trustedProxies, domains }) => {
+      await http.update({ ...fixed, ...settings, tls, trustedProxies });
+      application.setDomains(domains);
+    },
+    stopListening: () => http.stopListening(),
+    retire: () => http.retire(),
     close: async () => {
-      connections.close();
-      backend.api.close();
+      interruptTasks();
       await http.close();
-      await files.close();
+      await ended;
     },
   };
 }

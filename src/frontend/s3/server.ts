@@ -15,26 +15,14 @@ function tellsOfState({ status, s3Code }: S3Error): boolean {
 }
 
 /** Returns the function that runs the operation of an authenticated request. */
-export function s3Handler(options: S3ServerOptions, hashing: Hasher): S3Handler {
+export function s3Handler(
+  options: S3ServerOptions,
+  hashing: Hasher,
+  authoriser = new Authoriser(options.store.accounts, options),
+): S3Handler {
   const { store, region, clock, random, encrypted = false, others, audit } = options;
-  const context = {
-    store,
-    region,
-    hashing,
-    clock,
-    random,
-    encrypted,
-    others,
-    audit,
-    authoriser: new Authoriser(store.accounts, options),
-  };
-  const sts = {
-    accounts: store.accounts,
-    authoriser: context.authoriser,
-    clock,
-    random,
-    providerKeys: options.shared?.providerKeys,
-  };
+  const context = { store, region, hashing, clock, random, encrypted, others, audit, authoriser };
+  const sts = { accounts: store.accounts, authoriser, clock, random, providerKeys: options.shared?.providerKeys };
   /**
    * A read may see a commit that a power cut would undo. A client acts on the refusal of a write, so that waits for the
    * disks.
@@ -57,5 +45,9 @@ export function s3Handler(options: S3ServerOptions, hashing: Hasher): S3Handler 
  */
 export function startS3Server(options: S3ServerOptions): Promise<S3Server> {
   const hashing = new Hasher(options.clock);
-  return listen(options, hashing, s3Handler(options, hashing));
+  const authoriser = new Authoriser(options.store.accounts, options);
+  return listen(options, hashing, (current) => {
+    authoriser.update(current);
+    return s3Handler(current, hashing, authoriser);
+  });
 }

@@ -1,6 +1,12 @@
 /** The limits of a daemon's process, each with the reason for its size. */
 import { MiB } from '../../base/limits.js';
 
+/**
+ * The replaced servers of one kind that may still finish their transfers. Each can keep all of its worker processes. A
+ * further replacement closes the oldest.
+ */
+export const RETIRING_SERVERS_MAX = 3;
+
 /** How often the daemon checks whether unused buffers have piled up. */
 export const MEMORY_CHECK_INTERVAL_MS = 250;
 

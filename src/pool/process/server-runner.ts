@@ -1,14 +1,20 @@
 /**
  * Keeps one of the daemon's HTTP servers running with the settings in the pool's definition. A server that cannot start
  * is reported and tried again, and does not keep the pool from being used.
+ *
+ * A change of the settings interrupts no transfer. The running server applies it in place if it can. Otherwise a new
+ * server starts, and the old one retires: it begins no further request, and closes after its last one.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { must } from '../../base/assert.js';
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, isErrno, OperatingError } from '../../base/errors.js';
+import { ignoreInCleanup } from '../../base/expected-errors.js';
 import type { Log } from '../../base/log.js';
 import { checkCertificate, type Listening } from '../config/s3-settings.js';
 import { SUBCODES } from '../../base/subcodes.js';
+import { RETIRING_SERVERS_MAX } from './limits.js';
 
 /** At boot, the address may not be assigned yet, or the certificate's file system may not be mounted. */
 const RETRY_MS = 2000;
@@ -28,8 +34,12 @@ export function listenHint(code: string, option: string): string | undefined {
   return hints[code];
 }
 
-interface RunningServer {
+/** `S3Server` describes the members. */
+export interface RunningServer {
   readonly url: string;
+  readonly ended: Promise<void>;
+  stopListening(): Promise<void>;
+  retire(): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -41,9 +51,12 @@ export interface ServerRunnerOptions<Settings, Server> {
   readonly settings: Settings | undefined;
   readonly read: () => Promise<Settings | undefined>;
   readonly store: (settings: Settings | undefined) => Promise<void>;
-  readonly listen: (settings: Settings) => Promise<Server>;
-  /** Returns the part of the settings whose change needs a new server. The default is all of them. */
-  readonly fixedPart?: (settings: Settings) => unknown;
+  /** @param predecessor the running server, if it has the same address; the new one may share its socket */
+  readonly listen: (settings: Settings, predecessor: Server | undefined) => Promise<Server>;
+  /** Applies settings to a running server. If it fails, it has changed nothing. */
+  readonly update: (server: Server, settings: Settings) => Promise<void>;
+  /** Returns what else needs a new server when it changes, besides the address and the choice of HTTP or HTTPS. */
+  readonly fixedPart?: ((settings: Settings) => unknown) | undefined;
 }
 
 export class ServerRunner<Settings extends Listening, Server extends RunningServer> {
@@ -53,6 +66,10 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
   /** True between `start` and `stop`. At other times a change of the settings is only stored. */
   #started = false;
   #server: Server | undefined;
+  /** What `#server` was started with and cannot change. */
+  #fixed: unknown;
+  /** Oldest first. */
+  readonly #retiring = new Set<Server>();
   #failure: OperatingError | undefined;
   #cancelRetry: Cancel | undefined;
 
@@ -68,6 +85,11 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
 
   get server(): Server | undefined {
     return this.#server;
+  }
+
+  /** The replaced servers that still finish requests. */
+  get retiring(): Server[] {
+    return [...this.#retiring];
   }
 
   /** Why the server is not running although it should be. */
@@ -101,63 +123,106 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
    * @throws OperatingError if they cannot be applied or stored; the old settings then stay in force
    */
   configure(settings: Settings | undefined): Promise<void> {
-    const { name, log, store, fixedPart = (all) => all } = this.#options;
+    return this.#changing.enqueue(() => this.#apply(settings, () => this.#options.store(settings)));
+  }
+
+  /**
+   * Applies the present settings again, after something else has changed that `listen` and `update` read. A server that
+   * cannot follow is closed, reported and tried again.
+   */
+  reapply(): Promise<void> {
     return this.#changing.enqueue(async () => {
-      const [wanted, present] = [settings, this.#settings].map((each) => each && fixedPart(each));
-      const keepsServer = this.#server !== undefined && isDeepStrictEqual(wanted, present);
-      let next: Server | undefined;
+      if (this.#server === undefined) return;
       try {
-        if (this.#started && settings !== undefined && !keepsServer) next = await this.#listenInstead(settings);
-        await store(settings);
+        await this.#apply(this.#settings, () => Promise.resolve());
       } catch (error) {
-        await next?.close();
+        crashOnBug(error);
+        await this.#retire();
         await this.#ensureRunning();
-        throw error;
       }
-      if (keepsServer) {
-        this.#settings = settings;
-        return;
-      }
-      await this.#close();
-      this.#settings = settings;
-      this.#server = next;
-      if (this.#started) log('info', next === undefined ? `${name} is disabled` : `${name} is served at ${next.url}`);
     });
   }
 
   /**
-   * Applies settings that have changed elsewhere, if they differ. A failure is logged, and leaves the old settings in
-   * force.
+   * Applies settings that have changed elsewhere, if they differ. A failure leaves the old settings in force, and is
+   * logged and returned.
    */
-  async follow(current: () => Settings): Promise<void> {
+  async follow(current: () => Settings): Promise<OperatingError | undefined> {
     try {
       const wanted = current();
       if (!isDeepStrictEqual(wanted, this.#settings)) await this.configure(wanted);
-    } catch (error) {
-      this.#options.log(
-        'warn',
-        `the new settings of ${this.#options.name} cannot be applied: ${asOperatingError(error).message}`,
-      );
+      return undefined;
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      this.#options.log('warn', `the new settings of ${this.#options.name} cannot be applied: ${error.message}`);
+      return error;
     }
   }
 
-  /** Starts a second server. The current one is closed first only if it may hold the port. */
-  async #listenInstead(settings: Settings): Promise<Server> {
+  /** The caller holds the lock, as for all methods below. */
+  async #apply(settings: Settings | undefined, store: () => Promise<void>): Promise<void> {
+    const server = this.#server;
+    const keepsServer = settings !== undefined && isDeepStrictEqual(this.#fixedPart(settings), this.#fixed);
+    if (server !== undefined && keepsServer) await this.#update(server, settings, store);
+    else await this.#replace(settings, store);
+  }
+
+  #fixedPart(settings: Settings): unknown {
+    const { host, port, tls } = settings;
+    return [host, port, tls !== undefined, this.#options.fixedPart?.(settings)];
+  }
+
+  async #update(server: Server, settings: Settings, store: () => Promise<void>): Promise<void> {
+    const { update } = this.#options;
+    await update(server, settings);
     try {
-      return await this.#listen(settings);
+      await store();
+    } catch (error) {
+      await update(server, must(this.#settings, 'a server runs')).catch(ignoreInCleanup);
+      throw error;
+    }
+    this.#settings = settings;
+  }
+
+  async #replace(settings: Settings | undefined, store: () => Promise<void>): Promise<void> {
+    const { name, log } = this.#options;
+    const fixed = settings && this.#fixedPart(settings);
+    let next: Server | undefined;
+    try {
+      if (this.#started && settings !== undefined) next = await this.#listenInstead(settings);
+      await store();
+    } catch (error) {
+      await next?.close();
+      await this.#ensureRunning();
+      throw error;
+    }
+    this.#settings = settings;
+    this.#fixed = fixed;
+    if (next === undefined) await this.#close();
+    else await this.#retire(next);
+    if (this.#started) log('info', next === undefined ? `${name} is disabled` : `${name} is served at ${next.url}`);
+  }
+
+  /** Starts a second server. The current one stops listening first only if it may hold the port. */
+  async #listenInstead(settings: Settings): Promise<Server> {
+    const samePort = settings.port === this.#settings?.port;
+    const sameAddress = samePort && settings.host === this.#settings?.host;
+    try {
+      return await this.#listen(settings, sameAddress ? this.#server : undefined);
     } catch (error) {
       const port = String(settings.port);
-      const samePort = settings.port === this.#settings?.port;
       if (!isErrno(error, 'EADDRINUSE') || !(samePort || this.#server?.url.endsWith(`:${port}`) === true)) throw error;
     }
-    await this.#close();
-    return this.#listen(settings);
+    await this.#server?.stopListening();
+    // The address must not stay closed while the old server lingers.
+    const retired = this.#retire();
+    return this.#listen(settings).finally(() => retired);
   }
 
-  async #listen(settings: Settings): Promise<Server> {
+  async #listen(settings: Settings, predecessor?: Server): Promise<Server> {
     await checkCertificate(settings);
     try {
-      return await this.#options.listen(settings);
+      return await this.#options.listen(settings, predecessor);
     } catch (thrown) {
       const { code: errno, message, path, hint } = asOperatingError(thrown);
       // A name that does not resolve has no errno, and EIO would point to the disks.
@@ -172,13 +237,14 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
     }
   }
 
-  /** The caller holds the lock. */
   async #ensureRunning(): Promise<void> {
     const { name, log } = this.#options;
     this.#cancelRetry?.();
     if (!this.#started || this.#settings === undefined || this.#server !== undefined) return;
     try {
+      const fixed = this.#fixedPart(this.#settings);
       this.#server = await this.#listen(this.#settings);
+      this.#fixed = fixed;
       this.#failure = undefined;
       log('info', `${name} is served at ${this.#server.url}`);
     } catch (thrown) {
@@ -191,10 +257,26 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
     }
   }
 
-  /** The caller holds the lock. */
+  /** Retires the running server, if there is one. Resolves when that begins no further request. */
+  async #retire(successor?: Server): Promise<void> {
+    const { name, log } = this.#options;
+    const server = this.#server;
+    this.#cancelRetry?.();
+    this.#server = successor;
+    this.#failure = undefined;
+    if (server === undefined) return;
+    this.#retiring.add(server);
+    void server.ended.then(() => this.#retiring.delete(server));
+    await server.retire();
+    if (this.#retiring.size <= RETIRING_SERVERS_MAX) return;
+    const [oldest = server] = this.#retiring;
+    log('warn', `${name} was replaced too often during a transfer: the oldest transfers are cut off`);
+    await oldest.close();
+  }
+
   async #close(): Promise<void> {
     this.#cancelRetry?.();
-    await this.#server?.close();
+    await Promise.all([this.#server, ...this.#retiring].map(async (each) => each?.close()));
     this.#server = undefined;
     this.#failure = undefined;
   }

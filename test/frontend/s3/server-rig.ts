@@ -146,7 +146,9 @@ export class ServerRig {
       // The clock stands still, so a delayed failure would never be answered.
       limits: { failures: 1_000_000, ...settings.limits },
     };
-    const server = await (handler === undefined ? startS3Server(options) : listen(options, new Hasher(clock), handler));
+    const server = await (handler === undefined
+      ? startS3Server(options)
+      : listen(options, new Hasher(clock), () => handler));
     const credentials = { accessKeyId: KEY.id, secretAccessKey: KEY.secret };
     const client = new S3Client({
       endpoint: server.url,

@@ -5,7 +5,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { S3 } from '@aws-sdk/client-s3';
+import { S3, type S3ClientConfig } from '@aws-sdk/client-s3';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
 import { environmentIn, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../janitor.js';
@@ -100,9 +100,13 @@ export class EncryptedCluster {
   }
 
   /** The client makes one attempt for each request. */
-  client(node: NodeName, credentials: Credentials & { readonly sessionToken?: string }): S3 {
+  client(
+    node: NodeName,
+    credentials: Credentials & { readonly sessionToken?: string },
+    config: S3ClientConfig = {},
+  ): S3 {
     const settings = { region: 'us-east-1', forcePathStyle: true, maxAttempts: 1, defaultsMode: 'legacy' } as const;
-    const client = new S3({ ...settings, endpoint: this.endpoints[node], credentials: { ...credentials } });
+    const client = new S3({ ...settings, ...config, endpoint: this.endpoints[node], credentials: { ...credentials } });
     this.#clients.push(client);
     return client;
   }

@@ -4,7 +4,7 @@ import { about, text, flag, count, texts, type Infer } from '../../../base/data/
 import type { ConsoleSettings } from '../../../pool/config/console-settings.js';
 import { formatListen, type S3Settings, type WebsiteSettings } from '../../../pool/config/s3-settings.js';
 import { resolveLimits, LIMIT_NAMES } from '../../../frontend/s3/api/load.js';
-import type { S3Server } from '../../../frontend/s3/api/server.js';
+import type { ServerFigures } from '../../../frontend/s3/api/server.js';
 import type { UploadTotals } from '../../../engine/namespace/api/object-store.js';
 
 export const websiteServerReportSchema = v.object({
@@ -67,6 +67,10 @@ export const s3ReportSchema = v.object({
       }),
     ),
   ),
+  unconfirmed: about(
+    'After a change in a cluster: the running nodes that have not confirmed it. It is absent if all have.',
+    v.optional(v.array(v.object({ node: text, reason: text }))),
+  ),
   load: about(
     'Null while no server runs.',
     v.nullable(
@@ -81,7 +85,7 @@ export const s3ReportSchema = v.object({
 export type S3Report = Infer<typeof s3ReportSchema>;
 
 /** Describes the S3 server for the status. Returns null if S3 is not enabled. */
-export function s3Report(settings: S3Settings | undefined, server?: S3Server, error?: string): S3Report | null {
+export function s3Report(settings: S3Settings | undefined, server?: ServerFigures, error?: string): S3Report | null {
   if (settings === undefined) return null;
   const { tls, domain, region, signatureV2, compat } = settings;
   const workers = server?.workers;

@@ -36,6 +36,8 @@ export interface ServerKind<Settings extends AnySettings, Report extends object>
   /** Returns the settings in force, or the defaults. */
   readonly read: (definition: PoolDefinition) => Settings | Promise<Settings>;
   readonly apply: (session: CommandSession, settings: Settings | undefined) => Promise<Report | null>;
+  /** Returns the warnings that the answer to a change calls for. */
+  readonly warnings?: (report: Report) => string[];
 }
 
 /** Runs `work` with the definition, while no other command of this machine changes a server of the pool. */
@@ -116,6 +118,7 @@ export async function changeServer<Settings extends AnySettings, Report extends 
         `this is plain HTTP, so others on the network can ${kind.risk}. Use --cert and --key for HTTPS.`,
       dropped.length > 0 && `these earlier options are dropped: ${dropped.join(' ')}`,
     );
+    if (report !== null) warnings.push(...(kind.warnings?.(report) ?? []));
     output.warnings(warnings);
     if (how === 'enable' && kept.length > 0) output.note(`These earlier options are kept: ${kept.join(' ')}`);
     output.result({ pool, enabled: true, ...report, dropped, kept, warnings });

@@ -48,6 +48,8 @@ const S3: ServerKind<S3Settings, S3Report> = {
   defaults: () => ({ ...parseListen(s3Listen()), region: DEFAULT_REGION, signatureV2: false }),
   read: readS3Settings,
   apply: async (session, settings) => (await configure(session, { verb: 's3', settings })) ?? s3Report(settings),
+  warnings: ({ unconfirmed = [] }) =>
+    unconfirmed.map(({ node, reason }) => `node "${node}" may not obey the new options yet: ${reason}`),
 };
 
 const CONSOLE: ServerKind<ConsoleSettings, ConsoleReport> = {
@@ -130,7 +132,7 @@ ${DEFAULT_CONSOLE_LISTEN}.
 
 "ostraka console set" changes single options. A further "enable" replaces the
 host names, and lists those that it drops. It keeps the address, HTTPS and the
-proxies, unless you name them. A change ends all sessions.`,
+proxies, unless you name them.`,
     examples: ['photos', 'photos --listen :443 --cert nas.crt --key nas.key'],
   }).action(async (session, given) => {
     const report = await changeServer(session, CONSOLE, 'enable', consoleChange(given));
@@ -140,7 +142,7 @@ proxies, unless you name them. A change ends all sessions.`,
     takes: { ...POOL, ...CONSOLE_OPTIONS, ...UNSET },
     help: `
 The values of --domain, and those of --trusted-proxy, replace the earlier list.
-A change ends all sessions.`,
+A change of the address, or between HTTP and HTTPS, ends all sessions.`,
     examples: ['photos --domain nas.example.com', 'photos --unset trusted-proxy'],
   }).action(async (session, given) => {
     const report = await changeServer(session, CONSOLE, 'set', consoleChange(withRemovals(given, CONSOLE_REMOVALS)));

@@ -47,7 +47,7 @@ import type { PoolObjects } from '../../../engine/objects/pool-objects.js';
 import { forwardForOperator, forwardForUser } from './console-front.js';
 import { defineEverywhere } from './definition-requests.js';
 import { serveMounts, type MountedPartition } from './mount-service.js';
-import type { SharedWithLeader } from './shared-settings.js';
+import type { SettingsFollower, SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../loans/loan-service.js';
 import type { BucketRanges } from '../../ranges/bucket-ranges.js';
 import { RangeService, type RangeServiceOptions } from '../../ranges/range-service.js';
@@ -84,7 +84,7 @@ interface OpenPartition {
 }
 
 /** What the leaders ask each other. */
-interface Methods extends SourceMethods {
+interface Methods extends SourceMethods, SettingsFollower {
   accounts(nothing: undefined): Promise<AccountsCopy>;
   partitions(nothing: undefined): Promise<number>;
   template(nothing: undefined): Promise<unknown>;
@@ -120,6 +120,8 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
   readonly shared: SharedWithLeader | undefined;
   /** The daemon sets this. It starts the service for the operator's files, whose code most leaders never need. */
   openConsole: (() => Promise<void>) | undefined;
+  /** The daemon sets this. It applies the cluster's S3 settings, and returns the failure if it cannot. */
+  followS3Settings: (() => Promise<OperatingError | undefined>) | undefined;
   readonly #operatorConnections: ConnectionPool;
   readonly #connections: ConnectionPool;
   readonly #options: PartitionFrontOptions;
@@ -136,7 +138,8 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
   #calls: CallServer | undefined;
   #ranges: RangeService | undefined;
   #loans: CallServer | undefined;
-  #s3: S3Server | undefined;
+  /** The running S3 server, and those that it has replaced while they finish their requests. */
+  readonly #s3 = new Set<S3Server>();
   #files: FileServer | undefined;
 
   constructor(options: PartitionFrontOptions) {
@@ -222,18 +225,17 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
     });
   }
 
-  /**
-   * Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests.
-   */
+  /** Starts an S3 server on the partition's Unix socket. The caller retires an earlier one. */
   async startS3(
     options: Listening,
     start: (cluster: Pick<S3ServerOptions, 'partition' | 'others'>) => Promise<S3Server>,
   ): Promise<S3Server> {
     const scheme = options.tls === undefined ? 'http' : 'https';
     const publicUrl = this.#options.publicUrl ?? `${scheme}://${formatListen(options)}`;
-    await this.#s3?.close();
-    this.#s3 = await start({ partition: this.serving('s3', publicUrl), others: this.others });
-    return this.#s3;
+    const server = await start({ partition: this.serving('s3', publicUrl), others: this.others });
+    this.#s3.add(server);
+    void server.ended.then(() => this.#s3.delete(server));
+    return server;
   }
 
   /** Returns what an HTTP server needs to serve the routers. */
@@ -305,7 +307,7 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
   async outlastSlowWrites(): Promise<void> {
     const askedMs = systemClock.monotonicMs();
     for (let nowMs = askedMs; nowMs < askedMs + HANDOVER_DELAY_MS; nowMs = systemClock.monotonicMs()) {
-      const oldestWriteMs = this.#s3?.oldestWriteMs ?? Infinity;
+      const oldestWriteMs = Math.min(...[...this.#s3].map((server) => server.oldestWriteMs));
       const beganLater = oldestWriteMs > askedMs;
       const isRecent = oldestWriteMs > nowMs - SLOW_WRITE_MS;
       if (beganLater && isRecent) return;
@@ -316,7 +318,7 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
   /** Finishes the S3 requests in progress, for a bounded time. The routers hold new ones for the next leader. */
   async drain(): Promise<void> {
     this.#ranges?.ranges.stop();
-    await this.#s3?.close();
+    await Promise.all([...this.#s3].map((server) => server.close()));
     await this.#files?.close();
     this.#stopPolling?.();
     this.#stopFollowingUsage?.();
@@ -506,6 +508,11 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
       partitions: () => this.#confirmAfter(Promise.resolve(this.#options.peers.view.partitions)),
       template: () => this.#confirmAfter(Promise.resolve(templates?.read())),
       openConsole: async () => this.openConsole?.(),
+      followSettings: async () => {
+        await this.shared?.refresh();
+        const failure = await this.followS3Settings?.();
+        if (failure !== undefined) throw failure;
+      },
       buckets: () => this.#confirmAfter(Promise.resolve(summaries())),
       bucket: (name) => this.#confirmAfter(Promise.resolve(store.buckets.get(name))),
       control: (request) => this.#answerLocally(() => control(request)),

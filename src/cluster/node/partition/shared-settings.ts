@@ -74,6 +74,18 @@ export async function shareSettings(kv: KeyValueStore, settings: S3Settings): Pr
   await kv.transact([], [{ put: SETTINGS_PREFIX + S3, value }]);
 }
 
+/** The call with which a node makes the others, and these their leaders, apply a change of the S3 settings. */
+export interface SettingsFollower {
+  /** Resolves when the settings that etcd has now are in force. */
+  followSettings(nothing: undefined): Promise<void>;
+}
+
+/** Brings the view up to date with etcd. @throws OperatingError */
+export async function readLatest(view: WatchedCluster): Promise<void> {
+  await view.refresh();
+  if (view.failure !== undefined) throw view.failure;
+}
+
 /**
  * Turns on Block Public Access for the whole cluster. A recovery cannot know whether the block was on, and nodes may
  * start before the operator has set it again.
@@ -159,6 +171,8 @@ export function changeSharedSchedule(
 export interface SharedWithLeader extends ClusterAlerts {
   readonly schedule: () => InheritedSchedule | undefined;
   readonly scope: () => ClusterNameScope;
+  /** Reads the settings from etcd again. @throws OperatingError */
+  readonly refresh: () => Promise<void>;
 }
 
 /**
@@ -190,6 +204,7 @@ export async function sharedWithLeader(
     receivers: () => sharedReceivers(view.registry, keys),
     schedule: () => sharedSchedule(view.registry),
     scope: () => readClusterScope(view.registry),
+    refresh: () => readLatest(view),
     problems,
     outages: () => ({
       partitions: listPartitions(view).filter((each) => !isServed(each)),

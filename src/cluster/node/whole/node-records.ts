@@ -25,6 +25,7 @@ import {
   type EventState,
 } from '../../../admin/monitoring/events/event-store.js';
 import { partitionKeys } from '../partition/partition-keys.js';
+import type { SettingsFollower } from '../partition/shared-settings.js';
 
 /**
  * The peer service through which other nodes ask a node for its audit logs and events. Unlike the other services, a
@@ -34,10 +35,11 @@ export const RECORDS_SERVICE = 'records';
 
 export interface NodeRecordsOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'view'> {
   readonly keys: PoolKeys | undefined;
+  readonly followSettings: SettingsFollower['followSettings'];
 }
 
-/** The calls with which other nodes ask a node about its audit logs, events and alerts. */
-export interface Records {
+/** The calls with which other nodes ask a node about its audit logs, events and alerts, or to follow a setting. */
+export interface Records extends SettingsFollower {
   /** Lists the partitions of which the node has records. */
   partitions(nothing: undefined): Promise<number[]>;
   audit(wanted: { partition: number; filter: AuditFilter; from: AuditPositions | undefined }): Promise<ResumablePage>;
@@ -51,7 +53,10 @@ export interface Records {
 }
 
 /** Answers the calls of `Records` from this node's files. */
-export function nodeRecords({ folders, cluster, keys, view }: NodeRecordsOptions, stopping: AbortSignal): Records {
+export function nodeRecords(
+  { folders, cluster, keys, view, followSettings }: NodeRecordsOptions,
+  stopping: AbortSignal,
+): Records {
   const poolOf = (partition: number): string => partitionName(cluster.name, partition);
   const stateOf = async (partition: number): Promise<EventState> =>
     readEventState(folders, await readDefinition(folders, poolOf(partition)));
@@ -61,6 +66,7 @@ export function nodeRecords({ folders, cluster, keys, view }: NodeRecordsOptions
     return definition !== undefined && exists(eventFile(folders, definition));
   };
   return {
+    followSettings,
     async partitions() {
       const found: number[] = [];
       for (const partition of listPartitions(view)) {

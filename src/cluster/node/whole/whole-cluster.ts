@@ -7,6 +7,7 @@ import type { WholeCluster } from '../../../admin/api/operation-context.js';
 import type { OperationCall } from '../../../admin/api/operation.js';
 import { PartitionTasks } from '../../../admin/api/partition-tasks.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
+import { must } from '../../../base/assert.js';
 import { limitWait, systemClock } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
@@ -100,6 +101,16 @@ export class WholeClusterService implements WholeCluster {
     this.#stopping.abort();
     this.tasks.close();
     await this.#server?.close();
+  }
+
+  /** Waits until each running node obeys the shared S3 settings. Returns the nodes that have not confirmed that. */
+  async spreadSettings(): Promise<{ node: string; reason: string }[]> {
+    const follow = async (call: Calling<Records>): Promise<never[]> => {
+      await call('followSettings', undefined);
+      return [];
+    };
+    const { missing } = await this.#fromNodes(follow, this.options.view.registry.alive.keys());
+    return missing.map(({ node, reason }) => ({ node: must(node, 'a node was asked'), reason }));
   }
 
   async scope(wanted: ClusterNameScope | undefined): ReturnType<WholeCluster['scope']> {

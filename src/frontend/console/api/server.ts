@@ -84,7 +84,13 @@ export interface ConsoleOptions extends SharedOptions {
   readonly namespace: { readonly paths: PathStore; readonly objects: ObjectStore; readonly snapshots: SnapshotStore };
 }
 
-export interface ConsoleServer extends Pick<S3Server, 'url' | 'close'> {
+/** What the console can change while it runs. */
+export type ConsoleChange = Pick<ConsoleOptions, 'tls' | 'trustedProxies' | 'domains'>;
+
+export interface ConsoleServer extends Pick<
+  S3Server<ConsoleChange>,
+  'url' | 'ended' | 'update' | 'stopListening' | 'retire' | 'close'
+> {
   /** Returns a secret that starts one operator's session, and the end of its validity in seconds since 1970. */
   createLink(user: LocalUser): { readonly secret: string; readonly expiresSeconds: number };
 }

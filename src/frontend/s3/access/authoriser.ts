@@ -74,16 +74,27 @@ function grantOutside({ action, principal, sender, user, wanted: { role } }: Ask
   return sender.identity !== undefined && trusts(role, sender.identity.user) ? 'role trust' : undefined;
 }
 
+type AuthoriserSettings = Environment & Pick<S3ServerOptions, 'blockPublicAccess' | 'compat'>;
+
+const rulesUnder = ({ blockPublicAccess, compat }: AuthoriserSettings): BucketRuleCache =>
+  new BucketRuleCache(blockPublicAccess === true, compat);
+
 export class Authoriser {
   readonly #identities: IdentityPolicies;
-  readonly #buckets: BucketRuleCache;
+  #buckets: BucketRuleCache;
 
   constructor(
     private readonly accounts: ServedAccounts,
-    private readonly environment: Environment & Pick<S3ServerOptions, 'blockPublicAccess' | 'compat'>,
+    private environment: AuthoriserSettings,
   ) {
     this.#identities = new IdentityPolicies(accounts);
-    this.#buckets = new BucketRuleCache(environment.blockPublicAccess === true, environment.compat);
+    this.#buckets = rulesUnder(environment);
+  }
+
+  /** Applies to all later decisions, also to those for a stream of events that is open already. */
+  update(environment: AuthoriserSettings): void {
+    this.environment = environment;
+    this.#buckets = rulesUnder(environment);
   }
 
   rulesOf(bucket: Bucket): BucketAccessRules {

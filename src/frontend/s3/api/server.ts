@@ -61,6 +61,21 @@ export interface S3ServerOptions {
   readonly shared?: SharedServing | undefined;
 }
 
+/** What any listener can change while it runs. `tls` can name other files, but cannot be added or removed. */
+export type ListenerSettings = Pick<S3ServerOptions, 'tls' | 'limits' | 'trustedProxies'>;
+
+/** What an S3 server can change while it runs. */
+export type ChangeableSettings = ListenerSettings &
+  Pick<S3ServerOptions, 'domain' | 'region' | 'signatureV2' | 'compat' | 'blockPublicAccess' | 'websites'>;
+
+/** Returns the options with all changeable settings replaced. A setting that is not given is removed. */
+export function withSettings<Options extends ChangeableSettings>(
+  options: Options,
+  { tls, limits, trustedProxies, domain, region, signatureV2, compat, blockPublicAccess, websites }: ChangeableSettings,
+): Options {
+  return { ...options, tls, limits, trustedProxies, domain, region, signatureV2, compat, blockPublicAccess, websites };
+}
+
 export type ListenAddress = Pick<S3ServerOptions, 'host' | 'port' | 'tls' | 'socket'> & {
   readonly partition?: Pick<PartitionServing, 'socket' | 'url'> | undefined;
 };
@@ -89,7 +104,7 @@ export interface WorkersState {
   readonly failure: OperatingError | undefined;
 }
 
-export interface S3Server {
+export interface S3Server<Settings = ChangeableSettings> {
   /** With the real port, such as "http://127.0.0.1:9000". */
   readonly url: string;
   /** The limits in force. The limit on open files may have lowered those on connections. */
@@ -105,6 +120,21 @@ export interface S3Server {
   /** Only a server of worker processes has these two. The second must follow each change of `WebsiteHosts.reserved`. */
   readonly workers?: WorkersState;
   hostsChanged?(): void;
+  /** Resolves when the server has closed, after `retire` or `close`. */
+  readonly ended: Promise<void>;
+  /**
+   * Applies new settings without closing a connection that is in use. They hold for each request that begins after this
+   * has resolved.
+   * @throws OperatingError if the certificate cannot be used; nothing has changed then
+   */
+  update(settings: Settings): Promise<void>;
+  /** Frees the address. The open connections are still served. */
+  stopListening(): Promise<void>;
+  /**
+   * Stops listening, and resolves when the server begins no further request. The requests in progress may take any
+   * time. The server closes after the last of them, unless `close` cuts them short.
+   */
+  retire(): Promise<void>;
   /**
    * Stops listening, gives the requests in progress a few seconds, and then closes their connections. When it resolves,
    * no request uses the store.
@@ -112,3 +142,6 @@ export interface S3Server {
    */
   close(lingerMs?: number): Promise<void>;
 }
+
+/** What the status and the metrics show of a server. */
+export type ServerFigures = Pick<S3Server, 'url' | 'limits' | 'load' | 'bytesInFlight' | 'workers'>;

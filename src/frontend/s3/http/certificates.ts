@@ -51,7 +51,7 @@ async function readPair(paths: Paths): Promise<TlsKeyPair> {
 }
 
 /** Reads and validates a certificate and its key. @throws OperatingError */
-export async function loadKeyPair(paths: Paths): Promise<TlsKeyPair> {
+async function loadKeyPair(paths: Paths): Promise<TlsKeyPair> {
   const pair = await readPair(paths);
   validate(pair, paths);
   return pair;
@@ -61,7 +61,7 @@ export async function loadKeyPair(paths: Paths): Promise<TlsKeyPair> {
  * Passes each new valid pair to `use`. The contents are compared, because renewal tools replace files, links or entire
  * directories.
  */
-export function watchKeyPair(
+function watchKeyPair(
   paths: Paths,
   first: TlsKeyPair,
   { clock, log }: Pick<S3ServerOptions, 'clock' | 'log'>,
@@ -100,6 +100,31 @@ export function watchKeyPair(
     checks.delete(check);
     cancel();
   };
+}
+
+/** The certificate of a server. It passes each valid pair to `use`. */
+export class ServerCertificate {
+  #paths: Paths | undefined;
+  #stopWatching: Cancel | undefined;
+
+  constructor(
+    private readonly options: Pick<S3ServerOptions, 'clock' | 'log'>,
+    private readonly use: (pair: TlsKeyPair) => void,
+  ) {}
+
+  /** Loads and watches these files in place of the earlier ones. @throws OperatingError; the earlier ones then stay */
+  async follow(paths: Paths): Promise<void> {
+    if (paths.cert === this.#paths?.cert && paths.key === this.#paths.key) return;
+    const pair = await loadKeyPair(paths);
+    this.close();
+    this.use(pair);
+    this.#paths = paths;
+    this.#stopWatching = watchKeyPair(paths, pair, this.options, this.use);
+  }
+
+  close(): void {
+    this.#stopWatching?.();
+  }
 }
 
 /** Checks the files of all servers of this process now. Returns why some keep their old certificates. */

@@ -84,7 +84,7 @@ export class HttpConnection {
 
   constructor(
     private readonly tcp: Socket,
-    readonly peer: Peer,
+    public peer: Peer,
     private readonly registry: ConnectionRegistry,
   ) {
     this.socket = tcp;

@@ -91,7 +91,7 @@ export class Connections implements ConnectionRegistry {
 
   constructor(
     private readonly clock: Clock,
-    private readonly limits: S3Limits,
+    private limits: S3Limits,
     tables: LoadTables,
   ) {
     this.#counts = tables.counts('connections');
@@ -133,6 +133,24 @@ export class Connections implements ConnectionRegistry {
       connection.wake();
     });
     return connection;
+  }
+
+  /** A connection beyond the new limit of its key is closed after its next request. */
+  setLimits(limits: S3Limits): void {
+    this.limits = limits;
+    for (const entry of this.#open.values()) {
+      const isExcess = entry.key !== undefined && this.#keys.get(entry.key) > limits.key_connections;
+      if (isExcess) this.#setKey(entry, undefined);
+    }
+    this.#shedExcess();
+  }
+
+  /** Decides again which of the open connections are those of trusted proxies. */
+  reviewProxies(isProxy: (address: string) => boolean): void {
+    for (const { connection } of this.#open.values()) {
+      connection.peer = { ...connection.peer, isProxy: isProxy(connection.peer.address) };
+      this.classify(connection);
+    }
   }
 
   /** Makes room for the state of a TLS handshake. */
@@ -194,9 +212,13 @@ export class Connections implements ConnectionRegistry {
     return false;
   }
 
-  /** Closes the connections that have no request in progress, or only a failed one. */
-  closeIdle(): void {
+  /**
+   * Closes the connections that have no request in progress, or only a failed one. The others end with their current
+   * response.
+   */
+  endAll(): void {
     for (const { connection } of this.#open.values()) {
+      connection.ending = true;
       if (!connection.inUse || (connection.inputIgnored && connection.standing !== 'busy')) connection.close();
     }
   }
@@ -222,7 +244,7 @@ export class Connections implements ConnectionRegistry {
     return this.#evict(victim, limit);
   }
 
-  /** Makes the room that other workers have counted on. */
+  /** Makes the room that other workers have counted on, or that a lowered limit demands. */
   #shedExcess(): void {
     const shed = (group: string, limit: ConnectionLimit): void => {
       while (this.#counts.get(group) > this.limits[limit]) {

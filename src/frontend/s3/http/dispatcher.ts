@@ -10,7 +10,7 @@ import { percentEncode } from '../../../base/values/percent-encoding.js';
 import { DIRECT_VERSION, type Tunnel } from '../api/direct.js';
 import type { Compat, S3Handler, S3Response, S3Request } from '../api/exchange.js';
 import type { BodyBytes } from '../api/load.js';
-import type { S3ServerOptions } from '../api/server.js';
+import { withSettings, type ChangeableSettings, type S3ServerOptions } from '../api/server.js';
 import { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
 import { parseFraming } from '../body/claims.js';
@@ -50,6 +50,9 @@ export interface AcceptedRequest {
   readonly envelope?: Envelope | undefined;
 }
 
+/** Returns the handler for a server's options. It is called again after each change of them. */
+export type MakeHandler = (options: S3ServerOptions) => S3Handler;
+
 type Circumstances = Pick<S3Request, 'client' | 'notes' | 'compat'> & {
   readonly id: string;
   readonly tunnel: Tunnel | undefined;
@@ -66,9 +69,10 @@ export class RequestDispatcher {
   /** Once this is set, every response closes its connection. */
   closing = false;
   readonly clock: Clock;
-  readonly #authenticator: Authenticator;
+  #authenticator: Authenticator;
+  #handler: S3Handler;
   readonly #resources: BodyResources;
-  readonly #domain: string | undefined;
+  #domain: string | undefined;
   readonly #idPrefix: string;
   readonly #inFlight = new Map<HttpRequestReader, HttpResponseWriter>();
   #requests = 0;
@@ -77,17 +81,26 @@ export class RequestDispatcher {
   #unlogged = 0;
 
   constructor(
-    private readonly options: S3ServerOptions,
+    private options: S3ServerOptions,
     hasher: Hasher,
-    private readonly handler: S3Handler,
+    private readonly makeHandler: MakeHandler,
     private readonly admission: RequestAdmission,
     private readonly proxies: Proxies,
   ) {
     this.clock = options.clock;
     this.#authenticator = new Authenticator(options.store.accounts, options);
+    this.#handler = makeHandler(options);
     this.#resources = { hasher, clock: this.clock, bufferedBytes: 0 };
     this.#domain = options.domain?.toLowerCase();
     this.#idPrefix = randomIdText(options.random, 4);
+  }
+
+  update(settings: ChangeableSettings): void {
+    const options = withSettings(this.options, settings);
+    this.options = options;
+    this.#authenticator = new Authenticator(options.store.accounts, options);
+    this.#handler = this.makeHandler(options);
+    this.#domain = options.domain?.toLowerCase();
   }
 
   get bytesInFlight(): BodyBytes {
@@ -138,7 +151,7 @@ export class RequestDispatcher {
         ticket.group = addressGroup(client.address);
       }
       if (application !== undefined) {
-        const shared = { handler: this.handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
+        const shared = { handler: this.#handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
         answer = await application.answer(
           applicationRequest({ method, url, client, incoming, ticket, record, signed, ...shared }),
         );
@@ -252,7 +265,7 @@ export class RequestDispatcher {
       const keyId = notes.identity?.keyId;
       if (keyId !== undefined) signed?.(keyId);
       return (
-        ticket.admit(keyId, verified, incoming.length)?.then(() => this.handler(verified)) ?? this.handler(verified)
+        ticket.admit(keyId, verified, incoming.length)?.then(() => this.#handler(verified)) ?? this.#handler(verified)
       );
     };
     const origin = `${client.secure ? 'https' : 'http'}://${request.headers.get('host') ?? ''}`;

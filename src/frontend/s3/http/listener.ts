@@ -6,10 +6,14 @@ import { createServer as createHttpServer, type Server as HttpServer } from 'nod
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Server as TlsServer } from 'node:tls';
 import { PendingWork } from '../../../base/async/in-flight.js';
-import type { Cancel } from '../../../base/async/clock.js';
-import type { S3Handler } from '../api/exchange.js';
 import type { BodyBytes, S3Limits, ServerLoad } from '../api/load.js';
-import { cannotListen, listenerUrl, type S3Server, type S3ServerOptions } from '../api/server.js';
+import {
+  cannotListen,
+  listenerUrl,
+  type ListenerSettings,
+  type S3Server,
+  type S3ServerOptions,
+} from '../api/server.js';
 import type { Hasher } from '../hashing/hasher.js';
 import { Proxies, addressGroup, plainAddress } from '../overload/addresses.js';
 import { RequestAdmission } from '../overload/admission.js';
@@ -25,11 +29,13 @@ import {
   HEADERS_MAX,
   HEADER_BYTES_MAX,
   LINGER_CHECK_MS,
+  LINGER_MS,
 } from '../protocol/limits.js';
 import { Acceptor } from './acceptor.js';
+import type { ServerCertificate } from './certificates.js';
 import type { HttpConnection, Peer } from './connection.js';
 import { Connections } from './connections.js';
-import { RequestDispatcher, type AcceptedRequest } from './dispatcher.js';
+import { RequestDispatcher, type AcceptedRequest, type MakeHandler } from './dispatcher.js';
 import { Handshakes } from './handshakes.js';
 import { ENVELOPE_BYTES_MAX, FAREWELL, takeEnvelope } from './hop.js';
 import { serveHttp } from './intake.js';
@@ -74,25 +80,39 @@ export type ListenerOptions = Pick<
 };
 
 /** Answers the requests of a listener: a `RequestDispatcher`, or the router of a cluster. */
-export type Responder = Pick<RequestDispatcher, 'closing' | 'bytesInFlight' | 'nextId' | 'dispatch'>;
+export interface Responder<Settings> extends Pick<
+  RequestDispatcher,
+  'closing' | 'bytesInFlight' | 'nextId' | 'dispatch'
+> {
+  update(settings: Settings, limits: S3Limits): void;
+}
 /** Creates a listener's `Responder`, once the listener has set up its limits. */
-export type MakeResponder = (admission: RequestAdmission, proxies: Proxies, limits: S3Limits) => Responder;
+export type MakeResponder<Settings> = (
+  admission: RequestAdmission,
+  proxies: Proxies,
+  limits: S3Limits,
+) => Responder<Settings>;
 
-/** Returns the server for handshakes, if there are any, and a function that stops the reloading of its certificate. */
-async function createTlsServer(options: ListenerOptions): Promise<[TlsServer?, Cancel?]> {
-  if (options.tls === undefined || options.partition !== undefined) return [];
-  const [tls, { loadKeyPair, watchKeyPair }] = await Promise.all([import('node:tls'), import('./certificates.js')]);
+interface Tls {
+  /** The server for handshakes. */
+  readonly server: TlsServer;
+  readonly certificate: Pick<ServerCertificate, 'follow' | 'close'>;
+}
+
+/** Returns undefined if the listener does no handshakes. @throws OperatingError */
+async function prepareTls(options: ListenerOptions): Promise<Tls | undefined> {
+  if (options.tls === undefined || options.partition !== undefined) return undefined;
+  const [tls, certificates] = await Promise.all([import('node:tls'), import('./certificates.js')]);
   const { shared } = options;
   const server = tls.createServer({ ALPNProtocols: ['http/1.1'] });
   if (shared !== undefined) {
-    return [
-      server,
-      shared.followKeyPair((pair) => server.setSecureContext({ ...pair, ticketKeys: shared.ticketKeys })),
-    ];
+    // The daemon reads the files for its workers.
+    const close = shared.followKeyPair((pair) => server.setSecureContext({ ...pair, ticketKeys: shared.ticketKeys }));
+    return { server, certificate: { follow: () => Promise.resolve(), close } };
   }
-  const pair = await loadKeyPair(options.tls);
-  server.setSecureContext(pair);
-  return [server, watchKeyPair(options.tls, pair, options, (next) => server.setSecureContext(next))];
+  const certificate = new certificates.ServerCertificate(options, (pair) => server.setSecureContext(pair));
+  await certificate.follow(options.tls);
+  return { server, certificate };
 }
 
 function unparsableError(code: string): S3Error {
@@ -109,9 +129,10 @@ function badRequestResponse(error: S3Error): string {
   return `HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: application/xml\r\nContent-Length: ${Buffer.byteLength(xml)}\r\n\r\n${xml}`;
 }
 
-class Listener implements S3Server {
+class Listener<Settings extends ListenerSettings> implements S3Server<Settings> {
   url = '';
-  readonly limits: S3Limits;
+  limits: S3Limits;
+  readonly ended: Promise<void>;
   /**
    * Only this server listens. It passes each socket to the TLS server, if there is one, and then to the HTTP server.
    */
@@ -121,21 +142,25 @@ class Listener implements S3Server {
   readonly #token: string | undefined;
   readonly #admission: RequestAdmission;
   readonly #proxies: Proxies;
-  readonly #dispatcher: Responder;
+  readonly #dispatcher: Responder<Settings>;
   readonly #connections: Connections;
   readonly #handshakes: Handshakes | undefined;
   readonly #requests = new PendingWork();
   /** When each write in progress began, oldest first. */
   readonly #writes = new Map<AcceptedRequest, number>();
+  #takesRequests = true;
+  #stoppingRequests: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
+  #markEnded: () => void = () => undefined;
 
   constructor(
     private readonly options: ListenerOptions,
-    tls: TlsServer | undefined,
-    makeResponder: MakeResponder,
-    private readonly release: () => Promise<void>,
+    private readonly tls: Tls | undefined,
+    makeResponder: MakeResponder<Settings>,
+    private readonly release: () => Promise<void> | void,
   ) {
     const { shared, clock, log } = options;
+    this.ended = new Promise((resolve) => (this.#markEnded = resolve));
     const tables = shared?.tables ?? ownTables();
     this.#token = options.partition && Buffer.from(options.random.bytes(TOKEN_BYTES)).toString('hex');
     const envelopes = this.#token === undefined ? 0 : 1;
@@ -149,7 +174,7 @@ class Listener implements S3Server {
     this.#dispatcher = makeResponder(this.#admission, this.#proxies, this.limits);
     this.#connections = new Connections(clock, this.limits, tables);
     const serve = (connection: HttpConnection): void => serveHttp(this.#http, connection);
-    this.#handshakes = tls && new Handshakes(tls, this.#connections, this.#admission.failures, clock, serve);
+    this.#handshakes = tls && new Handshakes(tls.server, this.#connections, this.#admission.failures, clock, serve);
     const socketOptions = tls === undefined ? { allowHalfOpen: true } : { allowHalfOpen: false, highWaterMark: 1 };
     const connect = (socket: Socket): void => this.#connect(socket);
     this.#tcp = shared
@@ -200,6 +225,27 @@ class Listener implements S3Server {
     this.url = listenerUrl(this.options, (tcp.address() as AddressInfo).port);
   }
 
+  async update(settings: Settings): Promise<void> {
+    if (settings.tls !== undefined) await this.tls?.certificate.follow(settings.tls);
+    this.limits = limitsWithinDescriptors(settings.limits);
+    this.#admission.setLimits(this.limits);
+    this.#proxies.replace(settings.trustedProxies);
+    if (this.#token === undefined) this.#connections.reviewProxies((address) => this.#proxies.has(address));
+    this.#connections.setLimits(this.limits);
+    this.#dispatcher.update(settings, this.limits);
+  }
+
+  async stopListening(): Promise<void> {
+    this.#tcp.close();
+  }
+
+  async retire(): Promise<void> {
+    // A router sends a request again that meets the farewell, so a partition's server need not linger.
+    this.#stoppingRequests ??= this.#stopRequests(this.#token === undefined ? LINGER_MS : 0);
+    await this.#stoppingRequests;
+    void this.#requests.idle().then(() => this.close());
+  }
+
   close(lingerMs = 0): Promise<void> {
     this.#closed ??= this.#close(lingerMs);
     return this.#closed;
@@ -242,6 +288,7 @@ class Listener implements S3Server {
     }
     // The farewell answers this request.
     if (envelope !== undefined && this.#dispatcher.closing) return;
+    if (!this.#takesRequests) return connection.ignoreInput();
     const arrival = {
       connection,
       request,
@@ -284,9 +331,9 @@ class Listener implements S3Server {
     this.#requests.track(connection.serve(undefined, answer));
   }
 
-  async #close(lingerMs: number): Promise<void> {
-    const closeAll = (): void => this.#connections.closeAll();
-    const { clock, partition, graceMs = partition === undefined ? CLOSE_GRACE_MS : DRAIN_GRACE_MS } = this.options;
+  /** Resolves when no further request can begin. */
+  async #stopRequests(lingerMs: number): Promise<void> {
+    const { clock, partition } = this.options;
     this.#dispatcher.closing = true;
     this.#tcp.close();
     // A client may be sending a request on a connection that is idle here, and would see it fail if that were closed
@@ -297,16 +344,26 @@ class Listener implements S3Server {
     // A client repeats a request that fails on a reused connection more readily than one that fails on a new
     // connection.
     while (lingerMs > 0 && this.#connections.awaitsRequest(FIRST_REQUEST_LINGER_MS)) await clock.sleep(LINGER_CHECK_MS);
+    this.#takesRequests = false;
     if (partition === undefined) {
-      this.#connections.closeIdle();
+      this.#connections.endAll();
     } else {
       for (const connection of this.#connections.all()) this.#requests.track(this.#sayFarewell(connection));
     }
+  }
+
+  async #close(lingerMs: number): Promise<void> {
+    const closeAll = (): void => this.#connections.closeAll();
+    const { clock, partition, graceMs = partition === undefined ? CLOSE_GRACE_MS : DRAIN_GRACE_MS } = this.options;
+    this.#stoppingRequests ??= this.#stopRequests(lingerMs);
+    await this.#stoppingRequests;
     const cancel = clock.after(graceMs, closeAll);
     await this.#requests.idle();
     cancel();
     closeAll();
+    this.tls?.certificate.close();
     await this.release();
+    this.#markEnded();
   }
 
   /** A connection that closed without a word would leave the router unsure whether its last request was executed. */
@@ -327,28 +384,24 @@ class Listener implements S3Server {
  * Starts an HTTP or HTTPS server whose requests a `Responder` answers. `release` runs when the server ends.
  * @throws OperatingError if the certificate or the address cannot be used
  */
-export async function startListener(
+export async function startListener<Settings extends ListenerSettings>(
   options: ListenerOptions,
-  makeResponder: MakeResponder,
+  makeResponder: MakeResponder<Settings>,
   release: () => Promise<void> | void,
-): Promise<S3Server> {
-  const [tls, stopReloading] = await createTlsServer(options);
-  const listener = new Listener(options, tls, makeResponder, async () => {
-    stopReloading?.();
-    await release();
-  });
+): Promise<S3Server<Settings>> {
+  const listener = new Listener(options, await prepareTls(options), makeResponder, release);
   await listener.listen();
   return listener;
 }
 
 /**
- * Starts a server that authenticates S3 requests and passes them to `handler`. The server closes `hasher` when it ends.
+ * Starts a server that authenticates S3 requests and passes them to a handler. The server closes `hasher` when it ends.
  * @throws OperatingError if the certificate or the address cannot be used
  */
-export function listen(options: S3ServerOptions, hasher: Hasher, handler: S3Handler): Promise<S3Server> {
+export function listen(options: S3ServerOptions, hasher: Hasher, makeHandler: MakeHandler): Promise<S3Server> {
   return startListener(
     options,
-    (admission, proxies) => new RequestDispatcher(options, hasher, handler, admission, proxies),
+    (admission, proxies) => new RequestDispatcher(options, hasher, makeHandler, admission, proxies),
     () => hasher.close(),
   );
 }

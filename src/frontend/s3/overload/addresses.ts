@@ -30,9 +30,13 @@ function hopAddress(text: string): string | undefined {
 }
 
 export class Proxies {
-  readonly #networks: readonly Network[];
+  #networks: readonly Network[] = [];
 
-  constructor(networks: readonly string[] = []) {
+  constructor(networks?: readonly string[]) {
+    this.replace(networks);
+  }
+
+  replace(networks: readonly string[] = []): void {
     this.#networks = networks.map((text) => must(parseNetwork(text), 'the settings were validated'));
   }
 

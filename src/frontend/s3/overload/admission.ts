@@ -32,25 +32,56 @@ const OBJECT_SETTINGS = ['tagging', 'acl', 'retention', 'legal-hold'];
 
 type Limit = readonly [name: LimitName, value: number];
 
+interface AllowanceLimits {
+  readonly requests: Limit;
+  readonly rate: Limit;
+}
+
+/** Returns a function that finds the limits of an allowance by the common start of their names. */
+function limitsNamed(prefix: '' | 'address_' | 'key_' | 'anonymous_'): (limits: S3Limits) => AllowanceLimits {
+  return (limits) => ({
+    requests: [`${prefix}requests`, limits[`${prefix}requests`]],
+    rate: [`${prefix}rate`, limits[`${prefix}rate`]],
+  });
+}
+
+/** The anonymous requests of one address get a share of all anonymous ones, within the limits of any address. */
+function anonymousAddressLimits(limits: S3Limits): AllowanceLimits {
+  const lower = (kind: 'requests' | 'rate'): Limit => {
+    const share = Math.ceil(limits[`anonymous_${kind}`] * ANONYMOUS_ADDRESS_SHARE);
+    const ofAddress = limits[`address_${kind}`];
+    return share < ofAddress ? [`anonymous_${kind}`, share] : [`address_${kind}`, ofAddress];
+  };
+  return { requests: lower('requests'), rate: lower('rate') };
+}
+
 /** The requests in flight and the rate that each name may have. */
 class Allowance {
   readonly inFlight: Counts;
   readonly #rate: RateLimiter;
+  #limits: AllowanceLimits;
 
   constructor(
     tables: LoadTables,
     kind: CountKind,
-    private readonly requestsLimit: Limit,
-    private readonly rateLimit: Limit,
+    limits: S3Limits,
+    private readonly select: (limits: S3Limits) => AllowanceLimits,
   ) {
+    this.#limits = select(limits);
     this.inFlight = tables.counts(kind);
-    this.#rate = new RateLimiter(rateLimit[1], BURST_MS, tables.dueTimes(kind));
+    this.#rate = new RateLimiter(this.#limits.rate[1], BURST_MS, tables.dueTimes(kind));
+  }
+
+  setLimits(limits: S3Limits): void {
+    this.#limits = this.select(limits);
+    this.#rate.perSecond = this.#limits.rate[1];
   }
 
   /** Returns the limit that another request would exceed, if any. */
   exceeded(name: string, nowMs: number): LimitName | undefined {
-    if (this.inFlight.get(name) >= this.requestsLimit[1]) return this.requestsLimit[0];
-    return this.#rate.waitMs(name, nowMs) > 0 ? this.rateLimit[0] : undefined;
+    const { requests, rate } = this.#limits;
+    if (this.inFlight.get(name) >= requests[1]) return requests[0];
+    return this.#rate.waitMs(name, nowMs) > 0 ? rate[0] : undefined;
   }
 
   enter(name: string, nowMs: number): void {
@@ -89,11 +120,6 @@ export class RequestAdmission {
     readonly clock: Clock,
     caughtUp?: () => Promise<void> | undefined,
   ) {
-    const limit = (name: LimitName): Limit => [name, limits[name]];
-    const anonymousAddress = (kind: 'requests' | 'rate'): Limit => {
-      const share = Math.ceil(limits[`anonymous_${kind}`] * ANONYMOUS_ADDRESS_SHARE);
-      return share < limits[`address_${kind}`] ? [`anonymous_${kind}`, share] : limit(`address_${kind}`);
-    };
     this.refusals = tables.refusals;
     this.failures = new Failures(limits, tables, clock);
     this.scheduler = new Scheduler(caughtUp === undefined ? clock : { yield: () => clock.yield().then(caughtUp) });
@@ -102,20 +128,25 @@ export class RequestAdmission {
       Math.max(Math.floor(DOCUMENTS_MAX / tables.processes), WORKER_DOCUMENTS_MIN),
       DOCUMENTS_KEY_SHARE,
     );
-    this.#total = new Allowance(tables, 'requests', limit('requests'), limit('rate'));
+    this.#total = new Allowance(tables, 'requests', limits, limitsNamed(''));
     this.#signed = {
-      address: new Allowance(tables, 'addressRequests', limit('address_requests'), limit('address_rate')),
-      key: new Allowance(tables, 'keyRequests', limit('key_requests'), limit('key_rate')),
+      address: new Allowance(tables, 'addressRequests', limits, limitsNamed('address_')),
+      key: new Allowance(tables, 'keyRequests', limits, limitsNamed('key_')),
     };
     this.#anonymous = {
-      address: new Allowance(
-        tables,
-        'anonymousAddressRequests',
-        anonymousAddress('requests'),
-        anonymousAddress('rate'),
-      ),
-      key: new Allowance(tables, 'anonymousRequests', limit('anonymous_requests'), limit('anonymous_rate')),
+      address: new Allowance(tables, 'anonymousAddressRequests', limits, anonymousAddressLimits),
+      key: new Allowance(tables, 'anonymousRequests', limits, limitsNamed('anonymous_')),
     };
+  }
+
+  /** The requests in flight continue, and count toward the new limits. */
+  setLimits(limits: S3Limits): void {
+    this.failures.setLimits(limits);
+    this.#total.setLimits(limits);
+    for (const { address, key } of [this.#signed, this.#anonymous]) {
+      address.setLimits(limits);
+      key.setLimits(limits);
+    }
   }
 
   get inFlight(): number {

@@ -22,6 +22,11 @@ export class Failures {
     this.#total = new RateLimiter(limits.failures, FAILURE_BURST_MS, tables.dueTimes('failures'));
   }
 
+  setLimits(limits: S3Limits): void {
+    this.#byAddress.perSecond = limits.address_failures;
+    this.#total.perSecond = limits.failures;
+  }
+
   /**
    * Counts failures of an address group, and returns the delay of the answer. At the longest delay, the budget is not
    * reduced further.

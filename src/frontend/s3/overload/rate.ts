@@ -8,15 +8,15 @@ import type { DueTimes } from '../api/shared-load.js';
 const TOLERANCE_MS = 1e-6;
 
 export class RateLimiter {
-  readonly #intervalMs: number;
-
   /** @param burstMs the events of this much time may come at once */
   constructor(
-    perSecond: number,
+    public perSecond: number,
     private readonly burstMs: number,
     private readonly dueMs: DueTimes,
-  ) {
-    this.#intervalMs = 1000 / perSecond;
+  ) {}
+
+  get #intervalMs(): number {
+    return 1000 / this.perSecond;
   }
 
   /** Returns the time until the next event is allowed, or 0. */

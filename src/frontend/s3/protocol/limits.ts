@@ -25,6 +25,8 @@ export const BACKLOG = 4096;
 export const ACCEPT_DEFERRAL_MS = 5;
 /** The pause after accept(2) has failed, usually for lack of descriptors. */
 export const ACCEPT_RETRY_MS = 100;
+/** When another server takes over, a connection that may be about to carry a request gets this long to do so. */
+export const LINGER_MS = 250;
 /** A closing server that lingers checks this often whether connections are left. */
 export const LINGER_CHECK_MS = 10;
 /**

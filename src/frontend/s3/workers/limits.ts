@@ -22,8 +22,6 @@ export const SILENT_CHECKS_MAX = 4;
 export const SILENT_CHECKS_AT_START = 24;
 /** The time beyond its grace that a closing worker gets before it is killed. It includes the lingering. */
 export const CLOSE_MARGIN_MS = 5000;
-/** Before a restart, a connection that may be about to carry a request gets this long to do so. */
-export const LINGER_MS = 250;
 
 /** The largest message. All settings of a pool have about 30 MiB at their limits. */
 export const MESSAGE_BYTES_MAX = 128 * MiB;

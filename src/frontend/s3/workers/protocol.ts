@@ -45,7 +45,11 @@ export interface WorkerCalls {
   start: (settings: WorkerSettings) => Promise<void>;
   reserveHosts: (names: readonly string[]) => void;
   useKeyPair: (pair: TlsKeyPair) => void;
-  /** See `S3Server.close`. */
+  /** See `S3Server` for the rest. `update` may arrive while `start` is in progress. */
+  update: (settings: WorkerSettings) => Promise<void>;
+  stopListening: () => Promise<void>;
+  retire: () => Promise<void>;
+  closed: () => Promise<void>;
   close: (lingerMs: number) => Promise<void>;
 }
 

@@ -4,7 +4,7 @@
  */
 import { limitWait } from '../../../base/async/clock.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
-import { asOperatingError, errnoName, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, crashOnBug, errnoName, OperatingError, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes } from '../api/load.js';
@@ -33,6 +33,9 @@ export interface WorkerProcessOptions extends Pick<
   readonly tables: number;
   readonly generation: () => number;
 }
+
+/** The cause of the end of a worker that has finished its requests. */
+export const CLOSED = 'it was closed';
 
 /** Creates an anonymous file in memory, and returns its descriptor. @throws OperatingError */
 export function createMemoryFile(name: string): number {
@@ -133,12 +136,31 @@ export class WorkerProcess {
     this.#channel.notify('useKeyPair', pair);
   }
 
+  /** Resolves when the worker has applied the settings, or has ended. */
+  async update(settings: WorkerSettings): Promise<void> {
+    await this.#channel.call('update', settings).catch((error: unknown) => {
+      crashOnBug(error);
+      // Its successor starts with the new settings.
+      this.child.kill();
+    });
+  }
+
+  async stopListening(): Promise<void> {
+    await this.#channel.call('stopListening').catch(ignoreDisconnect);
+  }
+
+  /** Resolves when the worker begins no further request. It is ended after its last one. */
+  async retire(): Promise<void> {
+    await this.#channel.call('retire').catch(ignoreDisconnect);
+    void this.#channel.call('closed').then(() => this.child.kill(CLOSED), ignoreDisconnect);
+  }
+
   /** Lets the worker finish its requests for at most `limitMs`, and ends it. */
   async close(lingerMs: number, limitMs: number): Promise<void> {
     const cancel = limitWait(this.options.clock, limitMs, () => this.child.kill('it did not close in time'));
     await this.#channel.call('close', lingerMs).catch(ignoreInCleanup);
     cancel();
-    this.child.kill('it was closed');
+    this.child.kill(CLOSED);
     await this.released;
   }
 

@@ -14,27 +14,27 @@ import { ownBuild, readInstalledBuild, refuseOtherBuild } from '../../../base/ow
 import { backoffMs } from '../../../base/tasks/backoff.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes, S3Limits, ServerLoad } from '../api/load.js';
-import { listenerUrl, type S3Server, type S3ServerOptions, type WorkersState } from '../api/server.js';
+import {
+  listenerUrl,
+  withSettings,
+  type ChangeableSettings,
+  type S3Server,
+  type S3ServerOptions,
+  type WorkersState,
+} from '../api/server.js';
 import type { TlsKeyPair } from '../api/shared-load.js';
+import type { ServerCertificate } from '../http/certificates.js';
 import { limitsWithinDescriptors } from '../overload/descriptors.js';
 import { SharedTables, sharedTablesBytes } from '../overload/shared-tables.js';
-import { CLOSE_GRACE_MS, DRAIN_GRACE_MS, FAREWELL_MS } from '../protocol/limits.js';
-import { CLOSE_MARGIN_MS, LINGER_MS, REPLACE_BACKOFF, STEADY_MS } from './limits.js';
-import { openListener } from './listening-socket.js';
+import { CLOSE_GRACE_MS, DRAIN_GRACE_MS, FAREWELL_MS, LINGER_MS } from '../protocol/limits.js';
+import { CLOSE_MARGIN_MS, REPLACE_BACKOFF, STEADY_MS } from './limits.js';
+import { ListeningSocket, type ListenerKeeper } from './listening-socket.js';
 import { mapMemory, type WorkerSettings } from './protocol.js';
-import { createMemoryFile, WorkerProcess, type WorkerProcessOptions } from './worker-process.js';
+import { CLOSED, createMemoryFile, WorkerProcess, type WorkerProcessOptions } from './worker-process.js';
 
 const SEED_BYTES = 32;
 /** As `tls.createServer` takes them. */
 const TICKET_KEYS_BYTES = 48;
-
-/** Lets a listening socket outlive its server. */
-export interface ListenerKeeper {
-  /** Returns the socket that an earlier server with this address has left, if there is one. */
-  take(): number | undefined;
-  /** Is offered the socket when the server closes, and returns true if it keeps it for the next server. */
-  keep(listener: number): boolean;
-}
 
 export interface WorkerServerOptions extends Omit<S3ServerOptions, 'store' | 'application' | 'shared'> {
   readonly store: ObjectStore;
@@ -45,7 +45,8 @@ export interface WorkerServerOptions extends Omit<S3ServerOptions, 'store' | 'ap
 
 class WorkerServer implements S3Server {
   readonly url: string;
-  readonly limits: S3Limits;
+  limits: S3Limits;
+  readonly ended: Promise<void>;
   readonly #tablesFile = createMemoryFile('ostraka-s3-load');
   readonly #tables: SharedTables;
   readonly #ticketKeys: Uint8Array;
@@ -59,17 +60,21 @@ class WorkerServer implements S3Server {
   readonly #lost = { bytesIn: 0, bytesOut: 0 };
   /** The last valid certificate. A new worker gets it even if the files are broken by then. */
   #keyPair: TlsKeyPair | undefined;
-  #stopReloading: Cancel | undefined;
+  #certificate: ServerCertificate | undefined;
   #replaced = 0;
   #failure: OperatingError | undefined;
+  /** While this is true, the server holds its socket and replaces a worker that ends. */
+  #isListening = true;
   #closed: Promise<void> | undefined;
+  #markEnded: () => void = () => undefined;
 
   constructor(
-    private readonly options: WorkerServerOptions,
-    private readonly listener: number,
+    private options: WorkerServerOptions,
+    private readonly socket: ListeningSocket,
   ) {
     const { workers, random, store } = options;
-    this.url = listenerUrl(options, nativeIo().adoptListener(listener));
+    this.ended = new Promise((resolve) => (this.#markEnded = resolve));
+    this.url = listenerUrl(options, nativeIo().adoptListener(socket.descriptor));
     this.limits = limitsWithinDescriptors(options.limits);
     this.#tables = new SharedTables(mapMemory(this.#tablesFile, 0, sharedTablesBytes(workers), true), workers);
     this.#tables.setSeed(random.bytes(SEED_BYTES));
@@ -122,7 +127,7 @@ class WorkerServer implements S3Server {
   /** @throws OperatingError after closing the server */
   async start(): Promise<void> {
     try {
-      await this.#followCertificate();
+      await this.#followCertificate(this.options.tls);
       const results = await allSettled(
         Array.from({ length: this.options.workers }, (_, number) => this.#startWorker(number, 0)),
       );
@@ -135,15 +140,47 @@ class WorkerServer implements S3Server {
     }
   }
 
-  async #followCertificate(): Promise<void> {
-    const { tls, partition } = this.options;
-    if (tls === undefined || partition !== undefined) return;
-    const { loadKeyPair, watchKeyPair } = await import('../http/certificates.js');
-    this.#keyPair = await loadKeyPair(tls);
-    this.#stopReloading = watchKeyPair(tls, this.#keyPair, this.options, (pair) => {
+  async #followCertificate(tls: S3ServerOptions['tls']): Promise<void> {
+    if (tls === undefined || this.options.partition !== undefined) return;
+    const certificates = await import('../http/certificates.js');
+    this.#certificate ??= new certificates.ServerCertificate(this.options, (pair) => {
       this.#keyPair = pair;
       for (const each of this.#processes.values()) each.useKeyPair(pair);
     });
+    await this.#certificate.follow(tls);
+  }
+
+  async update(settings: ChangeableSettings): Promise<void> {
+    await this.#followCertificate(settings.tls);
+    this.options = withSettings(this.options, settings);
+    this.limits = limitsWithinDescriptors(settings.limits);
+    await Promise.all([...this.#processes].map(([number, each]) => each.update(this.#settings(number))));
+  }
+
+  /** Returns the socket for the next server at this address, unless this one has given it up. */
+  shareSocket(): ListeningSocket | undefined {
+    return this.#isListening ? this.socket.share() : undefined;
+  }
+
+  async stopListening(): Promise<void> {
+    this.#releaseSocket();
+    await Promise.all(
+      [...this.#processes.values()].map((each) => (this.#serving.has(each) ? each.stopListening() : each.close(0, 0))),
+    );
+  }
+
+  async retire(): Promise<void> {
+    await this.stopListening();
+    await Promise.all([...this.#processes.values()].map((each) => each.retire()));
+    void this.#pending.idle().then(() => this.close());
+  }
+
+  /** Returns true if the socket stays open for another server. */
+  #releaseSocket(): boolean {
+    if (!this.#isListening) return false;
+    this.#isListening = false;
+    for (const cancel of this.#pauses.values()) cancel();
+    return this.socket.release();
   }
 
   close(): Promise<void> {
@@ -152,11 +189,9 @@ class WorkerServer implements S3Server {
   }
 
   async #close(): Promise<void> {
-    const { keeper, partition } = this.options;
-    for (const cancel of this.#pauses.values()) cancel();
-    this.#stopReloading?.();
-    const isKept = keeper?.keep(this.listener) === true;
-    if (!isKept) closeDescriptor(this.listener);
+    const { partition } = this.options;
+    this.#certificate?.close();
+    const isKept = this.#releaseSocket();
     const limitMs = (partition === undefined ? CLOSE_GRACE_MS : DRAIN_GRACE_MS + FAREWELL_MS) + CLOSE_MARGIN_MS;
     await Promise.all(
       [...this.#processes.values()].map((each) =>
@@ -166,15 +201,16 @@ class WorkerServer implements S3Server {
     await this.#pending.idle();
     for (const cancel of this.#watches) cancel();
     closeDescriptor(this.#tablesFile);
+    this.#markEnded();
   }
 
   /** @param failures how many workers with this number have ended early in a row @throws OperatingError */
   async #startWorker(number: number, failures: number): Promise<void> {
-    const { options, listener } = this;
+    const { options } = this;
     const startedMs = options.clock.monotonicMs();
     const worker = await WorkerProcess.spawn({
       ...options,
-      listener,
+      listener: this.socket.descriptor,
       tables: this.#tablesFile,
       generation: () => this.#tables.generation,
     });
@@ -185,7 +221,11 @@ class WorkerServer implements S3Server {
       this.#tables.clear(number);
       addBytes(this.#lost, worker.bytesInFlight);
       const wasServing = this.#serving.delete(worker);
-      if (!wasServing || this.#closed !== undefined) return;
+      if (!wasServing || this.#closed !== undefined || cause === CLOSED) return;
+      if (!this.#isListening) {
+        options.log('error', `an S3 worker has ended (${cause}) before its last requests`, { pid: worker.pid });
+        return;
+      }
       options.log('error', `an S3 worker has ended (${cause}): its requests have failed, and another takes its place`, {
         pid: worker.pid,
       });
@@ -196,7 +236,7 @@ class WorkerServer implements S3Server {
       );
     });
     try {
-      if (this.#closed === undefined) await worker.start(this.#settings(number));
+      if (this.#isListening) await worker.start(this.#settings(number));
       else await worker.close(0, 0);
     } catch (error) {
       await ended;
@@ -204,7 +244,7 @@ class WorkerServer implements S3Server {
     }
     // The worker may have died right after its answer.
     if (this.#processes.get(number) === worker) this.#serving.add(worker);
-    else if (this.#closed === undefined) this.#replace(number, failures + 1);
+    else if (this.#isListening) this.#replace(number, failures + 1);
     this.#failure = undefined;
   }
 
@@ -212,7 +252,7 @@ class WorkerServer implements S3Server {
     const { clock, log } = this.options;
     const failed = (thrown: unknown): void => {
       const error = asOperatingError(thrown);
-      if (this.#closed !== undefined) return;
+      if (!this.#isListening) return;
       if (error.message !== this.#failure?.message) {
         log('error', `an S3 worker could not be replaced: ${error.message}`, { hint: error.hint });
       }
@@ -274,17 +314,19 @@ function addBytes(sum: { bytesIn: number; bytesOut: number }, { bytesIn, bytesOu
 
 /**
  * Resolves when all workers accept connections.
+ * @param predecessor a server at the same address, whose socket the new one shares
  * @throws OperatingError if the address or the certificate cannot be used
  */
-export async function startWorkerServer(options: WorkerServerOptions): Promise<S3Server> {
-  // This comes before the port is tried, because the caller would close a working server to free it.
+export async function startWorkerServer(options: WorkerServerOptions, predecessor?: S3Server): Promise<S3Server> {
+  // This comes before the port is tried, because the caller would retire a working server to free it.
   refuseOtherBuild(await readInstalledBuild().catch(ignoreAbsent));
-  const listener = options.keeper?.take() ?? (await openListener(options));
+  const shared = predecessor instanceof WorkerServer ? predecessor.shareSocket() : undefined;
+  const socket = shared ?? (await ListeningSocket.open(options, options.keeper));
   let server: WorkerServer;
   try {
-    server = new WorkerServer(options, listener);
+    server = new WorkerServer(options, socket);
   } catch (error) {
-    closeDescriptor(listener);
+    socket.release();
     throw error;
   }
   await server.start();

@@ -8,7 +8,7 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { refuseOtherBuild } from '../../../base/own-build.js';
-import type { S3Server, S3ServerOptions } from '../api/server.js';
+import type { S3Server, S3ServerOptions, WebsiteHosts } from '../api/server.js';
 import type { TlsKeyPair } from '../api/shared-load.js';
 import { sharedTablesBytes, WorkerTables } from '../overload/shared-tables.js';
 import { WorkerChannel } from '../remote/channel.js';
@@ -35,6 +35,7 @@ export class S3Worker {
     clock: systemClock,
   });
   #tables: WorkerTables | undefined;
+  #starting: Promise<void> | undefined;
   #server: S3Server | undefined;
   #reserved: readonly string[] = [];
   #keyPair: TlsKeyPair | undefined;
@@ -47,12 +48,19 @@ export class S3Worker {
   /** Resolves when the daemon is gone. */
   run(): Promise<void> {
     this.#channel.serve<WorkerCalls>({
-      start: (settings) => this.#start(settings),
+      start: (settings) => (this.#starting = this.#start(settings)),
       reserveHosts: (names) => void (this.#reserved = names),
       useKeyPair: (pair) => {
         this.#keyPair = pair;
         this.#useKeyPair?.(pair);
       },
+      update: async (settings) => {
+        await this.#starting;
+        await this.#server?.update({ ...settings, websites: this.#websiteHosts(settings.websites) });
+      },
+      stopListening: async () => this.#server?.stopListening(),
+      retire: async () => this.#server?.retire(),
+      closed: async () => this.#server?.ended,
       close: async (lingerMs) => {
         if (this.#tables !== undefined) this.#tables.serves = false;
         await this.#server?.close(lingerMs);
@@ -114,7 +122,7 @@ export class S3Worker {
       random: systemRandom,
       log: this.log,
       audit: { record: (request) => channel.notify('ended', packRequest(request)) },
-      websites: websites && { domain: websites.domain, reserved: () => this.#reserved },
+      websites: this.#websiteHosts(websites),
       partition: partition && {
         ...partition,
         prepare: (bucket, key) => channel.call('prepare', bucket, key),
@@ -137,6 +145,10 @@ export class S3Worker {
     };
     this.#server = await startS3Server(options);
     (this.#tables = tables).serves = true;
+  }
+
+  #websiteHosts(websites: WorkerSettings['websites']): WebsiteHosts | undefined {
+    return websites && { domain: websites.domain, reserved: () => this.#reserved };
   }
 
   /** The progress travels with the ended requests, so the daemon never counts the bytes of one twice. */

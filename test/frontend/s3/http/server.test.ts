@@ -6,12 +6,12 @@ import type { S3Handler } from '../../../../src/frontend/s3/api/exchange.js';
 import {
   CLOSE_GRACE_MS,
   FIRST_REQUEST_LINGER_MS,
+  LINGER_MS,
   IDLE_MS,
   STALL_MS,
   TIMEOUT_CHECK_MS,
   TRANSFER_BYTES_PER_SECOND_MIN,
 } from '../../../../src/frontend/s3/protocol/limits.js';
-import { LINGER_MS } from '../../../../src/frontend/s3/workers/limits.js';
 import { ServerRig, mutate, until } from '../server-rig.js';
 
 const MiB = 1 << 20;

@@ -66,6 +66,13 @@ t.test('certificates', async (t) => {
   renewed.socket.write(rig.head('GET', '/photos/k'));
   t.ok((await renewed.receive(/xend$/)).endsWith(`\r\n${'x'.repeat(600_000)}end`));
 
+  const useFiles = (files: typeof tls): Promise<void> =>
+    rig.server.update({ region: 'us-east-1', signatureV2: false, tls: files });
+  await t.rejects(useFiles({ cert: first.cert, key: second.key }), { code: 'EINVAL' });
+  await trusting(second);
+  await useFiles(first);
+  await t.resolves(trusting(first), 'a running server takes other files');
+
   const plain = await rig.connect();
   plain.socket.write(rig.head('GET', '/photos/k'));
   await plain.closed;

@@ -87,7 +87,7 @@ await t.test('a worker of another build refuses to start, until the daemon is re
   await run(process.execPath, [pool.scratch('dist/bundle/ostraka.js'), 'restart', pool.name], { env: pool.env });
   await appendFile(pool.scratch('dist/bundle/build-id'), '\n');
   const pids = await workerPids(s3);
-  const change = await pool.ostraka(['s3', 'set', pool.name, '--region', 'north'], { mayFail: true });
+  const change = await pool.ostraka(['s3', 'set', pool.name, '--workers', '3'], { mayFail: true });
   t.match(change.stderr, /has changed since the daemon started/);
   t.same(await workerPids(s3), pids, 'a refused change leaves the server running');
   t.match(await replaceWorkers(), /has changed since the daemon started/);
