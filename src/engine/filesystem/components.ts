@@ -15,6 +15,7 @@ import { Fetcher } from '../namespace/read/fetcher.js';
 import { FileClock } from '../namespace/api/file-clock.js';
 import { PoolClasses } from '../rewriting/classes/pool-classes.js';
 import { Files } from '../namespace/files/files.js';
+import { RemoteFiles } from '../namespace/files/remote-files.js';
 import { NamespaceTakeover } from '../namespace/files/takeover.js';
 import { UnreadableData } from '../namespace/read/unreadable-data.js';
 import { KeptBlobs } from '../namespace/content/kept-blobs.js';
@@ -250,6 +251,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
       lockedFiles,
       onPackable: (ino, bytes) => packer.noteCopied(ino, bytes),
     }),
+    remoteFiles: new RemoteFiles({ ...common, writeBack, files, lockedFiles, activity, checkWritable }),
     renames,
     attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
     xattrs,

@@ -36,7 +36,8 @@ import type { NamespaceOptions } from './options.js';
 import { readPlacementPage, type Placement } from '../namespace/read/placement.js';
 import type { ReadResult } from '../namespace/read/reader.js';
 import type { QuotaLimits } from '../namespace/tree/quota-keeper.js';
-import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
+import { clearDeadSessions, finishCuts, hasRemoteMounts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
+import { REOPEN_MS } from '../namespace/limits.js';
 import { buildStatfs } from '../namespace/content/space.js';
 import { PublicComponents } from './public-components.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
@@ -97,6 +98,10 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     await this.meter.survey.begin();
     const cuts = await finishCuts(this.metadataStore, clock);
     const { activeInodes, linkedLocks } = this.#components;
+    if (await hasRemoteMounts(this.metadataStore, clock)) {
+      activeInodes.beginReopening();
+      clock.after(REOPEN_MS, () => this.endReopening());
+    }
     const once = (name: string, what: string, step: () => Promise<void>): void =>
       this.tasks.add({ name, what, effect: 'writes', step }).run();
     once('crash-cleanup', 'cleanup after the previous daemon', async () => {
@@ -126,6 +131,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     if (this.metadataStore.features.has('classes')) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
     this.ownerQuotas.resume();
+  }
+
+  /** Lets unlinked files be removed, once the mounts on the nodes of a cluster have opened theirs again. */
+  endReopening(): void {
+    this.#components.activeInodes.endReopening();
   }
 
   #checkWritable(): void {
@@ -279,15 +289,22 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     );
   }
 
-  unlink(parent: Ino, name: string): Awaitable<void> {
-    return this.#runRemoval(() => this.#components.directories.unlink(parent, name));
+  unlink(parent: Ino, name: string, caller?: FileCaller): Awaitable<void> {
+    return this.#runRemoval(() => this.#components.directories.unlink(parent, name, caller?.recordChange));
   }
 
-  rmdir(parent: Ino, name: string): Awaitable<void> {
-    return this.#runRemoval(() => this.#components.directories.rmdir(parent, name));
+  rmdir(parent: Ino, name: string, caller?: FileCaller): Awaitable<void> {
+    return this.#runRemoval(() => this.#components.directories.rmdir(parent, name, caller?.recordChange));
   }
 
-  rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags): Awaitable<readonly Ino[]> {
+  rename(
+    parent: Ino,
+    name: string,
+    newParent: Ino,
+    newName: string,
+    flags: RenameFlags,
+    caller?: FileCaller,
+  ): Awaitable<readonly Ino[]> {
     this.#checkWritable();
     // A reader of the new name must find everything that was written before the rename.
     const committed = when(
@@ -298,15 +315,20 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     );
     return when(committed, () =>
       this.#settled(() =>
-        this.#components.renames.rename({ parent, name }, { parent: newParent, name: newName }, flags),
+        this.#components.renames.rename(
+          { parent, name },
+          { parent: newParent, name: newName },
+          flags,
+          caller?.recordChange,
+        ),
       ),
     );
   }
 
-  link(ino: Ino, newParent: Ino, newName: string): Awaitable<Attributes> {
+  link(ino: Ino, newParent: Ino, newName: string, caller?: FileCaller): Awaitable<Attributes> {
     this.#checkWritable();
     return this.#components.files.named(ino, () =>
-      this.#made(() => this.#components.directories.link(ino, newParent, newName)),
+      this.#made(() => this.#components.directories.link(ino, newParent, newName, caller?.recordChange)),
     );
   }
 
@@ -471,9 +493,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     await this.activity.during(() => this.#options.index.durable());
   }
 
-  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number): Awaitable<void> {
+  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller?: FileCaller): Awaitable<void> {
     this.#checkWritable();
-    return when(this.#components.writeBack.room(), () => this.#components.xattrs.set(ino, name, value, flags));
+    return when(this.#components.writeBack.room(), () =>
+      this.#components.xattrs.set(ino, name, value, flags, caller?.recordChange),
+    );
   }
 
   getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined> {
@@ -484,9 +508,9 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return this.#components.xattrs.list(ino);
   }
 
-  removexattr(ino: Ino, name: string): Awaitable<void> {
+  removexattr(ino: Ino, name: string, caller?: FileCaller): Awaitable<void> {
     this.#checkWritable();
-    return this.#components.xattrs.remove(ino, name);
+    return this.#components.xattrs.remove(ino, name, caller?.recordChange);
   }
 
   async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
@@ -519,6 +543,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     this.#components.scheduler.stop();
     // Files are committed while the steps in progress end.
     this.tasks.track(this.tasks.stop());
+    this.endReopening();
     await Promise.all([this.loans.close(), this.mirrors.pause()]);
     try {
       if (this.#options.index.writable) await this.syncAll();

@@ -28,6 +28,8 @@ export class PublicComponents {
   readonly activity: Components['activity'];
   /** Used by a daemon that takes a mount over. */
   readonly takeover: Components['takeover'];
+  /** Used for the mounts on the nodes of a cluster. */
+  readonly remoteFiles: Components['remoteFiles'];
   readonly space: Components['space'];
   /** The namespace's files, addressed by bucket and key. */
   readonly objects: Components['objects'];
@@ -62,6 +64,7 @@ export class PublicComponents {
     this.ownerQuotas = components.ownerQuotas;
     this.activity = components.activity;
     this.takeover = components.takeover;
+    this.remoteFiles = components.remoteFiles;
     this.space = components.space;
     this.objects = components.objects;
     this.outbox = components.outbox;

@@ -198,14 +198,16 @@ class ServedNamespace extends PoolNamespace {
     return when(repeatsTimes ? undefined : this.#checkOutside(ino), () => super.setattr(ino, change, caller, handle));
   }
 
-  override unlink(parent: Ino, name: string): Awaitable<void> {
+  override unlink(parent: Ino, name: string, caller?: FileCaller): Awaitable<void> {
     return this.showsOldState
-      ? this.#inDirectory(parent, () => super.unlink(parent, name))
-      : super.unlink(parent, name);
+      ? this.#inDirectory(parent, () => super.unlink(parent, name, caller))
+      : super.unlink(parent, name, caller);
   }
 
-  override rmdir(parent: Ino, name: string): Awaitable<void> {
-    return this.#isGuarded ? this.#inDirectory(parent, () => super.rmdir(parent, name)) : super.rmdir(parent, name);
+  override rmdir(parent: Ino, name: string, caller?: FileCaller): Awaitable<void> {
+    return this.#isGuarded
+      ? this.#inDirectory(parent, () => super.rmdir(parent, name, caller))
+      : super.rmdir(parent, name, caller);
   }
 
   override rename(
@@ -214,10 +216,11 @@ class ServedNamespace extends PoolNamespace {
     newParent: Ino,
     newName: string,
     flags: RenameFlags,
+    caller?: FileCaller,
   ): Awaitable<readonly Ino[]> {
-    if (!this.#isGuarded) return super.rename(parent, name, newParent, newName, flags);
+    if (!this.#isGuarded) return super.rename(parent, name, newParent, newName, flags, caller);
     return this.#inDirectory(parent, () =>
-      this.#inDirectory(newParent, () => super.rename(parent, name, newParent, newName, flags)),
+      this.#inDirectory(newParent, () => super.rename(parent, name, newParent, newName, flags, caller)),
     );
   }
 

@@ -254,6 +254,8 @@ export const ROLE_SESSION_SECONDS = { min: 900, default: 3600, max: 12 * 3600 } 
 export const DRAFTS_MAX = 256;
 /** The reads that one range of an object has in flight when it bypasses the cache. Each may be a whole blob. */
 export const DIRECT_READS_MAX = 8;
+/** The mounts on the nodes of a cluster have this long to open their files again on a new leader. */
+export const REOPEN_MS = 30_000;
 /** Another node reads an extent of at least this size by itself. Smaller ones would each cost it two round trips. */
 export const LOCATED_BYTES_MIN = 128 * KiB;
 

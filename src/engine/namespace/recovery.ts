@@ -79,6 +79,15 @@ export async function finishCuts(metadataStore: MetadataStore, clock: Pick<Clock
   return count;
 }
 
+/** Returns true if mounts on the nodes of a cluster may still have files open. */
+export async function hasRemoteMounts(metadataStore: MetadataStore, clock: Pick<Clock, 'yield'>): Promise<boolean> {
+  let hasMounts = false;
+  await metadataStore.eachRow('mount', 'the record of a mount', clock, (row) => {
+    hasMounts ||= row.kind === 'session' && !row.session.isExpired;
+  });
+  return hasMounts;
+}
+
 async function removeOrphan(metadataStore: MetadataStore, activeInodes: ActiveInodes, ino: Ino): Promise<void> {
   await metadataStore.change(async (change) => {
     const row = await change.inode(ino);
@@ -128,6 +137,7 @@ export async function clearDeadSessions(
     if (await end(`write-back ${writeBackId}`, abortWriteBack(metadataStore, writeBackId, clock))) writeBacks++;
     await clock.yield();
   }
+  await activeInodes.reopened;
   let orphans = 0;
   for await (const { key, value } of rowsOf(metadataStore, TABLES.orphan, clock)) {
     if (stopped()) break;

@@ -14,7 +14,7 @@ import { sliceExtent, type Extent } from '../../metadata/index/schema/extent-row
 import type { InodeRow } from '../../metadata/index/schema/inode-row.js';
 import { decodeObjectParts, objectPartsKey } from '../../metadata/index/schema/object-rows.js';
 import { extentRange, freeKey } from '../../metadata/index/schema/tables.js';
-import type { BlobSource, PinnedRange } from '../../data/storage/api/direct.js';
+import type { PinnedRange } from '../../data/storage/api/direct.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import { decodeLocation } from '../../data/storage/format/location-codec.js';
 import type { Activity } from '../namespace/api/activity.js';
@@ -121,24 +121,17 @@ export class OpenObject implements ObjectReader {
   }
 
   readonly pinRange = (start: number, end: number): PinnedRange => {
-    const { activity } = this.#options;
+    const { activity, metadataStore, storage } = this.#options;
     return new LocatedRange(
       {
         ...this.#rangeSource(),
         sourceOf: async ({ blob }, bytes) =>
-          activity.during(() => this.#sourceOf(blob, bytes).catch(ignoreOptionalStep)),
+          activity.during(() => metadataStore.locations.sourceOf(blob, bytes, storage).catch(ignoreOptionalStep)),
       },
       start,
       end,
     );
   };
-
-  async #sourceOf(blob: BlobId, bytes: number): Promise<BlobSource | undefined> {
-    const { metadataStore, storage } = this.#options;
-    const location = await metadataStore.locations.find(blob);
-    if (location?.loan !== undefined) return metadataStore.locations.others?.sourceOf(blob, location.loan);
-    return location && storage.sourceOf?.(location, bytes);
-  }
 
   #rangeSource(): RangeSource {
     const { pins, activity, fetcher } = this.#options;

@@ -14,7 +14,7 @@ export const PERMISSION_BITS = 0o7777;
 const O_ACCMODE = 0o3;
 const O_RDONLY = 0;
 const O_WRONLY = 1;
-const O_TRUNC = 0o1000;
+export const O_TRUNC = 0o1000;
 const O_EXCL = 0o200;
 const O_APPEND = 0o2000;
 

@@ -46,7 +46,24 @@ export interface FileCaller {
   readonly flushKernel?: (ino: Ino) => Promise<void>;
   /** Labels of security modules for a new inode. They are stored in the transaction that creates it. */
   readonly contexts?: readonly SecurityContext[];
+  /** True if a write goes through a descriptor with O_APPEND. */
+  readonly appends?: boolean;
+  /** Returns a number that identifies the request, also if the kernel sends it again to another process. */
+  number?(): number;
+  /** Is called inside the transaction that completes the change, unless the request changes nothing. */
+  readonly recordChange?: RecordChange;
 }
+
+/** What a caller may do in the transaction that makes its change. */
+export interface CallersTransaction {
+  /** The inodes that it writes or deletes. */
+  readonly inodes: ReadonlyMap<Ino, unknown>;
+  put(key: Uint8Array, value: Uint8Array): void;
+  onCommit(effect: () => void): void;
+}
+
+/** @param result the inode that gets a name, or the number of bytes copied */
+export type RecordChange = (change: CallersTransaction, result?: number) => void;
 
 /** An extended attribute in the `security.` class. */
 export interface SecurityContext {
@@ -81,6 +98,8 @@ export interface Attributes {
    * changing.
    */
   readonly provisional?: boolean;
+  /** False if the inode is known to have no extended attributes. */
+  readonly hasXattrs?: boolean;
   /** The bits INODE_IMMUTABLE and INODE_APPEND_ONLY. */
   readonly chattrFlags?: number;
   /**

@@ -155,6 +155,7 @@ export class AttributeChanges {
         if (same(updated, committed)) return;
         return when(mode === undefined ? undefined : this.#changeAcl(change, row, newMode), () => {
           change.putInode(updated);
+          caller.recordChange?.(change);
         });
       }),
     );

@@ -195,6 +195,15 @@ export class Files {
     }
   }
 
+  /** Works like `inherit` for one file, which gets a new handle. @throws OperatingError ESTALE, ENFILE */
+  reopen(ino: Ino, flags: number, isUnnamed: boolean): Awaitable<OpenHandle> {
+    this.checkCount();
+    return this.#options.activeInodes.attach(ino, (active) => {
+      active.linkable ||= isUnnamed && !staysUnnamed(flags) && active.row.links === 0;
+      return this.#add(active, flags).handle;
+    });
+  }
+
   /** Drops a handle that never reached its caller. */
   abandon(handle: OpenHandle): void {
     const file = this.#files.get(handle);
@@ -257,6 +266,12 @@ export class Files {
       this.#options.writeBack.date(active, times);
     }
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
+    writeBuffer.recordChange = caller.recordChange;
+  }
+
+  /** Truncates an open file to zero bytes, as part of the writes that follow. */
+  empty(active: ActiveInode, caller: FileCaller): void {
+    this.#truncate(active, 0, caller, 'now');
   }
 
   /**

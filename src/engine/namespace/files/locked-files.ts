@@ -80,6 +80,11 @@ export class LockedFiles {
     this.#check(active.lockToCome?.row ?? active.row, isAppend);
   }
 
+  /** Checks writes that a program has made earlier. Those that precede a new lock are accepted. @throws LockError */
+  checkBatch(active: ActiveInode, isAppend: boolean): void {
+    this.#check(enforcedRow(active), isAppend);
+  }
+
   /** @throws LockError */
   checkOpen(active: ActiveInode, flags: number): void {
     if (truncatesOnOpen(flags)) this.checkChange(active);

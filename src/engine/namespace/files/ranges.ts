@@ -21,7 +21,6 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import type { Committer } from '../write/commits.js';
 import { clearRange, extentOfRow, overlapping, putExtent } from '../content/content.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
-import { privilegesLost } from '../api/modes.js';
 import type { AllocateMode, FileCaller } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { FILE_BYTES_MAX, SEEK_ROWS } from '../limits.js';
@@ -121,17 +120,18 @@ export class RangeOperations {
     // Earlier writes are committed separately, so that a refusal of the new size loses nothing else.
     await this.#settle(active);
     const refused = writeBack.staleSizes.asking(active);
-    this.#noteContentChange(active, caller);
-    const writeBuffer = writeBack.open(active);
+    const writeBuffer = writeBack.noteContentChange(active, caller);
+    const clears = mode.punch || mode.zero;
+    if (!clears) writeBuffer.recordChange = caller.recordChange;
     if (!mode.keepSize && end > writeBuffer.size) {
       writeBuffer.truncate(end);
       writeBack.changed(active);
     }
     await withRollback(() => this.#settle(active), refused);
-    if (mode.punch || mode.zero) await this.#clear(active, offset, end);
+    if (clears) await this.#clear(active, offset, end, caller);
   }
 
-  async #clear(active: ActiveInode, offset: number, end: number): Promise<void> {
+  async #clear(active: ActiveInode, offset: number, end: number, caller: FileCaller): Promise<void> {
     const { metadataStore, clock } = this.#options;
     for (let at = offset; at < end;) {
       const from = at;
@@ -147,7 +147,9 @@ export class RangeOperations {
         change.onCommit(() => {
           active.contentVersion++;
         });
-        return reached >= stop ? end : reached;
+        if (reached < stop) return reached;
+        caller.recordChange?.(change);
+        return end;
       });
       if (position > 0) active.position = position;
       at = value;
@@ -169,7 +171,7 @@ export class RangeOperations {
     const { size: sourceBytes, allocatedBytes } = source.active.row;
     const dataBytes = Math.min(bytes, sourceBytes - source.offset) - Math.max(0, sourceBytes - allocatedBytes);
     if (target.offset >= target.active.size) this.#options.writeBack.checkReplacement(target.active, dataBytes);
-    this.#noteContentChange(target.active, caller);
+    this.#options.writeBack.noteContentChange(target.active, caller);
     await this.#settle(target.active);
     const { metadataStore, onPackable, writeBack } = this.#options;
     writeBack.staleSizes.checkPut(target.active, target.offset);
@@ -216,6 +218,7 @@ export class RangeOperations {
           }
         }
       });
+      caller.recordChange?.(change, reached - target.offset);
       return reached - target.offset;
     });
     if (position > 0) target.active.position = position;
@@ -225,20 +228,6 @@ export class RangeOperations {
 
   async #row(change: MetadataTransaction, active: ActiveInode): Promise<InodeRow> {
     return (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} does not exist any more`);
-  }
-
-  /**
-   * Prepares a content change: it sets the times unless the caller does, and clears set-id bits unless the caller is
-   * root.
-   */
-  #noteContentChange(active: ActiveInode, caller: FileCaller): void {
-    const writeBuffer = this.#options.writeBack.open(active);
-    if (caller.datesContent !== true) {
-      const now = this.#options.clock.now();
-      writeBuffer.times.ctime = now;
-      writeBuffer.times.mtime = now;
-    }
-    if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
   }
 
   /**

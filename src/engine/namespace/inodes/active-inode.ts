@@ -10,6 +10,7 @@ import {
   draftInode,
   type InodeRow,
   INODE_APPEND_ONLY,
+  INODE_HAS_XATTRS,
   INODE_IMMUTABLE,
   hasName,
 } from '../../../metadata/index/schema/inode-row.js';
@@ -279,6 +280,7 @@ export function statAttributes(row: InodeRow, active?: ActiveInode): Attributes 
     ctime: seen.ctime,
     btime: row.btime,
     fleeting: active !== undefined && (active.hasUninformedWriter || active.hasLockedWriter || active.roomCheckers > 0),
+    hasXattrs: (row.flags & INODE_HAS_XATTRS) !== 0,
     chattrFlags: row.flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY),
   };
 }

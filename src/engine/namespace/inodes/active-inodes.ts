@@ -7,6 +7,7 @@
  *      └──────last name gone, not open─────────────────────────▲
  */
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
+import { Deferred } from '../../../base/async/waiting.js';
 import { OperatingError } from '../../../base/errors.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import { type Supervisor, tryEach } from '../../../base/tasks/supervisor.js';
@@ -40,10 +41,12 @@ export class ActiveInodes {
   readonly #unsaved: UnsavedFiles;
   readonly #removal: Task;
   readonly #tasks: Supervisor;
-  /** Unlinked, unused inodes whose removal the index refused. Each successful removal retries the next of them. */
+  /** Unlinked, unused inodes whose removal has to wait, or was refused. Each successful removal retries them. */
   readonly #left = new Set<ActiveInode>();
   /** The kernel may know inodes below this number from an earlier daemon, whose lookup counts are gone. */
   #inheritedEnd = 0;
+  /** Is set while unlinked inodes are kept in `#left`. */
+  #reopening: Deferred | undefined;
 
   constructor(metadataStore: MetadataStore, epoch: number, unsaved: UnsavedFiles, tasks: Supervisor) {
     this.#metadataStore = metadataStore;
@@ -84,6 +87,22 @@ export class ActiveInodes {
   inherit(ghosts: readonly InodeRow[]): void {
     this.#inheritedEnd = this.#metadataStore.counters.nextIno;
     for (const row of ghosts) this.#ghosts.set(row.ino, row);
+  }
+
+  /** Keeps all unlinked inodes until `endReopening`, because mounts on other nodes may have them open. */
+  beginReopening(): void {
+    this.#reopening = new Deferred();
+  }
+
+  endReopening(): void {
+    this.#reopening?.resolve();
+    this.#reopening = undefined;
+    if (this.#left.size > 0) this.#removal.run();
+  }
+
+  /** Resolves at `endReopening`. It is undefined if unlinked inodes are not being kept. */
+  get reopened(): Promise<void> | undefined {
+    return this.#reopening?.promise;
   }
 
   /** Returns the ghosts, for a daemon that takes the mount over. */
@@ -201,10 +220,14 @@ export class ActiveInodes {
   /** Handles an inode that loses its last name in this transaction. `row` must have no links. */
   unlinked(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
     const active = this.#activeInodes.get(row.ino);
-    if (active === undefined) return this.remove(change, row);
+    if (active === undefined && this.#reopening === undefined) return this.remove(change, row);
     // A download or a copy cannot add to the file, and must not keep another file from taking its place in the quota.
     const isOnlyRead =
-      active.readers > 0 && active.readers === active.holds && active.handles.length === 0 && active.top === undefined;
+      active === undefined ||
+      (active.readers > 0 &&
+        active.readers === active.holds &&
+        active.handles.length === 0 &&
+        active.top === undefined);
     change.putInode(isOnlyRead ? changedInode(row, { quota: 0, writer: change.ownerQuotas.writerOf(UNCHARGED) }) : row);
     change.put(orphanKey(row.ino), encodeNumber(this.#epoch));
     change.onCommit(() => {
@@ -239,8 +262,9 @@ export class ActiveInodes {
   /** Drops an `ActiveInode` if it is unused. An unlinked file is then removed from the index. */
   settle(active: ActiveInode): Promise<void> | undefined {
     if (!active.idle || this.#activeInodes.get(active.ino) !== active) return undefined;
-    if (active.row.links === 0) return this.#removeUnlinked(active);
-    this.#drop(active);
+    if (active.row.links > 0) this.#drop(active);
+    else if (this.#reopening === undefined) return this.#removeUnlinked(active);
+    else this.#left.add(active);
     return undefined;
   }
 

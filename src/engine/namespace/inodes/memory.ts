@@ -75,6 +75,22 @@ export class ChunkMemory {
     return this.#chunk(base, this.#windows);
   }
 
+  /** Returns a chunk for bytes that were never in this process's memory. */
+  stored(base: number, bytes: number, stored: StoredBlob): DirtyChunk {
+    return {
+      base,
+      bytes,
+      state: 'stored',
+      buffer: undefined,
+      pool: this.#windows,
+      window: false,
+      liveBytes: 0,
+      stored,
+      storedFrom: base,
+      settled: undefined,
+    };
+  }
+
   #chunk(base: number, pool: BufferPool): DirtyChunk {
     this.budget.take(pool.bytes);
     const window = pool === this.#windows;

@@ -12,6 +12,8 @@ import type { OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import { assert } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import { NO_PLACE } from '../../../base/data/slot-table.js';
+import type { StoredBlob } from '../../../data/storage/api/storage.js';
+import type { RecordChange } from '../api/namespace.js';
 import type { DirtyChunk, ChunkMemory } from './memory.js';
 import { RangeMap } from '../../../base/data/range-map.js';
 import { WINDOW_PIECES_BYTES_MAX, WINDOW_PIECES_MAX } from '../limits.js';
@@ -45,6 +47,8 @@ export class WriteBuffer {
   cutOffset = Infinity;
   /** The mode bits that its commit clears. */
   modeLost = 0;
+  /** Is called in the last transaction of its commit. */
+  recordChange: RecordChange | undefined;
   frozen = false;
   dead = false;
   /** The places in `UnsavedFiles` of the last written range, and of the earlier ones. */
@@ -153,6 +157,13 @@ export class WriteBuffer {
     }
     this.size = Math.max(this.size, offset + data.length);
     return full;
+  }
+
+  /** Works like `write`, for bytes that are stored already as the whole content of a pending blob. */
+  adopt(offset: number, bytes: number, stored: StoredBlob): void {
+    assert(!this.frozen && !this.dead, 'write to a closed write buffer');
+    this.#set(offset, offset + bytes, this.#memory.stored(offset, bytes, stored));
+    this.size = Math.max(this.size, offset + bytes);
   }
 
   /**

@@ -102,6 +102,13 @@ export class Locations {
     return location;
   }
 
+  /** Describes a blob to a process that will read `bytes` of it. Returns undefined if only this one can. */
+  async sourceOf(blob: BlobId, bytes: number, storage: Pick<Storage, 'sourceOf'>): Promise<BlobSource | undefined> {
+    const location = await this.find(blob);
+    if (location?.loan !== undefined) return this.others?.sourceOf(blob, location.loan);
+    return location && storage.sourceOf?.(location, bytes);
+  }
+
   /** Reads a range of a pinned blob, from `storage` unless the blob is borrowed. */
   read(storage: Pick<Storage, 'read'>, location: Location, offset: number, out: Uint8Array): Promise<void> {
     const { loan } = location;

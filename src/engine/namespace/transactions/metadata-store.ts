@@ -92,6 +92,8 @@ export class MetadataStore {
    * Called after a commit that has changed the usage of blobs. `isUnmeasured` says that it has left work for the meter.
    */
   onUsage: (isUnmeasured: boolean) => void = () => undefined;
+  /** Called last at each commit. */
+  onApplied: (change: MetadataTransaction) => void = () => undefined;
   /** The inline data that was committed since the start, and is not packed yet. */
   unpackedBytes = 0;
   /**
@@ -317,6 +319,7 @@ export class MetadataStore {
     for (const ino of change.contents) this.onContent(ino);
     for (const effect of change.effects) effect();
     if (change.usageIfUsed !== undefined) this.onUsage(change.usageIfUsed.isUnmeasured);
+    this.onApplied(change);
   }
 
   /**

@@ -36,6 +36,8 @@ export class SplitBuckets extends ReadOnlyTrees<BucketLayout> {
   readonly starting = new Set<number>();
   /** See `LayoutRow.arrivedAt`. */
   readonly arrivals = new Map<number, number>();
+  /** Is called when a bucket has become split or begins to move. */
+  onSplit: (() => void) | undefined;
   /** By the directories of the buckets. A bucket that has moved as a whole keeps its entry. */
   readonly #layouts = new Map<number, { readonly layout: BucketLayout; readonly own: readonly KeySpan[] }>();
   readonly #frozen = new Map<number, { readonly span: KeySpan; readonly stage: KeyUse }>();
@@ -60,7 +62,10 @@ export class SplitBuckets extends ReadOnlyTrees<BucketLayout> {
   /** @param partition the number of this partition */
   setLayout(directory: number, layout: BucketLayout, partition: number): void {
     this.#layouts.set(directory, { layout, own: listPartitionRanges(layout, partition) });
-    this.set(directory, isSplit(layout) || this.starting.has(directory) ? layout : undefined);
+    const wasSplit = this.get(directory) !== undefined;
+    const isShared = isSplit(layout) || this.starting.has(directory);
+    this.set(directory, isShared ? layout : undefined);
+    if (isShared && !wasSplit) this.onSplit?.();
   }
 
   forget(directory: number): void {

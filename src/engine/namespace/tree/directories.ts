@@ -45,7 +45,7 @@ import { emptyInode } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK, S_ISGID, isRegular } from '../api/modes.js';
-import type { Attributes, FileCaller, DirectoryEntry, Ino } from '../api/namespace.js';
+import type { Attributes, FileCaller, DirectoryEntry, Ino, RecordChange } from '../api/namespace.js';
 import { statAttributes } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { LINKS_MAX } from '../limits.js';
@@ -246,6 +246,7 @@ export class Directories {
       change.putDirent(parent, name, { ino: row.ino, type: fileType(mode), cookie: parentRow.nextCookie });
       change.putInode(changedDirectory(parentRow, 1, isDir ? 1 : 0, now, parentRow.nextCookie + 1));
       options.putExtraRows?.(change, row);
+      caller.recordChange?.(change, row.ino);
       change.onCommit(() => {
         this.#activeInodes.remember(row.ino);
         options.made?.(row);
@@ -276,6 +277,7 @@ export class Directories {
         change.putInode(row);
         change.count(1, 0);
         change.put(orphanKey(row.ino), encodeNumber(session));
+        caller.recordChange?.(change, row.ino);
         change.onCommit(() => {
           this.#activeInodes.remember(row.ino);
           made(row);
@@ -307,7 +309,7 @@ export class Directories {
     });
   }
 
-  link(ino: Ino, parent: Ino, name: string): Awaitable<Committed<InodeRow>> {
+  link(ino: Ino, parent: Ino, name: string, record?: RecordChange): Awaitable<Committed<InodeRow>> {
     checkFileName(name);
     return this.#changeIn(parent, (change, parentRow, now) =>
       when(change.inode(ino), (row) => {
@@ -317,6 +319,7 @@ export class Directories {
         }
         if (isDirectory(row.mode)) refuse('EPERM', 'a directory cannot have hard links');
         if (row.links >= LINKS_MAX) refuse('EMLINK', `the file already has ${row.links} links`);
+        record?.(change, ino);
         return when(checkFree(change, parent, name), () => this.#addLink(change, row, parentRow, name, now));
       }),
     );
@@ -345,8 +348,11 @@ export class Directories {
     return linked;
   }
 
-  unlink(parent: Ino, name: string): Awaitable<Committed<void>> {
-    return this.#changeIn(parent, (change, parentRow, now) => this.unlinkIn(change, parentRow, name, now));
+  unlink(parent: Ino, name: string, record?: RecordChange): Awaitable<Committed<void>> {
+    return this.#changeIn(parent, (change, parentRow, now) => {
+      record?.(change);
+      return this.unlinkIn(change, parentRow, name, now);
+    });
   }
 
   /** Works like `unlink`, in the caller's transaction. */
@@ -359,10 +365,11 @@ export class Directories {
     });
   }
 
-  rmdir(parent: Ino, name: string): Awaitable<Committed<void>> {
-    return this.#changeIn(parent, (change, parentRow, now) =>
-      when(this.#checkUnlocked(change, parent, name), () => this.rmdirIn(change, parentRow, name, now)),
-    );
+  rmdir(parent: Ino, name: string, record?: RecordChange): Awaitable<Committed<void>> {
+    return this.#changeIn(parent, (change, parentRow, now) => {
+      record?.(change);
+      return when(this.#checkUnlocked(change, parent, name), () => this.rmdirIn(change, parentRow, name, now));
+    });
   }
 
   #checkUnlocked(change: MetadataTransaction, parent: Ino, name: string): Awaitable<void> {

@@ -21,7 +21,7 @@ import {
 import type { LinkedLocks } from '../transactions/linked-locks.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
-import type { Ino, RenameFlags } from '../api/namespace.js';
+import type { Ino, RecordChange, RenameFlags } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { DIRECTORY_DEPTH_MAX } from '../limits.js';
 import { checkNoNesting, checkNotBucket } from './bucket-directories.js';
@@ -67,13 +67,13 @@ export class Renames {
    * Returns the directories whose parent changed.
    * @throws OperatingError ENOENT, EEXIST, EINVAL, ENOTDIR, EISDIR, ENOTEMPTY, EXDEV, EDQUOT, EBUSY
    */
-  rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
+  rename(from: Side, to: Side, flags: RenameFlags, record?: RecordChange): Awaitable<Committed<readonly Ino[]>> {
     checkFileName(from.name);
     checkFileName(to.name);
     if (flags.noReplace && flags.exchange) refuse('EINVAL', 'noreplace and exchange exclude each other');
-    if (!this.#metadataStore.hasLocks) return this.#rename(from, to, flags);
+    if (!this.#metadataStore.hasLocks) return this.#rename(from, to, flags, record);
     const searched = when(this.search(from), () => (flags.exchange ? this.search(to) : undefined));
-    return when(searched, () => this.#rename(from, to, flags));
+    return when(searched, () => this.#rename(from, to, flags, record));
   }
 
   /**
@@ -86,9 +86,17 @@ export class Renames {
     );
   }
 
-  #rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
+  #rename(
+    from: Side,
+    to: Side,
+    flags: RenameFlags,
+    record: RecordChange | undefined,
+  ): Awaitable<Committed<readonly Ino[]>> {
     const now = this.#clock.now();
-    return this.#metadataStore.change((change) => this.renameIn(change, from, to, flags, now));
+    return this.#metadataStore.change((change) => {
+      record?.(change);
+      return this.renameIn(change, from, to, flags, now);
+    });
   }
 
   /** Works like `rename`, within the caller's transaction and for names that the caller has checked. */

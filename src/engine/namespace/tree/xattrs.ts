@@ -17,7 +17,7 @@ import { ACCESS_ACL, DEFAULT_ACL, decodePosixAcl, encodePosixAcl, isAcl, isPlain
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFLNK, XATTR_CREATE, XATTR_REPLACE } from '../api/modes.js';
-import type { Ino } from '../api/namespace.js';
+import type { Ino, RecordChange } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX, XATTR_TOTALS_MAX } from '../limits.js';
 
@@ -113,12 +113,12 @@ export class Xattrs {
   }
 
   /** @throws OperatingError EEXIST, ENODATA, E2BIG, ENOSPC, ENOTSUP */
-  set(ino: Ino, name: string, value: Uint8Array, flags: number): Awaitable<void> {
+  set(ino: Ino, name: string, value: Uint8Array, flags: number, record?: RecordChange): Awaitable<void> {
     checkXattr(name);
     if (value.length > XATTR_VALUE_BYTES_MAX) refuse('E2BIG', `an attribute of ${value.length} bytes is too large`);
-    if (isAcl(name)) return this.#setAcl(ino, name, value);
+    if (isAcl(name)) return this.#setAcl(ino, name, value, record);
     const encoded = encodeBytes(value);
-    return this.#change(ino, (change, row) =>
+    return this.#change(ino, record, (change, row) =>
       when(change.get(xattrKey(ino, name)), (old) => {
         if (old !== undefined && (flags & XATTR_CREATE) !== 0) refuse('EEXIST', 'the attribute exists');
         if (old === undefined && (flags & XATTR_REPLACE) !== 0) refuse('ENODATA', 'no such attribute');
@@ -150,9 +150,9 @@ export class Xattrs {
    * An access ACL that the mode can express is stored as the mode alone.
    * @throws OperatingError EINVAL, EACCES, ENOTSUP
    */
-  #setAcl(ino: Ino, name: string, value: Uint8Array): Awaitable<void> {
+  #setAcl(ino: Ino, name: string, value: Uint8Array, record: RecordChange | undefined): Awaitable<void> {
     const acl = decodePosixAcl(value);
-    return this.#change(ino, (change, row) => {
+    return this.#change(ino, record, (change, row) => {
       if (fileType(row.mode) === S_IFLNK) refuse('ENOTSUP', 'a symbolic link has no ACL');
       if (name === DEFAULT_ACL && !isDirectory(row.mode)) refuse('EACCES', 'only a directory has a default ACL');
       if (name === DEFAULT_ACL || !isPlain(acl)) change.put(xattrKey(ino, name), encodeBytes(encodePosixAcl(acl)));
@@ -163,9 +163,9 @@ export class Xattrs {
   }
 
   /** @throws OperatingError ENODATA, ENOTSUP, ESTALE */
-  remove(ino: Ino, name: string): Awaitable<void> {
+  remove(ino: Ino, name: string, record?: RecordChange): Awaitable<void> {
     checkXattr(name);
-    return this.#change(ino, (change, row) =>
+    return this.#change(ino, record, (change, row) =>
       when(change.get(xattrKey(ino, name)), (old) => {
         // Removing a missing ACL succeeds, as on other file systems.
         if (old === undefined) return isAcl(name) ? undefined : refuse('ENODATA', 'no such attribute');
@@ -196,13 +196,16 @@ export class Xattrs {
    */
   #change(
     ino: Ino,
+    record: RecordChange | undefined,
     make: (change: MetadataTransaction, row: InodeRow) => Awaitable<Partial<InodeRow> | undefined>,
   ): Awaitable<void> {
     const ctime = this.#clock.now();
     const changed = this.#metadataStore.change((change) =>
       when(change.inode(ino), (row = refuse('ESTALE', `inode ${ino} does not exist any more`)) =>
         when(make(change, row), (more) => {
-          if (more !== undefined) change.putInode(changedInode(row, { ...more, ctime }));
+          if (more === undefined) return;
+          change.putInode(changedInode(row, { ...more, ctime }));
+          record?.(change);
         }),
       ),
     );

@@ -406,6 +406,7 @@ export class Committer {
     // A commit may carry nothing but times.
     change.putInode(extents.length > 0 || written.size !== row.size ? change.withChangedContent(written) : written);
     if (packableBytes > 0) change.put(packableKey(ino), encodeNumber(0));
+    if (last) writeBuffer.recordChange?.(change);
     const bytes = fresh.reduce((sum, extent) => sum + extent.bytes, 0);
     const whole = row.allocatedBytes === 0 ? { ino, generation, extents: fresh, bytes } : undefined;
     change.onCommit(() => {

@@ -46,6 +46,13 @@ export interface WriteBackOptions extends Pick<
   readonly unsaved: UnsavedFiles;
 }
 
+/** Adjacent written bytes, which are in memory or are the whole content of a pending blob. */
+export interface WrittenRange {
+  readonly offset: number;
+  readonly bytes: number;
+  readonly content: Uint8Array | StoredBlob;
+}
+
 export class WriteBack {
   readonly #options: WriteBackOptions;
   readonly #memory: ChunkMemory;
@@ -141,7 +148,7 @@ export class WriteBack {
       throw new OperatingError('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
     }
     const storageClass = inodeStorageClass(active.row);
-    if (this.#hasRoom(data.length, storageClass) || replacesMore(active, data.length)) {
+    if (this.hasRoom(data.length, storageClass) || replacesMore(active, data.length)) {
       return this.#write(active, offset, data, caller);
     }
     const copy = Buffer.from(data);
@@ -184,6 +191,43 @@ export class WriteBack {
       if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
       return data.length;
     });
+  }
+
+  /** Waits until the pool has room for a batch with this much data in memory. @throws as `room` does */
+  roomForBatch({ row }: ActiveInode, bytes: number, empties: boolean): Promise<void> | undefined {
+    const freeBytes = empties ? Math.min(REPLACEMENT_BYTES_MAX, row.allocatedBytes) : 0;
+    return bytes <= freeBytes ? undefined : this.room(bytes, inodeStorageClass(row));
+  }
+
+  /**
+   * Works like `write`, but never waits. The caller has asked for room, and commits the file next.
+   * @throws OperatingError EDQUOT, after it has dropped the write buffer
+   */
+  put(active: ActiveInode, offset: number, { bytes, content }: WrittenRange, caller: FileCaller): void {
+    const refusal = this.#reserve(active, offset, offset + bytes);
+    if (refusal !== undefined) {
+      this.refused(active, offset + bytes, refusal);
+      throw refusal;
+    }
+    const writeBuffer = this.noteContentChange(active, caller);
+    if (content instanceof Uint8Array) writeBuffer.write(offset, content);
+    else writeBuffer.adopt(offset, bytes, content);
+    writeBuffer.recordChange = caller.recordChange;
+  }
+
+  /**
+   * Prepares a change of the content, and returns the write buffer for it. It sets the times unless the caller does,
+   * and clears set-id bits unless the caller is root.
+   */
+  noteContentChange(active: ActiveInode, caller: FileCaller): WriteBuffer {
+    const writeBuffer = this.open(active);
+    if (caller.datesContent !== true) {
+      const now = this.#options.clock.now();
+      writeBuffer.times.ctime = now;
+      writeBuffer.times.mtime = now;
+    }
+    if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
+    return writeBuffer;
   }
 
   /**
@@ -299,16 +343,16 @@ export class WriteBack {
    * @throws OperatingError ENOSPC; EIO or EROFS if too few disks are online
    */
   room(bytes = 1, storageClass?: number): Promise<void> | undefined {
-    return this.#hasRoom(bytes, storageClass) ? undefined : this.#makeRoom(bytes, storageClass);
+    return this.hasRoom(bytes, storageClass) ? undefined : this.#makeRoom(bytes, storageClass);
   }
 
   /** See `PoolNamespace.full`. */
   get full(): boolean {
-    return !this.#hasRoom(1);
+    return !this.hasRoom(1);
   }
 
   /** Uncommitted data counts as used. */
-  #hasRoom(bytes: number, storageClass?: number): boolean {
+  hasRoom(bytes: number, storageClass?: number): boolean {
     const free = this.#options.space.freeBytesOf(storageClass) - bytes;
     return free >= this.#memory.budget.usedBytes || free >= this.#pendingBytes();
   }
@@ -329,11 +373,11 @@ export class WriteBack {
         ? 'the pool is full'
         : `the disks of the storage class "${name}" are full`;
     await this.commitOverwrites();
-    while (!this.#hasRoom(bytes, storageClass)) {
+    while (!this.hasRoom(bytes, storageClass)) {
       // The pending bytes include windows that are stored already, and the memory includes unused parts of windows.
       const unstoredBytes = Math.min(this.#pendingBytes(), this.#memory.budget.usedBytes);
       const hasGained = await space.reclaimForWrite({ bytes: bytes + unstoredBytes, storageClass });
-      if (hasGained || this.#hasRoom(bytes, storageClass)) continue;
+      if (hasGained || this.hasRoom(bytes, storageClass)) continue;
       const hint = 'Delete files, and any snapshots that hold them, or add a disk.';
       throw space.refusalOf(storageClass) ?? new OperatingError('ENOSPC', full, { hint });
     }

@@ -22,6 +22,7 @@ export const TABLES = {
   examined: tag('='),
   origin: tag('<'),
   purge: tag('-'),
+  mount: tag('+'),
   provider: tag('5'),
   trustPolicy: tag('6'),
   borrowed: tag('7'),

@@ -35,6 +35,7 @@ import { decodeOrigin } from './origin-rows.js';
 import { decodeEvent, decodeEventWalk, decodeReplication, decodeTarget, parseQueuedKey } from './outbox-rows.js';
 import { decodeOwnerQuota, parseOwnerQuotaKey, decodeQuota } from './quota-row.js';
 import { decodeReceived, decodeMirror } from './mirror-rows.js';
+import { decodeMountRow } from './mount-rows.js';
 import { decodeDiskOut, decodeSetting } from './pool-rows.js';
 import { decodePurge } from './purge-rows.js';
 import {
@@ -242,6 +243,7 @@ const TRAITS = {
     title: 'offline disk',
     decode: pair(parseNumberKey, decodeDiskOut),
   },
+  mount: { ...LOCAL, byInode: false, derived: true, decode: decodeMountRow },
   orphan: { ...LOCAL, byInode: true, derived: true, decode: numbers },
   // The owner of the jobs decodes their rows.
   job: { ...LOCAL, byInode: false, decode: (row) => row },
