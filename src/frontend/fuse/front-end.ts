@@ -24,6 +24,8 @@ import type { Log } from '../../base/log.js';
 import type { FuseChannel } from '../../base/native/native-fuse.js';
 import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { OperationStats, Describe, MountStats } from '../api/mount.js';
+import type { SharedFiles } from '../api/shared-files.js';
+import { LockOperations } from './operations/lock-operations.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../limits.js';
 import { attributeOperations, xattrOperations } from './operations/attribute-operations.js';
 import type { FuseContext, FuseOperation } from './operations/context.js';
@@ -53,7 +55,9 @@ import { LookupRetries } from './session/retries.js';
 export type RequestChannel = ReplyChannel &
   Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume' | 'awaitsBrief'>;
 
-export interface FrontEndOptions extends FlagOptions {
+export interface FrontEndOptions extends Omit<FlagOptions, 'isShared'> {
+  /** Is set if other machines change the files too. */
+  readonly shared?: SharedFiles | undefined;
   readonly namespace: Namespace;
   readonly channel: RequestChannel;
   readonly validity: Validity;
@@ -130,6 +134,7 @@ export class FuseFrontEnd {
   readonly #meters = new RequestMeters();
   readonly #waiting = new Map<number, FuseRequest>();
   readonly #interrupted: Interrupts;
+  readonly #locks: LockOperations | undefined;
   readonly #retries: LookupRetries;
   readonly #priming: Priming;
   readonly #writeBackWaiter: WriteBackWaiter;
@@ -139,8 +144,8 @@ export class FuseFrontEnd {
   readonly #ready = new Deferred<Negotiated>();
   readonly #drained = new ConditionVariable();
   #underWay = 0;
-  /** Requests in flight that wait for the kernel, which may itself be waiting for us to read more requests. */
-  #forKernel = 0;
+  /** Requests in flight that wait for the kernel or for a lock, and so perhaps for us to read more requests. */
+  #waitingAside = 0;
   /** Requests in flight that are brief. */
   #brief = 0;
   #writeBytes = 0;
@@ -183,6 +188,7 @@ export class FuseFrontEnd {
       staleFiles: this.staleFiles,
       outdated: options.outdated ?? { inUse: false, has: () => false, renamed: () => undefined },
       describe: options.describe,
+      shared: options.shared,
       kernel: () => this.kernel,
       writing: (bytes) => {
         this.#writeBytes += bytes;
@@ -194,6 +200,8 @@ export class FuseFrontEnd {
       dropAttributes: (ino) => this.#waitForKernel(options.dropAttributes, ino),
       dropName: options.dropName ?? (() => undefined),
     };
+    const locks = options.shared && new LockOperations(options.shared, this.#outbox, (wait) => this.#waitAside(wait));
+    this.#locks = locks;
     for (const group of [
       nameOperations,
       attributeOperations,
@@ -203,7 +211,7 @@ export class FuseFrontEnd {
       rangeOperations,
       directoryOperations,
       ioctlOperations,
-      ...(options.uncached === true ? [uncachedDirectories] : []),
+      ...(locks === undefined ? [] : [uncachedDirectories, () => locks.operations]),
     ]) {
       for (const [opcode, operation] of group(context)) this.#operations[opcode] = operation;
     }
@@ -345,7 +353,8 @@ export class FuseFrontEnd {
   }
 
   #init(request: FuseRequest): void {
-    const outcome = negotiate(decodeInit(request), this.#options.protocolMinorMax, this.#options);
+    const flagOptions = { ...this.#options, isShared: this.#options.shared !== undefined };
+    const outcome = negotiate(decodeInit(request), this.#options.protocolMinorMax, flagOptions);
     if (outcome.kind === 'agreed') {
       encodeInit(this.#outbox.memory, this.#outbox.reserve(request, INIT_OUT_BYTES), outcome.reply);
       this.#state.begin(outcome.negotiated);
@@ -362,7 +371,9 @@ export class FuseFrontEnd {
   #interrupt(request: FuseRequest): void {
     const { uniqueLow, uniqueHigh } = decodeInterrupt(request);
     this.#interrupts++;
-    const waiting = this.#waiting.get(requestNumber(uniqueLow, uniqueHigh));
+    const number = requestNumber(uniqueLow, uniqueHigh);
+    this.#locks?.interrupt(number);
+    const waiting = this.#waiting.get(number);
     if (waiting === undefined || waiting.abandoned) return;
     this.#interrupted.add(waiting);
   }
@@ -440,15 +451,23 @@ export class FuseFrontEnd {
    * write-back.
    */
   async #waitForKernel(notify: FrontEndOptions['dropPages'], ino: Ino): Promise<void> {
-    this.#forKernel++;
+    await this.#waitAside(async () => notify?.(ino));
+  }
+
+  /** Runs a wait that only further requests may end, so that it does not count toward the limit on those in flight. */
+  async #waitAside(wait: () => Promise<void>): Promise<void> {
+    this.#waitingAside++;
     if (this.#paused) this.#balance();
-    await notify?.(ino);
-    this.#forKernel--;
+    try {
+      await wait();
+    } finally {
+      this.#waitingAside--;
+    }
   }
 
   /** Pauses the channel while too much is in flight, and resumes it afterwards. */
   #balance(): void {
-    const full = this.#underWay - this.#forKernel >= FUSE_REQUESTS_MAX || this.#writeBytes >= FUSE_WRITE_BYTES_MAX;
+    const full = this.#underWay - this.#waitingAside >= FUSE_REQUESTS_MAX || this.#writeBytes >= FUSE_WRITE_BYTES_MAX;
     if (full === this.#paused || this.#suspended) return;
     this.#paused = full;
     if (full) this.#channel.pause();
@@ -486,6 +505,7 @@ export class FuseFrontEnd {
   async drain(): Promise<void> {
     this.#ready.reject(new Error('the connection to the kernel ended'));
     this.#writeBackWaiter.end();
+    this.#locks?.interruptAll();
     await this.#idle();
     const { namespace, log } = this.#options;
     const release = async (action: () => Awaitable<void>): Promise<void> => {

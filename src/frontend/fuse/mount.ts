@@ -19,6 +19,7 @@ import type { CachedContent } from '../../engine/namespace/files/takeover.js';
 import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
 import type { KernelConnection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
+import { SHARED_VALIDITY_SECONDS, type SharedFiles } from '../api/shared-files.js';
 import {
   FUSE_BATCH_BYTES,
   FUSE_OUTBOX_BYTES,
@@ -40,7 +41,7 @@ import { mountNumber, listMountsAtPath, mountTable, currentMountPath, type Mount
 import { mountedElsewhere, removeMount, restoreMount, usableMountpoint, usableSource } from './mountpoint.js';
 import type { Negotiated } from './wire/negotiate.js';
 import type { LoseWrite } from './operations/resent.js';
-import { Notifications } from './cache/notifications.js';
+import { isHarmless, Notifications } from './cache/notifications.js';
 import { OutdatedCaches } from './cache/outdated-caches.js';
 import { Retrieval } from './cache/retrieval.js';
 import { OutdatedRecords } from './session/outdated-records.js';
@@ -66,11 +67,8 @@ export interface FuseMountOptions extends MountRequest {
   readonly busyWord?: Int32Array;
   /** The contents of `/.ostraka`. Without this option the directory does not exist. */
   readonly control?: Control;
-  /**
-   * The namespace changes without notice, as on a node of a cluster. The kernel then asks for names, attributes and
-   * listings at each use, sends each write at once, and drops a file's pages when its size or mtime has changed.
-   */
-  readonly uncached?: boolean;
+  /** Is set if other machines change the files too, as on a node of a cluster. */
+  readonly shared?: SharedFiles;
   /** The new mount may go on top of a dead one (cover-mountpoint.ts). */
   readonly coversDeadMount?: boolean;
   /** How long to poll for the next request before sleeping. Used for measurements. */
@@ -227,14 +225,20 @@ export class FuseMount implements Mount {
         await this.#frontEnd.awaitWriteBack(ino);
       };
     }
-    const seconds = options.uncached === true ? 0 : FUSE_VALIDITY_SECONDS;
+    const { shared } = options;
+    shared?.attach({
+      dropInode: (ino, pages) => this.#drop(encodeInvalidateInode(ino, pages ? 0 : -1, 0)),
+      dropName: (parent, name) => this.#drop(encodeInvalidateEntry(parent, name, false)),
+    });
+    const seconds = shared === undefined ? FUSE_VALIDITY_SECONDS : SHARED_VALIDITY_SECONDS;
+    const onlyDirectoryNames = shared !== undefined;
     const namespace = withControl(options, clock);
-    const isOpenForWriting = (ino: Ino): boolean => seconds > 0 && namespace.openForWriting(ino);
+    const isOpenForWriting = (ino: Ino): boolean => namespace.openForWriting(ino);
     this.#frontEnd = new FuseFrontEnd({
       namespace,
       channel: this.#channel,
-      validity: { entrySeconds: seconds, attributeSeconds: seconds, isOpenForWriting },
-      uncached: options.uncached,
+      validity: { entrySeconds: seconds, attributeSeconds: seconds, isOpenForWriting, onlyDirectoryNames },
+      shared,
       idMap: options.idMap,
       writeThrough: options.writeThrough,
       readCacheBytes: options.readCacheBytes,
@@ -329,6 +333,16 @@ export class FuseMount implements Mount {
   /** Makes the kernel look a name up again before using it. Resolves when the kernel has processed the notification. */
   async invalidateEntry(parent: Ino, name: string): Promise<void> {
     await this.#notifications.send(encodeInvalidateEntry(parent, name, this.#frontEnd.kernel.expiresNames));
+  }
+
+  /** Repeats a notification until the kernel takes it. Resolves with false if the kernel lacked the item. */
+  async #drop(message: Buffer): Promise<boolean> {
+    while (!this.#isClosed) {
+      const errno = await this.#notifications.send(message).catch(ignoreDisconnect);
+      if (errno === undefined || isHarmless(errno)) return errno === 0;
+      await this.#clock.sleep(RESEND_RETRY_MS);
+    }
+    return false;
   }
 
   /** Makes the kernel drop its list of snapshots, and a name with all that it has cached below it. Never rejects. */

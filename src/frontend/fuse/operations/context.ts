@@ -2,6 +2,7 @@
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import type { Describe } from '../../api/mount.js';
+import type { SharedFiles } from '../../api/shared-files.js';
 import type { OutdatedCaches } from '../cache/outdated-caches.js';
 import type { Validity } from '../wire/encode.js';
 import type { MountState } from '../session/mount-state.js';
@@ -35,6 +36,8 @@ export interface FuseContext {
   readonly outdated: Pick<OutdatedCaches, 'inUse' | 'has' | 'renamed'>;
   /** Supplies the `user.ostraka.…` attributes. */
   readonly describe: Describe | undefined;
+  /** Is set if other machines change the files too. */
+  readonly shared: SharedFiles | undefined;
   kernel(): KernelFeatures;
   /** Records that the namespace has started (positive) or finished (negative) writing this many bytes. */
   writing(bytes: number): void;

@@ -6,8 +6,10 @@ import { withFinally, when, type Awaitable } from '../../../base/async/awaitable
 import { totalLength } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
-import { createsExclusively, opensForWrite } from '../../../engine/namespace/api/modes.js';
+import { appends, createsExclusively, opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { SharedFiles } from '../../api/shared-files.js';
+import { decodeClosingOwner } from '../wire/locks.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { FuseContext, FuseOperation } from './context.js';
 import { writeBehindRead, wrongSizeError } from '../cache/stale-files.js';
@@ -41,14 +43,23 @@ import {
 import type { FuseRequest } from '../wire/request.js';
 
 /**
- * Returns the flags that tell the kernel how to cache a file that is being opened. All descriptors of a file get the
- * page cache, or none does: ../README.md explains why FOPEN_DIRECT_IO must not be mixed with it.
+ * Returns the flags for a file of the pool whose cached pages are current. The kernel splits a cached write at a page
+ * that it lacks, and on a shared mount another machine's append could come between the parts.
  */
-function cachingOf(context: FuseContext, ino: Ino): number {
+export function keepingPages({ shared }: FuseContext, flags: number): number {
+  const isDirect = shared !== undefined && opensForWrite(flags) && appends(flags);
+  return OpenReplyFlag.KEEP_CACHE | (isDirect ? OpenReplyFlag.DIRECT_IO : 0);
+}
+
+/**
+ * Returns the flags that tell the kernel how to cache a file that is being opened. ../README.md explains why
+ * FOPEN_DIRECT_IO must not be mixed with the write-back cache.
+ */
+function cachingOf(context: FuseContext, ino: Ino, flags: number): number {
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless some were refused.
   const mayHoldRefusedWrites = context.namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino);
-  return mayHoldRefusedWrites ? 0 : OpenReplyFlag.KEEP_CACHE;
+  return keepingPages(context, flags) & (mayHoldRefusedWrites ? ~OpenReplyFlag.KEEP_CACHE : -1);
 }
 
 /**
@@ -105,7 +116,8 @@ export function openOperations(context: FuseContext): Map<number, FuseOperation>
       state.opened(handle, request.ino, flags, false, request.number());
       if (context.kernel().clearsStoredPages) priming.opened(request.ino, handle, flags);
     }
-    encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(context, request.ino));
+    const caching = cachingOf(context, request.ino, flags);
+    encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
   }
 
   function create(request: FuseRequest): Awaitable<void> {
@@ -156,7 +168,8 @@ export function openOperations(context: FuseContext): Map<number, FuseOperation>
       state.opened(handle, attributes.ino, flags, unnamed, request.number());
       priming.created(attributes.ino);
       const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
-      encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, attributes, validity), handle, OpenReplyFlag.KEEP_CACHE);
+      const entryEnd = encodeEntry(outbox.memory, at, attributes, validity);
+      encodeOpen(outbox.memory, entryEnd, handle, keepingPages(context, flags));
     });
   }
 
@@ -224,7 +237,9 @@ export function fileOperations(context: FuseContext): Map<number, FuseOperation>
     // The namespace clears the bits for every user but root, even if the kernel does not ask for it.
     const clears =
       (asked.flags & WriteFlag.KILL_SUIDGID) !== 0 || (request.uid !== 0 && (asked.flags & WriteFlag.CACHE) === 0);
-    if (!clears) return writeNow(request, asked);
+    // A shared mount never lets the kernel cache the attributes of a file with unsaved writes.
+    const isLeftToNamespace = context.shared !== undefined && request.uid !== 0;
+    if (!clears || isLeftToNamespace) return writeNow(request, asked);
     const data = Buffer.from(asked.data); // the batch's memory does not outlive an await
     return clearPrivileges(context, request).then(() => writeNow(request, { ...asked, data }));
   }
@@ -232,6 +247,7 @@ export function fileOperations(context: FuseContext): Map<number, FuseOperation>
   function writeNow(request: FuseRequest, { handle, offset, flags, fileFlags, data }: WriteIn): Awaitable<void> {
     let written: Awaitable<number>;
     request.writesFromCache = (flags & WriteFlag.CACHE) !== 0;
+    request.appends = !request.writesFromCache && appends(fileFlags);
     request.writesThrough =
       !request.writesFromCache && ((fileFlags & constants.O_DIRECT) === 0 || !request.datesContent);
     try {
@@ -279,9 +295,22 @@ export function fileOperations(context: FuseContext): Map<number, FuseOperation>
   }
 
   function flush(request: FuseRequest): Awaitable<void> {
-    return when(namespace.flush(request.ino, decodeClose(request)), () => {
+    const handle = decodeClose(request);
+    if (context.shared !== undefined) return flushShared(request, handle, context.shared);
+    return when(namespace.flush(request.ino, handle), () => {
       outbox.done(request);
     });
+  }
+
+  /** A process that closes any descriptor of a file loses its locks on that file. */
+  async function flushShared(request: FuseRequest, handle: OpenHandle, shared: SharedFiles): Promise<void> {
+    const owner = decodeClosingOwner(request);
+    try {
+      await namespace.flush(request.ino, handle);
+    } finally {
+      await shared.unlockAll(request.ino, handle, owner);
+    }
+    outbox.done(request);
   }
 
   async function fsync(request: FuseRequest): Promise<void> {

@@ -13,6 +13,7 @@ import type {
   OpenHandle,
   Ino,
 } from '../../../engine/namespace/api/namespace.js';
+import { isDirectory } from '../../../engine/namespace/api/modes.js';
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
 import { FUSE_WRITER_VALIDITY_SECONDS } from '../../limits.js';
 import {
@@ -42,6 +43,8 @@ const TYPE_SHIFT = 12;
 export interface Validity {
   readonly entrySeconds: number;
   readonly attributeSeconds: number;
+  /** The kernel must look up every name that is missing or is no directory, each time that it uses it. */
+  readonly onlyDirectoryNames?: boolean;
   /** A file for which this returns true gets at most FUSE_WRITER_VALIDITY_SECONDS for its attributes. */
   readonly isOpenForWriting?: (ino: Ino) => boolean;
 }
@@ -95,7 +98,8 @@ function attributeSeconds({ ino, fleeting, provisional }: Attributes, validity: 
 export function encodeEntry(out: Buffer, at: number, a: Attributes, validity: Validity): number {
   putU64(out, at, a.ino);
   putU64(out, at + 8, a.generation ?? 0);
-  putU64(out, at + 16, a.provisional === true ? 0 : validity.entrySeconds);
+  const isUncached = a.provisional === true || (validity.onlyDirectoryNames === true && !isDirectory(a.mode));
+  putU64(out, at + 16, isUncached ? 0 : validity.entrySeconds);
   putU64(out, at + 24, attributeSeconds(a, validity));
   putU64(out, at + 32, 0);
   encodeAttributes(out, at + 40, a);
@@ -105,7 +109,7 @@ export function encodeEntry(out: Buffer, at: number, a: Attributes, validity: Va
 /** Writes a negative fuse_entry_out: the name does not exist, and the kernel may cache that. */
 export function encodeNoEntry(out: Buffer, at: number, validity: Validity): number {
   out.fill(0, at, at + ENTRY_OUT_BYTES);
-  putU64(out, at + 16, validity.entrySeconds);
+  putU64(out, at + 16, validity.onlyDirectoryNames === true ? 0 : validity.entrySeconds);
   return at + ENTRY_OUT_BYTES;
 }
 

@@ -22,7 +22,7 @@ export interface Negotiated {
   readonly kernel: KernelFeatures;
 }
 
-/** The flags that we accept if the kernel offers them. All others are declined, including POSIX and BSD locks. */
+/** The flags that we accept if the kernel offers them. All others are declined. */
 const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'ASYNC_READ',
   'EXPORT_SUPPORT',
@@ -45,14 +45,16 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
 ]);
 
 /**
- * On a mount whose files change elsewhere without notice, the kernel must not own their sizes, and attributes in
- * listings expire at once.
+ * On a mount whose files change on other machines too, the kernel owns neither their sizes nor their locks. It checks a
+ * file's attributes before it uses the cached pages.
  */
-const WANTED_UNCACHED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
+const WANTED_SHARED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   ...[...WANTED].filter(
     (name) => !['WRITEBACK_CACHE', 'EXPLICIT_INVAL_DATA', 'DO_READDIRPLUS', 'READDIRPLUS_AUTO'].includes(name),
   ),
   'AUTO_INVAL_DATA',
+  'POSIX_LOCKS',
+  'FLOCK_LOCKS',
 ]);
 
 /**
@@ -117,12 +119,12 @@ function agreed(
 }
 
 /** The options of a mount that change its flags and limits. See `FuseMountOptions`. */
-export type FlagOptions = Readonly<Partial<Record<'uncached' | 'idMap' | 'writeThrough', boolean | undefined>>> & {
+export type FlagOptions = Readonly<Partial<Record<'isShared' | 'idMap' | 'writeThrough', boolean | undefined>>> & {
   readonly readCacheBytes?: number | undefined;
 };
 
 function wantedFlags(kernel: KernelFeatures, options: FlagOptions): Set<InitFlagName> {
-  const wanted = new Set(options.uncached === true ? WANTED_UNCACHED : WANTED);
+  const wanted = new Set(options.isShared === true ? WANTED_SHARED : WANTED);
   if (options.idMap === true) wanted.add('ALLOW_IDMAP');
   if (options.writeThrough === true || !kernel.isTested) wanted.delete('WRITEBACK_CACHE');
   if (!kernel.sendsContexts) wanted.delete('SECURITY_CTX');

@@ -40,6 +40,7 @@ export class FuseRequest implements FileCaller {
   datesContent = true;
   writesThrough = false;
   writesFromCache = false;
+  appends = false;
   /** The labels that security modules assign to a new inode. */
   contexts: readonly SecurityContext[] = NONE;
   /** The length of the extensions that follow the body. */
