@@ -225,6 +225,7 @@ export class Daemon {
     };
 
     const durable = (): Promise<void> => pool.index.durable();
+    if (definition.cluster !== undefined) await front?.adoptMounts({ pool, status }, definition.cluster.node.name);
     if (definition.cluster !== undefined) await front?.serveLoans(pool, definition.cluster.name);
     await front?.attach({
       store: objects,
@@ -237,7 +238,6 @@ export class Daemon {
         return runLocally(call).finally(() => ended.abort());
       },
     });
-    if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
 
     // A partition needs the node for this, which in turn waits for the partition.
     if (front === undefined) await settleInterruptedApply(host());

@@ -9,14 +9,17 @@ import { declaring, type OperationOn } from '../../admin/api/operation.js';
 import { OperationTable } from '../../admin/api/table.js';
 import { mountSocket } from '../../admin/client/node-mount-client.js';
 import { ControlServer } from '../../admin/socket/control-server.js';
-import { systemClock } from '../../base/async/clock.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { text, flag, count } from '../../base/data/schemas.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { connectEtcd } from '../etcd/connect.js';
-import { LeaderLink } from '../files/leader-link.js';
+import { DirectStores } from '../../data/storage/direct/direct-stores.js';
+import { connectWithPoolTimeout } from '../../data/disk/s3/connect.js';
+import { nativeIo } from '../../base/native/native-io.js';
+import { MountRecord } from '../files/mount/mount-record.js';
 import { FILES_SERVICE } from '../files/protocol.js';
-import { RemoteNamespace } from '../files/remote-namespace.js';
+import { RemoteNamespace } from '../files/mount/remote-namespace.js';
 import { Peers } from '../peers/peers.js';
 import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js';
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
@@ -141,10 +144,21 @@ export class NodeMount {
     const view = await this.#retryIfUnattended(() => watchCluster(kv, systemClock));
     this.#closers.push(() => view.close());
     const peers = this.#peersOf(view);
-    const namespace = new RemoteNamespace(
-      new LeaderLink({ peers, partition: cluster.partition, node: cluster.node.name, readOnly, setId, devices }),
-    );
+    // A core dump would hold content and the keys of blobs (I13).
+    nativeIo().forbidCoreDumps();
+    const stores = new DirectStores({ connect: connectWithPoolTimeout, clock: systemClock, random: systemRandom, log });
+    const namespace = new RemoteNamespace({
+      peers,
+      partition: cluster.partition,
+      countPartitions: this.#options.wholeCluster ? () => view.partitions : undefined,
+      hello: { node: cluster.node.name, readOnly, setId, devices },
+      record: new MountRecord(systemRandom),
+      stores,
+      log,
+    });
+    this.#closers.push(() => stores.close());
     this.#closers.push(() => peers.close());
+    this.#closers.push(() => namespace.close());
     // A trial connection fails sooner than a call of the mount would, and says why.
     await this.#retryIfUnattended(async () => {
       const socket = await peers.connect(cluster.partition, FILES_SERVICE);
@@ -153,7 +167,7 @@ export class NodeMount {
     const isWritable = await this.#retryIfUnattended(() => namespace.isWritable());
     if (!isWritable && !readOnly) {
       const leader = view.leaderOf(cluster.partition)?.name ?? '?';
-      this.readOnlyReason = `node "${leader}" leads it; the mount accepts changes whenever this node does`;
+      this.readOnlyReason = `node "${leader}" leads it, and runs an earlier release; upgrade that node`;
     }
 
     beforeMount();
@@ -181,7 +195,7 @@ export class NodeMount {
       namespace,
       describe,
       source: mountSource(cluster, this.#options.wholeCluster),
-      uncached: true,
+      shared: namespace.shared,
       spinMicroseconds: 0,
       onStrayFiles: nonEmpty ? undefined : onStrayFiles,
       log,
@@ -219,10 +233,11 @@ export class NodeMount {
     return (await this.#open?.mount.place()) ?? null;
   }
 
-  /** Only pages that programs have changed through a mapping can be dirty. */
+  /** Saves all writes, also those that programs have made through a mapping. */
   async writeBack(): Promise<void> {
     for (const ino of this.#open?.namespace.writers() ?? []) this.#open?.mount.forget(ino);
     await this.#open?.mount.forgotten();
+    await this.#open?.namespace.syncAll();
   }
 
   async #unmount(lazy: boolean): Promise<void> {

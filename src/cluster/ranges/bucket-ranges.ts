@@ -137,6 +137,11 @@ export class BucketRanges {
     return known !== undefined && other(known) === undefined ? undefined : other((await layouts.find(name))?.layout);
   }
 
+  /** Reads a bucket's layout from the bucket map. */
+  async findLayout(name: string): Promise<BucketLayout | undefined> {
+    return (await this.#context.layouts.find(name))?.layout;
+  }
+
   /** Only the primary knows why a move is held up. @throws ObjectError NoSuchBucket */
   async status(name: string): Promise<{ layout: BucketLayout; failure: OperatingError | undefined }> {
     return { layout: (await this.#context.layouts.read(name)).layout, failure: this.#primary.failures.get(name) };

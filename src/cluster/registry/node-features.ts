@@ -11,9 +11,13 @@ import { REJOIN_SECONDS } from '../limits.js';
 import { decodeRegistryRecord, encodeRegistryRecord, nodeSchema } from './records.js';
 import type { ClusterRegistry } from './registry.js';
 
-/** What a node announces: the format features, and four words without which release 0.5.0 takes it for an older one. */
+/** A node announces this if its leaders wait for the leases that their predecessors have given to mounts. */
+export const LEASES_FEATURE = 'mount-leases';
+
+/** What a node announces: the format features, its respect for leases, and four words that release 0.5.0 expects. */
 export const NODE_FEATURES = [
   ...OPTIONAL_FEATURES,
+  LEASES_FEATURE,
   'minio-compat',
   'whole-cluster',
   'host-addresses',
@@ -24,7 +28,7 @@ export const NODE_FEATURES = [
 const UNANNOUNCED: readonly string[] = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes'];
 
 /** Returns the nodes that lack a feature. A stopped node counts with the release that it last ran. */
-export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: OptionalFeature): string[] {
+export function nodesWithout({ nodes, alive }: ClusterRegistry, feature: (typeof NODE_FEATURES)[number]): string[] {
   return [...new Map<string, { features?: string[] | undefined }>([...nodes, ...alive])]
     .filter(([, { features = UNANNOUNCED }]) => !features.includes(feature))
     .map(([name]) => name);

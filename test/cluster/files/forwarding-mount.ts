@@ -1,20 +1,16 @@
 /**
- * A program that mounts a local pool as a node mounts a partition that it leads, but without etcd. Its arguments are
+ * A program that mounts a local pool as a node mounts a partition, but without etcd. Its arguments are
  * NAME MOUNTPOINT. It ends when the pool is unmounted.
  */
 import { join } from 'node:path';
-import { systemClock } from '../../../src/base/async/clock.js';
 import { DAEMON_NICE_STEPS } from '../../../src/base/limits.js';
 import { nativeIo } from '../../../src/base/native/native-io.js';
-import { serveFiles } from '../../../src/cluster/files/file-server.js';
-import { LeaderLink } from '../../../src/cluster/files/leader-link.js';
-import { RemoteNamespace } from '../../../src/cluster/files/remote-namespace.js';
-import { connectLocally } from '../../../src/cluster/peers/wire.js';
 import { ensureFolder, ownFolders } from '../../../src/pool/config/folders.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { nativeEnvironment } from '../../../src/pool/environment.js';
 import { openPool } from '../../../src/pool/open-pool.js';
 import { mountFuse } from '../../../src/frontend/fuse/mount.js';
+import { connectMount, leadLocally } from './local-leader.js';
 
 const [name = '', mountpoint = ''] = process.argv.slice(2);
 // Like a daemon. Each request wakes this process several times, which is slow on a busy machine at normal priority.
@@ -32,24 +28,13 @@ const pool = await openPool({
   onInvalidate: log,
 });
 const path = join(folders.run, 'files');
-const nothing = async (): Promise<undefined> => undefined;
-const server = await serveFiles({
-  path,
-  self: 'a',
-  namespaceFor: () => pool.namespace,
-  describe: nothing,
-  confirm: nothing,
-  log,
-});
-const peers = { clock: systemClock, attempt: () => connectLocally(path) };
-const namespace = new RemoteNamespace(
-  new LeaderLink({ peers, partition: 0, node: 'a', readOnly: false, setId: false, devices: false }),
-);
+const server = await leadLocally(pool.namespace, path);
+const namespace = connectMount(path);
 const mount = await mountFuse({
   mountpoint,
   namespace,
   source: name,
-  uncached: true,
+  shared: namespace.shared,
   noAtime: true,
   spinMicroseconds: 0,
 });

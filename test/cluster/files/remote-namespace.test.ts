@@ -1,201 +1,245 @@
-/**
- * Tests the calls between a mount and its leader over a real socket and namespace, without the kernel and without etcd.
- */
+/** Tests the changes that mounts make through their leader, without the kernel and without etcd. */
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import t, { type Test } from 'tap';
+import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { systemClock } from '../../../src/base/async/clock.js';
+import { MessageStream } from '../../../src/base/async/message-stream.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { KiB } from '../../../src/base/limits.js';
-import { serveFiles, type FileServer } from '../../../src/cluster/files/file-server.js';
-import { LeaderLink } from '../../../src/cluster/files/leader-link.js';
-import { RemoteNamespace } from '../../../src/cluster/files/remote-namespace.js';
+import { KiB, MiB } from '../../../src/base/limits.js';
+import { CallChannel } from '../../../src/cluster/files/call-channel.js';
+import { BATCH_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
 import { connectLocally } from '../../../src/cluster/peers/wire.js';
-import {
-  codeOf,
-  collect,
-  contentOf,
-  O_RDONLY,
-  O_RDWR,
-  openPool,
-  pattern,
-  root,
-  ROOT,
-  writeFile,
-  type Pool,
-} from '../../engine/namespace/fixture.js';
+import { codeOf, collect, contentOf, O_RDWR, pattern, root, ROOT, writeFile } from '../../engine/namespace/fixture.js';
+import { O_APPEND, O_EXCL, Partition } from './partition.js';
 
-/** A partition whose leader the test replaces. */
-class Partition {
-  confirm: () => Promise<void> = () => Promise.resolve();
-  #server: FileServer | undefined;
+const PLAIN = { noReplace: false, exchange: false };
 
-  private constructor(
-    private readonly t: Test,
-    readonly pool: Pool,
-    readonly path: string,
-  ) {}
-
-  static async create(t: Test): Promise<Partition> {
-    const folder = await mkdtemp(join(tmpdir(), 'ostraka-files-'));
-    const partition = new Partition(t, await openPool(t), join(folder, 'files'));
-    t.teardown(() => partition.stop().then(() => rm(folder, { recursive: true })));
-    await partition.lead('a');
-    return partition;
-  }
-
-  async lead(self: string): Promise<void> {
-    await this.stop();
-    const { path, pool } = this;
-    const confirm = (): Promise<void> => this.confirm();
-    this.#server = await serveFiles({
-      path,
-      self,
-      namespaceFor: () => pool.namespace,
-      describe: async () => undefined,
-      confirm,
-      log: () => undefined,
-    });
-  }
-
-  async stop(): Promise<void> {
-    await this.#server?.close();
-    this.#server = undefined;
-  }
-
-  /** @param speed makes the mount's time go faster */
-  mount(node: string, speed = 1): RemoteNamespace {
-    const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() * speed };
-    const peers = { clock, attempt: () => connectLocally(this.path) };
-    const namespace = new RemoteNamespace(
-      new LeaderLink({ peers, partition: 0, node, readOnly: false, setId: false, devices: false }),
-    );
-    this.t.teardown(() => namespace.close());
-    return namespace;
-  }
-}
-
-const read = async (mount: RemoteNamespace, ino: number, handle: number): Promise<Buffer> =>
-  Buffer.concat((await mount.read(ino, handle, 0, 1024 * KiB)).pieces);
-
-void t.test("only the leader's mount changes files, and the others see each change at once (I11)", async (t) => {
+void t.test('every mount writes, and the others see a file when it is closed (I11)', async (t) => {
   const partition = await Partition.create(t);
-  const a = partition.mount('a');
-  const b = partition.mount('b');
+  const a = await partition.mount();
+  const b = await partition.mount();
   const data = pattern(1024 * KiB, 1);
-  const { attributes, handle } = await a.create(ROOT, 'file', 0o644, O_RDWR, root);
-  const { ino } = attributes;
+  const file = await a.create('file');
+  const reader = await b.open(file[0], O_RDWR);
   const request = Buffer.from(data);
-  const writing = a.write(ino, handle, 0, request, root);
+  const writing = a.namespace.write(...file, 0, request, root);
   request.fill(0);
   await writing;
-  await a.flush(ino, handle);
-  t.match(await b.lookup(ROOT, 'file', root), { ino, size: data.length });
-  const reader = await b.open(ino, O_RDONLY, root);
-  t.ok((await read(b, ino, reader)).equals(data));
-  const refused = [
-    () => b.open(ino, O_RDWR, root),
-    () => b.write(ino, reader, 0, data, root),
-    () => b.setattr(ino, { size: 0 }, root),
-    () => b.unlink(ROOT, 'file', root),
-    () => b.create(ROOT, 'other', 0o644, O_RDWR, root),
-    () => b.setxattr(ino, 'user.a', data.subarray(0, 1), 0, root),
-  ];
-  for (const call of refused) t.equal(await codeOf(call), 'EROFS');
-  t.equal(
-    await codeOf(() => a.create(ROOT, 'file', 0o644, O_RDWR, root)),
-    'ESTALE',
-    'the kernel looks the name up again',
-  );
+  t.match(await a.namespace.lookup(ROOT, 'file'), { size: data.length }, 'the writer sees its own writes');
+  await a.namespace.flush(...file);
+  t.match(await b.namespace.lookup(ROOT, 'file'), { size: data.length });
+  t.equal(await b.read(reader), data.toString('latin1'));
 
-  await Promise.all(Array.from({ length: 300 }, (_, index) => a.mkdir(ROOT, `directory${index}`, 0o755, root)));
+  await b.namespace.setattr(file[0], { size: 0 }, root, reader[1]);
+  await b.write(reader, 0, 'new');
+  t.match(await a.namespace.getattr(file[0]), { size: data.length }, 'a truncation waits for its writes (I3)');
+  await partition.advance(BATCH_MS);
+  t.equal(await a.read(file), 'new', 'a file that stays open is saved too');
+
+  await Promise.all(Array.from({ length: 300 }, (_, index) => a.namespace.mkdir(ROOT, `d${index}`, 0o755, root)));
   const names: string[] = [];
   for (let offset = 0, before = -1; names.length > before;) {
     before = names.length;
-    await b.readdir(ROOT, offset, false, (entry) => names.push(entry.name) > 0 && (offset = entry.nextOffset) > 0);
+    await b.namespace.readdir(
+      ROOT,
+      offset,
+      false,
+      (entry) => names.push(entry.name) > 0 && (offset = entry.nextOffset) > 0,
+    );
   }
   t.equal(new Set(names).size, 303);
 });
 
-void t.test('I5: a file that is open on another node keeps its data until that mount has gone', async (t) => {
+void t.test('appends never overlap, and O_EXCL has one winner', async (t) => {
+  const partition = await Partition.create(t);
+  const mounts = [await partition.mount(), await partition.mount(), await partition.mount()];
+  const codes = await Promise.all(mounts.map((mount) => codeOf(() => mount.create('log', O_RDWR | O_EXCL))));
+  t.same(codes.toSorted(), ['EEXIST', 'EEXIST', 'none']);
+  const [first] = mounts;
+  t.equal(await codeOf(() => first?.create('log')), 'ESTALE', 'the kernel looks the name up again');
+  const { ino } = must(await first?.namespace.lookup(ROOT, 'log'), 'it was made');
+  t.equal((await first?.create('log'))?.[0], ino, 'but it does so only once');
+
+  const appenders = mounts.map(async (mount, number) => {
+    const file = await mount.open(ino, O_RDWR | O_APPEND);
+    for (let line = 0; line < 30; line++) {
+      await mount.write(file, 'end', `${number} ${line}\n`);
+      if (line % 3 === 2) await mount.namespace.fsync(...file);
+    }
+  });
+  await Promise.all(appenders);
+  const lines = (await contentOf(partition.pool.namespace, ino)).toString().trimEnd().split('\n');
+  for (const number of mounts.keys()) {
+    const own = lines.filter((line) => line.startsWith(`${number} `));
+    t.same(
+      own,
+      Array.from({ length: 30 }, (_, line) => `${number} ${line}`),
+    );
+  }
+});
+
+void t.test('a change that was not answered happens exactly once', async (t) => {
+  const partition = await Partition.create(t);
+  const mount = await partition.mount();
+  const { namespace } = mount;
+  const log = await mount.create('log', O_RDWR | O_APPEND);
+  const cut = await mount.create('cut');
+  const copy = await mount.create('copy');
+  for (const name of ['unlinked', 'renamed', 'linked'])
+    await writeFile(partition.pool.namespace, ROOT, name, pattern(9, 1));
+  const linked = await mount.open(must(await namespace.lookup(ROOT, 'linked'), 'it was made').ino);
+  await namespace.lookup(ROOT, 'renamed');
+  await namespace.mkdir(ROOT, 'removed', 0o755, root);
+  await namespace.setxattr(log[0], 'user.old', Buffer.from('1'), 0, root);
+  await namespace.lookup(ROOT, 'renamed');
+  await mount.write(log, 'end', 'line\n');
+
+  partition.hang();
+  const changes = Promise.all([
+    namespace.rename(ROOT, 'renamed', ROOT, 'new name', PLAIN, root),
+    namespace.fsync(...log),
+    mount.create('exclusive', O_RDWR | O_EXCL),
+    namespace.mkdir(ROOT, 'directory', 0o755, root),
+    namespace.mkdir(ROOT, 'removed later', 0o755, root),
+    namespace.symlink(ROOT, 'symlink', Buffer.from('target'), root),
+    namespace.link(linked[0], ROOT, 'second', root),
+    namespace.unlink(ROOT, 'unlinked', root),
+    namespace.rmdir(ROOT, 'removed', root),
+    namespace.setxattr(cut[0], 'user.new', Buffer.from('1'), 1, root),
+    namespace.removexattr(log[0], 'user.old', root),
+    namespace.setattr(cut[0], { size: 5 }, root),
+    namespace.setattr(linked[0], { mode: 0o600 }, root),
+    namespace.copyRange(
+      { ino: linked[0], handle: linked[1], offset: 0 },
+      { ino: copy[0], handle: copy[1], offset: 0 },
+      9,
+      root,
+    ),
+  ]);
+  await partition.advance(500);
+  const old = partition.pool.namespace;
+  t.ok(await old.lookup(ROOT, 'new name'), 'the first leader has made the changes');
+  await old.rmdir(ROOT, 'removed later');
+  await old.setattr(cut[0], { size: 7 }, root);
+  await old.setattr(linked[0], { mode: 0o640 }, root);
+  await old.setattr(copy[0], { size: 1 }, root);
+  for (const ino of [cut[0], copy[0]]) await old.remoteFiles.commit(ino);
+  await partition.replaceLeader();
+
+  const results = await partition.pass(changes);
+  t.equal(results.at(-1), 9);
+  t.equal(await mount.read(log), 'line\n');
+  t.notOk(await namespace.lookup(ROOT, 'removed later'));
+  t.match(await namespace.getattr(cut[0]), { size: 7 });
+  t.match(await namespace.getattr(copy[0]), { size: 1 });
+  t.match(await namespace.getattr(linked[0]), { mode: 0o100640, links: 2 });
+  await mount.write(results[2], 0, 'open');
+  t.equal(await mount.read(results[2]), 'open');
+});
+
+void t.test('open files and unsaved writes survive a change of leader', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const unlinked = await a.create('unlinked');
+  const replaced = await a.create('replaced');
+  for (const file of [unlinked, replaced]) await a.write(file, 0, 'kept');
+  await a.namespace.syncAll();
+  await b.namespace.unlink(ROOT, 'unlinked', root);
+  const unsaved = await a.create('unsaved');
+  await a.write(unsaved, 0, 'unsaved');
+
+  a.cut();
+  await partition.replaceLeader();
+  await partition.pass(b.namespace.unlink(ROOT, 'replaced', root));
+  a.heal();
+  await partition.pass(a.namespace.fsync(...unsaved));
+  t.equal(await b.read(await b.open(unsaved[0])), 'unsaved');
+  for (const file of [unlinked, replaced]) t.equal(await a.read(file), 'kept');
+  for (const file of [unlinked, replaced]) await a.namespace.release(...file);
+  await partition.advance(100);
+  await partition.pool.namespace.idle();
+  t.equal(partition.pool.namespace.status().inodes, 2, 'the unlinked files go when they are closed');
+});
+
+void t.test('I5, I10: an open file keeps its data until its mount has been silent for too long', async (t) => {
   const partition = await Partition.create(t);
   const { pool } = partition;
-  const a = partition.mount('a');
-  const b = partition.mount('b');
+  const a = await partition.mount();
+  const b = await partition.mount();
   const data = pattern(300 * KiB, 2);
-  const ino = await writeFile(pool.namespace, ROOT, 'file', data);
-  const handle = await b.open(ino, O_RDONLY, root);
-  await a.unlink(ROOT, 'file', root);
+  const file = await b.open(await writeFile(pool.namespace, ROOT, 'file', data));
+  await a.namespace.unlink(ROOT, 'file', root);
   await collect(pool);
-  t.ok((await read(b, ino, handle)).equals(data));
-  await b.close();
-  for (let round = 0; round < 1000 && pool.storage.blobs.size > 0; round++) {
-    await systemClock.sleep(10).then(() => collect(pool));
-  }
+  t.equal(await b.read(file), data.toString('latin1'));
+  b.cut();
+  await partition.advance(2 * SESSION_MS);
+  await collect(pool);
   t.equal(pool.storage.blobs.size, 0);
+  b.heal();
+  t.equal(await partition.pass(codeOf(() => b.read(file))), 'ESTALE');
 });
 
-void t.test('nothing is answered before the leadership is confirmed', async (t) => {
+void t.test('I8: a refused batch is reported, and the file keeps its old content', async (t) => {
   const partition = await Partition.create(t);
-  const a = partition.mount('a', 10_000);
-  const { attributes, handle } = await a.create(ROOT, 'file', 0o644, O_RDWR, root);
-  await a.write(attributes.ino, handle, 0, pattern(100, 1), root);
+  const mount = await partition.mount();
+  const { namespace } = mount;
+  const { ino: directory } = await namespace.mkdir(ROOT, 'limited', 0o755, root);
+  await partition.pool.namespace.setQuota(directory, { bytesMax: 100 * KiB, inodesMax: null });
+  await partition.pool.namespace.idle();
+  const ino = await writeFile(partition.pool.namespace, directory, 'file', Buffer.from('old'));
+  const large = 'x'.repeat(200 * KiB);
+
+  const appender = await mount.open(ino, O_RDWR | O_APPEND);
+  t.equal(await codeOf(() => mount.write(appender, 'end', large)), 'EDQUOT', 'a write that may not fit waits');
+  await mount.write(appender, 'end', 'er');
+  t.equal(await codeOf(() => namespace.fsync(...appender)), 'EDQUOT');
+  t.equal(await codeOf(() => namespace.fsync(...appender)), 'none');
+
+  const replacer = await mount.open(ino, O_RDWR);
+  await namespace.setattr(ino, { size: 0 }, root, replacer[1]);
+  await mount.write(replacer, 0, large);
+  t.equal(await codeOf(() => namespace.flush(...replacer)), 'EDQUOT');
+  for (const _attempt of [1, 2]) t.equal(await codeOf(() => mount.write(replacer, 0, 'mixed')), 'EDQUOT');
+  t.equal(await mount.read(replacer), 'older');
+});
+
+void t.test('without a lease, nothing is answered before the leadership is confirmed', async (t) => {
+  const partition = await Partition.create(t);
+  partition.mayLease = false;
+  const mount = await partition.mount();
+  const file = await mount.create('file');
+  await mount.namespace.lookup(ROOT, 'file');
+  await mount.write(file, 0, 'data');
   partition.confirm = () => Promise.reject(new OperatingError('ESTALE', 'another node leads'));
   const calls = [
-    () => a.fsync(attributes.ino, handle),
-    () => a.flush(attributes.ino, handle),
-    () => a.mkdir(ROOT, 'directory', 0o755, root),
-    () => a.lookup(ROOT, 'missing', root),
-    () => a.rmdir(ROOT, 'missing', root),
-    () => read(a, attributes.ino, handle),
+    () => mount.namespace.fsync(...file),
+    () => mount.namespace.mkdir(ROOT, 'directory', 0o755, root),
+    () => mount.namespace.lookup(ROOT, 'file'),
+    () => mount.namespace.rmdir(ROOT, 'missing', root),
   ];
-  for (const call of calls) t.equal(await codeOf(call), 'EIO');
+  t.same(await partition.pass(Promise.all(calls.map(codeOf))), ['EIO', 'EIO', 'EIO', 'EIO']);
 });
 
-void t.test('open files survive a change of leader, and a writer learns of what may be lost (I8)', async (t) => {
+void t.test("a mount of the last release writes on the leader's node, and its changes are recalled", async (t) => {
   const partition = await Partition.create(t);
-  const a = partition.mount('a');
-  const b = partition.mount('b');
-  const data = pattern(100, 3);
-  const written = async (name: string): Promise<[number, number]> => {
-    const { attributes, handle } = await a.create(ROOT, name, 0o644, O_RDWR, root);
-    await a.write(attributes.ino, handle, 0, data, root);
-    return [attributes.ino, handle];
+  const mount = await partition.mount();
+  const older = async (node: string): Promise<CallChannel> => {
+    const socket = await connectLocally(partition.path);
+    t.teardown(() => socket.destroy());
+    const channel = new CallChannel(socket, new MessageStream(socket, MiB), 'mount', () => undefined);
+    await channel.call('hello', [{ version: 1, node, readOnly: false, setId: false, devices: false }]);
+    return channel;
   };
-  const saved = await written('saved');
-  const unsaved = await written('unsaved');
-  await a.fsync(...saved);
-  const other = await a.open(unsaved[0], O_RDONLY, root);
-  const remote = await b.open(saved[0], O_RDONLY, root);
-  await partition.stop();
-  const waiting = read(b, saved[0], remote);
-  await partition.lead('b');
-  t.ok((await waiting).equals(data), 'a read waits for the next leader');
-  t.ok((await read(a, ...saved)).equals(data));
-  t.equal(await codeOf(() => a.write(...saved, 0, data, root)), 'EROFS');
-  t.equal(await codeOf(() => a.flush(...saved)), 'none');
-  for (const call of [
-    () => a.flush(...unsaved),
-    () => a.fsync(...unsaved),
-    () => read(a, ...unsaved),
-    () => a.fsync(unsaved[0], other),
-  ]) {
-    t.equal(await codeOf(call), 'EIO');
-  }
-  await b.mkdir(ROOT, 'directory', 0o755, root);
-
-  await partition.lead('a');
-  await a.getattr(ROOT);
-  await a.write(...saved, data.length, data, root);
-  await a.flush(...saved);
-  t.equal((await contentOf(partition.pool.namespace, saved[0])).length, 2 * data.length, 'the first node writes again');
-  t.equal(await codeOf(() => a.write(...unsaved, 0, data, root)), 'EIO');
-  await a.release(...unsaved);
-  t.ok(must(await a.lookup(ROOT, 'directory', root), 'it was made'));
+  const create = [1, ROOT, 'file', 0o644, O_RDWR, root];
+  t.match(await (await older('b')).call('create', create), { code: 'EROFS' });
+  t.notOk(await mount.namespace.lookup(ROOT, 'file'));
+  const local = await older('a');
+  await local.call('create', create);
+  t.match(await mount.namespace.lookup(ROOT, 'file'), { size: 0 });
+  await local.call('write', [1, 0, Buffer.from('data'), root]);
+  await local.call('flush', [1]);
+  t.match(await mount.namespace.lookup(ROOT, 'file'), { size: 4 });
 });
 
 void t.test('the leader closes a connection that sends no calls', async (t) => {
@@ -205,5 +249,5 @@ void t.test('the leader closes a connection that sends no calls', async (t) => {
     socket.write(garbage);
     await once(socket.resume(), 'close');
   }
-  t.ok(await partition.mount('a').getattr(ROOT));
+  t.ok(await (await partition.mount()).namespace.getattr(ROOT));
 });

@@ -15,7 +15,7 @@ import { Semaphore } from '../../../base/async/semaphore.js';
 import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import type { PartitionLeadership } from '../../api/leadership.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
-import type { FileServer } from '../../files/file-server.js';
+import type { FileServer } from '../../files/leader/file-server.js';
 import { FILES_SERVICE } from '../../files/protocol.js';
 import { BucketClaims } from '../../partitions/bucket-claims.js';
 import { BucketMap } from '../../partitions/bucket-map.js';
@@ -46,7 +46,7 @@ import type { MovedBuckets } from '../../../engine/namespace/api/snapshots.js';
 import type { PoolObjects } from '../../../engine/objects/pool-objects.js';
 import { forwardForOperator, forwardForUser } from './console-front.js';
 import { defineEverywhere } from './definition-requests.js';
-import { serveMounts, type MountedPartition } from './mount-service.js';
+import { openFileServer, type MountedPartition } from './mount-service.js';
 import type { SettingsFollower, SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../loans/loan-service.js';
 import type { BucketRanges } from '../../ranges/bucket-ranges.js';
@@ -71,6 +71,8 @@ export interface PartitionFrontOptions extends Pick<NodeDependencies, 'kv' | 'pe
   readonly nodeSocket: (partition: number) => string;
   readonly shared?: SharedWithLeader;
   readonly refusal?: PartitionServing['refusal'];
+  /** Returns false while a node runs a release whose leaders ignore the leases of mounts. */
+  readonly mayLease?: () => boolean;
 }
 
 /** The open partition. */
@@ -206,6 +208,7 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
     const askUsage = (partition: number): Promise<PartitionUsage> => this.#caller.call(partition, 'usage', undefined);
     this.#stopFollowingUsage = followUsage(store.ownerQuotas, systemClock, () => this.#others, askUsage);
     this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(opened));
+    await this.#files?.listen();
   }
 
   /** Lends and borrows blobs. It precedes `attach`. @param name that of the cluster @throws OperatingError */
@@ -214,13 +217,18 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
     this.#loans = await serveLoans({ ...this.#options, pool, stores });
   }
 
-  /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
-  async serveMounts(mounted: MountedPartition, self: string): Promise<void> {
-    const { socketOf, log } = this.#options;
-    this.#files = await serveMounts(mounted, {
+  /**
+   * Takes over the sessions of the mounts, which are served from `attach` on. It precedes every change.
+   * @param self the name of this node
+   */
+  async adoptMounts(mounted: MountedPartition, self: string): Promise<void> {
+    const { socketOf, leadership, mayLease = (): boolean => true, log } = this.#options;
+    this.#files = await openFileServer(mounted, {
       path: socketOf(FILES_SERVICE),
       self,
-      confirm: () => this.#confirm(),
+      layouts: { partition: this.partition, find: (bucket) => this.ranges.findLayout(bucket) },
+      confirm: () => leadership.confirm(),
+      mayLease,
       log,
     });
   }

@@ -2,8 +2,9 @@
  * Offers an open partition to the mounts of all nodes, with `/.ostraka` and the `user.ostraka.…` attributes of a local
  * mount.
  */
-import { systemClock } from '../../../base/async/clock.js';
-import { serveFiles, type FileServer, type FileServerOptions } from '../../files/file-server.js';
+import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { FileServer } from '../../files/leader/file-server.js';
+import type { FileServerOptions } from '../../files/leader/services.js';
 import { withControl } from '../../../frontend/fuse/mount.js';
 import { controlFiles } from '../../../admin/monitoring/status/control-files.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
@@ -16,14 +17,17 @@ export interface MountedPartition {
   readonly status: () => Promise<StatusReport>;
 }
 
-export function serveMounts(
+export function openFileServer(
   { pool, status }: MountedPartition,
-  options: Omit<FileServerOptions, 'namespaceFor' | 'describe'>,
+  options: Omit<FileServerOptions, 'namespace' | 'namespaceFor' | 'describe' | 'clock' | 'random'>,
 ): Promise<FileServer> {
   const { namespace } = pool;
   const control = { files: controlFiles({ status, settings: () => pool.settings }), snapshots: namespace.snapshots };
-  return serveFiles({
+  return FileServer.open({
     ...options,
+    namespace,
+    clock: systemClock,
+    random: systemRandom,
     namespaceFor: ({ setId, devices }) => withControl({ namespace, control, setId, devices }, systemClock),
     describe: (ino, attribute) => describeInode(pool, ino, attribute),
   });

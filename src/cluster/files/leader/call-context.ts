@@ -1,0 +1,44 @@
+/** What the leader's side of one call works with, and what it adds to the answer. */
+import { nativeIo } from '../../../base/native/native-io.js';
+import type { PoolNamespace } from '../../../engine/filesystem/pool-namespace.js';
+import type { Attributes, FileCaller, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
+import type { SentCaller, SplitPath } from '../protocol.js';
+import type { OpenFiles } from './open-files.js';
+
+/** A call fills these in. */
+export interface AnswerNotes {
+  /** The inodes on which the result rests. */
+  shown: Ino[];
+  /** Those that the mount must not cache. */
+  uncached: Ino[];
+  roomBytes?: number;
+  split?: SplitPath;
+}
+
+export interface CallContext {
+  /** The namespace as the mount sees it, with `/.ostraka`. */
+  readonly namespace: Namespace;
+  readonly pool: PoolNamespace;
+  readonly files: OpenFiles;
+  readonly notes: AnswerNotes;
+  /** @throws OperatingError EROFS */
+  checkWritable(): void;
+}
+
+/** A mount of the last release sends no groups, and changes files only on the leader's machine. */
+export function receivedCaller(caller: SentCaller): FileCaller {
+  return { ...caller, inGroup: (gid) => caller.groups?.includes(gid) ?? nativeIo().inGroupOf(caller.pid, gid) };
+}
+
+/** Notes that an answer has these attributes, and returns them. */
+export function showAttributes({ notes }: Pick<CallContext, 'notes'>, attributes: Attributes): Attributes {
+  notes.shown.push(attributes.ino);
+  if (attributes.provisional === true) notes.uncached.push(attributes.ino);
+  return attributes;
+}
+
+/** Works like `showAttributes`, for a result that the namespace has counted as a lookup. */
+export function showLookedUp(context: Pick<CallContext, 'notes' | 'namespace'>, attributes: Attributes): Attributes {
+  context.namespace.forget(attributes.ino, 1);
+  return showAttributes(context, attributes);
+}

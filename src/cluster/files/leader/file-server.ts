@@ -1,0 +1,121 @@
+/** Serves the mounts of all nodes from a partition's daemon. */
+import { createServer, type Socket } from 'node:net';
+import * as v from 'valibot';
+import { PendingWork } from '../../../base/async/in-flight.js';
+import { within } from '../../../base/async/waiting.js';
+import { asOperatingError } from '../../../base/errors.js';
+import { CompatibleStream } from '../../peers/older-framing.js';
+import { listenLocally } from '../../peers/wire.js';
+import { CallChannel, type ReceivedCall } from '../call-channel.js';
+import { FILE_MESSAGE_BYTES_MAX, LEASE_MS } from '../limits.js';
+import { FILES_VERSION, type FileCallAnswer, type FileCalls, type MountHello } from '../protocol.js';
+import { ChangeWatch } from './change-watch.js';
+import { ConnectedMount } from './connected-mount.js';
+import { InodeQueues } from './inode-queues.js';
+import { OlderMount } from './older-mount.js';
+import type { FileServerOptions, FileServices } from './services.js';
+import { Sessions } from './sessions.js';
+
+const helloSchema = v.object({
+  version: v.literal(FILES_VERSION),
+  node: v.string(),
+  readOnly: v.boolean(),
+  setId: v.boolean(),
+  devices: v.boolean(),
+  mount: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(0))),
+});
+const OTHER_VERSION = 'the mount and the leader run different versions of Ostraka';
+
+class Connection {
+  /** Resolves when the socket is closed, and what belongs to the connection is released. */
+  readonly ended: Promise<void>;
+  readonly #channel: CallChannel;
+  readonly #running = new PendingWork();
+  #mount: ConnectedMount | OlderMount | undefined;
+  #stopping = false;
+
+  constructor(
+    socket: Socket,
+    private readonly services: FileServices,
+  ) {
+    const messages = new CompatibleStream(socket, FILE_MESSAGE_BYTES_MAX, 8);
+    this.#channel = new CallChannel(socket, messages, 'leader', (call, reply) => this.#serve(call, reply));
+    this.ended = this.#channel.closed.then(() => this.#running.idle()).then(() => this.#mount?.end());
+  }
+
+  async stop(): Promise<void> {
+    const { socket } = this.#channel;
+    this.#stopping = true;
+    // A call may be waiting for a mount that has stopped.
+    const isIdle = await within(
+      this.services.clock,
+      LEASE_MS,
+      this.#running.idle().then(() => true),
+    );
+    if (isIdle === undefined) socket.destroy();
+    await this.#running.idle();
+    await this.#mount?.end();
+    // The daemon does not wait for a mount that has stopped reading.
+    socket.unref().destroySoon();
+  }
+
+  #serve(call: ReceivedCall, reply: (answer: FileCallAnswer) => void): void {
+    if (this.#stopping) return reply({ again: 'the leader is stopping', ran: false });
+    const mount = this.#mount;
+    const serving = mount === undefined ? this.#greet(call).then(reply) : mount.serve(call, reply);
+    const answered = serving.catch((thrown: unknown) => reply({ again: asOperatingError(thrown).message, ran: true }));
+    this.#running.track(answered);
+    if (mount instanceof ConnectedMount && call.header.change !== undefined) mount.session.running.track(answered);
+  }
+
+  async #greet({ name, given }: ReceivedCall): Promise<FileCallAnswer> {
+    const hello = v.safeParse(helloSchema, given[0]);
+    if (name !== 'hello' || !hello.success) return { code: 'EPROTO', message: OTHER_VERSION };
+    return { ok: await this.#begin(hello.output) };
+  }
+
+  async #begin(hello: MountHello): Promise<ReturnType<FileCalls['hello']>> {
+    const { services } = this;
+    if (hello.mount === undefined) {
+      this.#mount = new OlderMount(hello, services);
+      return { writable: this.#mount.isWritable };
+    }
+    const session = await services.sessions.connect(hello.mount, this.#channel);
+    this.#mount = new ConnectedMount(hello, services, session, this.#channel);
+    const terms = { generation: session.row.generation, batchBytes: services.namespace.objects.blobBytesMax };
+    return { writable: !hello.readOnly, session: terms };
+  }
+}
+
+export class FileServer {
+  readonly #connections = new Set<Connection>();
+  readonly #server = createServer((socket) => {
+    const connection = new Connection(socket, this.services);
+    this.#connections.add(connection);
+    void connection.ended.then(() => this.#connections.delete(connection));
+  });
+
+  private constructor(private readonly services: FileServices) {}
+
+  /** Takes over the sessions of the last leader. From then on, every change waits for the mounts that have leases. */
+  static async open(options: FileServerOptions): Promise<FileServer> {
+    const { namespace } = options;
+    const sessions = new Sessions(options);
+    await sessions.load();
+    const watch = new ChangeWatch(namespace, sessions.leases);
+    namespace.objects.changes.flushKernel = (ino) => sessions.saveWrites(ino);
+    return new FileServer({ ...options, sessions, watch, queues: new InodeQueues() });
+  }
+
+  /** @throws OperatingError if the socket cannot be created */
+  listen(): Promise<void> {
+    return listenLocally(this.#server, this.services.path);
+  }
+
+  /** Finishes the calls in progress. The mounts hold further calls for the next leader. */
+  async close(): Promise<void> {
+    this.#server.close();
+    await Promise.all([...this.#connections].map((connection) => connection.stop()));
+    await this.services.sessions.close();
+  }
+}

@@ -1,0 +1,31 @@
+/** What all connections of a partition's mounts share. */
+import type { PoolNamespace } from '../../../engine/filesystem/pool-namespace.js';
+import type { Namespace } from '../../../engine/namespace/api/namespace.js';
+import type { Describe } from '../../../frontend/api/mount.js';
+import type { MountHello } from '../protocol.js';
+import type { BucketLayouts } from './bucket-calls.js';
+import type { ChangeWatch } from './change-watch.js';
+import type { InodeQueues } from './inode-queues.js';
+import type { Sessions, SessionsOptions } from './sessions.js';
+
+export interface FileServerOptions extends SessionsOptions {
+  /** The Unix socket. */
+  readonly path: string;
+  /** The name of this node. */
+  readonly self: string;
+  readonly namespace: PoolNamespace;
+  /** Adds `/.ostraka` to the namespace. */
+  readonly namespaceFor: (hello: MountHello) => Namespace;
+  readonly describe: Describe;
+  readonly layouts: BucketLayouts;
+  /** Resolves if this process led at some moment after the call. */
+  readonly confirm: () => Promise<void>;
+  /** Returns true if every node that may lead next waits for leases. */
+  readonly mayLease: () => boolean;
+}
+
+export interface FileServices extends FileServerOptions {
+  readonly sessions: Sessions;
+  readonly watch: ChangeWatch;
+  readonly queues: InodeQueues;
+}

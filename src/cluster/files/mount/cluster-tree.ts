@@ -1,0 +1,125 @@
+/**
+ * The names of a mount. That of a whole cluster has the buckets of the other partitions in its root, and shows split
+ * buckets whole. An entry of partition 0 keeps its name, and a bucket of that name gets a suffix.
+ */
+import { createHash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
+import { S_IFDIR } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, DirectoryEntry, Ino } from '../../../engine/namespace/api/namespace.js';
+import { BUCKETS_MAX } from '../../../engine/namespace/limits.js';
+import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import type { SplitPath } from '../protocol.js';
+import type { Partitions } from './partitions.js';
+import type { RemotePartition } from './remote-partition.js';
+import { refuseMovedListing, SIGNATURE_UNIT, SplitDirectory } from './split-directory.js';
+
+const SUFFIX = '@bucket';
+const BUCKET_NAME = /^[a-z0-9.-]{3,63}$/;
+/** The buckets follow the root's own entries, each at an offset that depends only on its name. */
+const BUCKETS_OFFSET = 2 ** 48;
+const bucketOffset = (name: string): number =>
+  BUCKETS_OFFSET + 1 + createHash('sha256').update(name).digest().readUIntLE(0, 6);
+
+export class ClusterTree {
+  /** Where each bucket was last found. It is a hint, which the bucket's partition confirms. */
+  readonly #found = new LRUCache<string, Ino>({ max: BUCKETS_MAX });
+
+  constructor(private readonly partitions: Partitions) {}
+
+  async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
+    const partition = this.partitions.of(parent);
+    const { found, split } = await partition.lookup(parent, name);
+    const isDots = name === '.' || name === '..';
+    if (!this.partitions.isWholeCluster || isDots) return found;
+    if (split !== undefined) return this.#lookUpSplit(partition, split, name);
+    return found === undefined && parent === ROOT_INO ? this.findBucket(name) : found;
+  }
+
+  /** Returns the entries after an offset, or none at the end. */
+  async readdir(ino: Ino, offset: number): Promise<readonly DirectoryEntry[]> {
+    const { partitions } = this;
+    const partition = partitions.of(ino);
+    const isRoot = partitions.isWholeCluster && ino === ROOT_INO;
+    if (isRoot && offset >= BUCKETS_OFFSET) return this.#listBuckets(offset);
+    const { found, split } = await partition.readdir(ino, offset);
+    if (!partitions.isWholeCluster) return found;
+    if (split !== undefined) return this.#listSplit(partition, split, offset);
+    if (isRoot && found.length === 0) return this.#listBuckets(offset);
+    // A program may seek to the largest offset, but no listing of one partition reaches the others above this one.
+    if (offset >= SIGNATURE_UNIT && offset < Number.MAX_SAFE_INTEGER) refuseMovedListing();
+    return found;
+  }
+
+  /** Returns the bucket of another partition that a name in the root stands for, if partition 0 lacks the name. */
+  async findBucket(name: string): Promise<Attributes | undefined> {
+    const { partitions } = this;
+    const bucket = name.endsWith(SUFFIX) ? name.slice(0, -SUFFIX.length) : name;
+    if (!partitions.isWholeCluster || !BUCKET_NAME.test(bucket)) return undefined;
+    if (bucket !== name && (await this.#nameOf(bucket)) !== name) return undefined;
+    const known = this.#found.get(bucket);
+    if (known !== undefined && partitions.of(known).isBucket(known, bucket)) return partitions.of(known).getattr(known);
+    if (partitions.count === 1 || !(await this.#hasBucketCalls(partitions.root))) return undefined;
+    const { ok: layout } = await partitions.root.link.ask('layout', [bucket]);
+    if (layout === undefined || layout.primary === 0) return undefined;
+    const partition = partitions.get(layout.primary);
+    const found = (await this.#hasBucketCalls(partition)) ? await partition.bucketDirectory(bucket, []) : undefined;
+    if (found !== undefined) this.#found.set(bucket, found.ino);
+    return found;
+  }
+
+  /** A leader of the last release lacks them, so its buckets appear only when it has been upgraded. */
+  async #hasBucketCalls({ link }: RemotePartition): Promise<boolean> {
+    return (await link.connection()).session !== undefined;
+  }
+
+  /** Returns the name of another partition's bucket, or undefined if partition 0 shows its own part of it there. */
+  async #nameOf(bucket: string): Promise<string | undefined> {
+    const { root } = this.partitions;
+    const { found } = await root.lookup(ROOT_INO, bucket);
+    if (found === undefined) return bucket;
+    const own = (await this.#hasBucketCalls(root)) ? await root.bucketDirectory(bucket, []) : undefined;
+    const isTaken = own?.ino === found.ino || (await root.lookup(ROOT_INO, bucket + SUFFIX)).found !== undefined;
+    return isTaken ? undefined : bucket + SUFFIX;
+  }
+
+  async #listBuckets(offset: number): Promise<DirectoryEntry[]> {
+    const { partitions } = this;
+    const entries: DirectoryEntry[] = [];
+    const count = (await this.#hasBucketCalls(partitions.root)) ? partitions.count : 1;
+    for (let number = 1; number < count; number++) {
+      const partition = partitions.get(number);
+      const buckets = (await this.#hasBucketCalls(partition)) ? (await partition.link.ask('buckets', [])).ok : [];
+      for (const bucket of buckets) {
+        const nextOffset = bucketOffset(bucket.name);
+        const name = nextOffset > offset ? await this.#nameOf(bucket.name) : undefined;
+        const ino = partition.mountIno(bucket.ino);
+        if (name !== undefined) entries.push({ name, ino, type: S_IFDIR, nextOffset, attributes: undefined });
+      }
+    }
+    // Two partitions list a bucket while its primary changes.
+    const unique = new Map(entries.map((entry) => [entry.name, entry]));
+    return [...unique.values()].sort((a, b) => a.nextOffset - b.nextOffset);
+  }
+
+  #lookUpSplit(asked: RemotePartition, place: SplitPath, name: string): Promise<Attributes | undefined> {
+    return this.#readSplit(asked, place, (directory) => directory.lookup(name));
+  }
+
+  #listSplit(asked: RemotePartition, place: SplitPath, offset: number): Promise<DirectoryEntry[]> {
+    return this.#readSplit(asked, place, (directory) => directory.readdir(offset));
+  }
+
+  /** A partition deletes the keys that it has given away, so a read counts only if the owners stayed the same. */
+  async #readSplit<T>(
+    asked: RemotePartition,
+    place: SplitPath,
+    read: (directory: SplitDirectory) => Promise<T>,
+  ): Promise<T> {
+    for (let before = await SplitDirectory.open(this.partitions, asked, place); ;) {
+      const result = await read(before);
+      const after = await SplitDirectory.open(this.partitions, asked, place);
+      if (after.hasSameOwners(before)) return result;
+      before = after;
+    }
+  }
+}

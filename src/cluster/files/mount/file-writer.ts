@@ -1,0 +1,177 @@
+/**
+ * The unsaved writes of one file. Batches are stored side by side, and committed one after another. If one fails, those
+ * behind it are dropped too, so the file keeps a state that it really had.
+ */
+import type { Cancel, Clock, Time } from '../../../base/async/clock.js';
+import { Mutex } from '../../../base/async/mutex.js';
+import type { BufferPool } from '../../../base/data/buffers.js';
+import { asOperatingError, isErrno, type OperatingError } from '../../../base/errors.js';
+import { ignoreOptionalStep } from '../../../base/expected-errors.js';
+import { later } from '../../../engine/namespace/api/file-clock.js';
+import { privilegesLost } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, Ino } from '../../../engine/namespace/api/namespace.js';
+import { BATCH_MS } from '../limits.js';
+import type { SentBatch } from '../protocol.js';
+import { Batch, type FileWrite } from './batch.js';
+import type { DirectData } from './direct-data.js';
+import type { RemotePartition } from './remote-partition.js';
+
+const SECTOR_BYTES = 512;
+const NANOSECONDS = 1e9;
+
+/** What all writers of a mount share. */
+export interface WriterResources {
+  readonly clock: Clock;
+  readonly direct: DirectData;
+  readonly buffers: BufferPool;
+  newChangeId(): string;
+  /** Is called with a positive number for bytes that are written, and with a negative one when they have left. */
+  countUnsaved(bytes: number): void;
+}
+
+function nextTime({ seconds, nanoseconds }: Time): Time {
+  return {
+    seconds: seconds + Math.floor((nanoseconds + 1) / NANOSECONDS),
+    nanoseconds: (nanoseconds + 1) % NANOSECONDS,
+  };
+}
+
+export class FileWriter {
+  /** What the pool and the quotas had room for at the leader's last answer. */
+  roomBytes = Infinity;
+  /** The oldest comes first. Only the last may still take writes. */
+  #batches: Batch[] = [];
+  #open: { readonly batch: Batch; readonly cancelTimer: Cancel } | undefined;
+  #lastTime: Time = { seconds: 0, nanoseconds: 0 };
+  #lastError: OperatingError | undefined;
+  readonly #commits = new Mutex();
+
+  /** @param onLoss is told of a failure, and whether a truncation was lost with it */
+  constructor(
+    private readonly ino: Ino,
+    private readonly partition: RemotePartition,
+    private readonly resources: WriterResources,
+    private readonly onLoss: (error: OperatingError, hasLostTruncation: boolean) => void,
+  ) {}
+
+  get isDirty(): boolean {
+    return this.#batches.length > 0;
+  }
+
+  /**
+   * True if the unsaved writes may not fit, so that the program should wait for the leader's answer. A file that is
+   * being replaced does not, because a failure then keeps its old content.
+   */
+  get mayLackRoom(): boolean {
+    const bytes = this.#batches.reduce((sum, batch) => sum + batch.bytes, 0);
+    return bytes > this.roomBytes && !this.#batches.some(({ empties }) => empties);
+  }
+
+  /** Copies the bytes. */
+  add(given: Omit<FileWrite, 'time'>): void {
+    const { clock, buffers } = this.resources;
+    const { batchBytes } = this.partition.link;
+    // The kernel takes a new mtime as the sign that its pages may be outdated.
+    this.#lastTime = later(clock.now(), nextTime(this.#lastTime));
+    const write = { ...given, time: this.#lastTime };
+    if (this.#open?.batch.takes(write, batchBytes) === false) this.send();
+    if (this.#open === undefined) {
+      const batch = new Batch(this.resources.newChangeId(), write, buffers);
+      this.#batches.push(batch);
+      this.#open = { batch, cancelTimer: clock.after(BATCH_MS, () => this.send()) };
+    }
+    this.#open.batch.add(write);
+    this.resources.countUnsaved(write.data.length);
+    if (this.#open.batch.bytes >= batchBytes) this.send();
+  }
+
+  /** Begins to send the batch that is still taking writes. */
+  send(): void {
+    if (this.#open === undefined) return;
+    const { batch, cancelTimer } = this.#open;
+    this.#open = undefined;
+    cancelTimer();
+    const stage = async ({ offset, data }: Batch['ranges'][number]): Promise<SentBatch['ranges'][number]> => {
+      const content = batch.isDropped
+        ? data
+        : await this.resources.direct.stage(this.partition.link, batch.last.handle, data);
+      return { offset, bytes: data.length, content };
+    };
+    const staging = Promise.all(batch.ranges.map(stage));
+    void this.#commits.enqueue(async () => this.#finish(batch, await staging));
+  }
+
+  /** Resolves when all writes so far are durable, or with the error of those that have failed. It awaits no recall. */
+  async save(): Promise<OperatingError | undefined> {
+    const before = this.#lastError;
+    this.send();
+    await this.#commits.enqueue(() => undefined);
+    return this.#lastError === before ? undefined : this.#lastError;
+  }
+
+  /** Drops the batches that have not been sent. */
+  drop(): void {
+    for (const batch of this.#batches) batch.isDropped = true;
+    this.send();
+  }
+
+  /** Returns the file's attributes with its unsaved writes. */
+  attributes(): Promise<Attributes> {
+    return this.#commits.enqueue(async () => {
+      const saved = await this.partition.getattr(this.ino);
+      const batches = this.#batches.filter(({ isDropped }) => !isDropped);
+      return batches.reduce((attributes, batch) => withBatch(attributes, batch), saved);
+    });
+  }
+
+  async #finish(batch: Batch, ranges: SentBatch['ranges']): Promise<void> {
+    try {
+      if (batch.isDropped) this.#discard(ranges);
+      else await this.#commit(batch, ranges);
+    } catch (thrown) {
+      const hasLostTruncation = this.#batches.some(({ empties }) => empties);
+      this.drop();
+      this.#lastError = asOperatingError(thrown);
+      this.onLoss(this.#lastError, hasLostTruncation);
+    }
+    this.#batches = this.#batches.filter((each) => each !== batch);
+    batch.close();
+    this.resources.countUnsaved(-batch.bytes);
+  }
+
+  async #commit(batch: Batch, ranges: SentBatch['ranges']): Promise<void> {
+    const { handle, appends, caller } = batch.last;
+    const commit = async (sent: SentBatch['ranges']): Promise<void> => {
+      const given = { empties: batch.empties, appends, ranges: sent };
+      const { roomBytes = this.roomBytes } = await this.partition.change(batch.id, 'commit', [handle, given, caller]);
+      this.roomBytes = roomBytes;
+    };
+    try {
+      await commit(ranges);
+    } catch (thrown) {
+      if (!isErrno(thrown, 'ECANCELED')) throw thrown;
+      // The blobs were staged with an earlier leader.
+      await commit(batch.ranges.map(({ offset, data }) => ({ offset, bytes: data.length, content: data })));
+    }
+  }
+
+  #discard(ranges: SentBatch['ranges']): void {
+    const blobs = ranges.map(({ content }) => content).filter((content) => typeof content === 'number');
+    if (blobs.length > 0) this.partition.link.ask('discard', [blobs]).catch(ignoreOptionalStep);
+  }
+}
+
+function withBatch(attributes: Attributes, batch: Batch): Attributes {
+  const { caller, time } = batch.last;
+  const inGroup = (gid: number): boolean => caller.groups?.includes(gid) === true;
+  const lostBits = caller.uid === 0 ? 0 : privilegesLost(attributes, { ...caller, inGroup });
+  const keptBlocks = batch.empties ? 0 : attributes.blocks;
+  return {
+    ...attributes,
+    mode: attributes.mode & ~lostBits,
+    size: batch.sizeAfter(attributes.size),
+    blocks: Math.max(1, keptBlocks + Math.ceil(batch.bytes / SECTOR_BYTES)),
+    mtime: time,
+    ctime: time,
+  };
+}

@@ -1,0 +1,356 @@
+/**
+ * A mount's connection to the leader of one partition. It keeps the session alive, connects again after a change of
+ * leader, and repeats each call until it has an answer.
+ */
+import { MessageStream } from '../../../base/async/message-stream.js';
+import { Semaphore } from '../../../base/async/semaphore.js';
+import { Deferred, within } from '../../../base/async/waiting.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import { ignoreUntilRetry } from '../../../base/expected-errors.js';
+import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
+import { reviveError, serialiseError } from '../../../base/serialised-error.js';
+import { backoffMs } from '../../../base/tasks/backoff.js';
+import type { Ino } from '../../../engine/namespace/api/namespace.js';
+import { BACKOFF } from '../../peers/limits.js';
+import type { Peers } from '../../peers/peers.js';
+import { CallChannel, type ReceivedCall } from '../call-channel.js';
+import {
+  FILE_CALLS_MAX,
+  FILE_MESSAGE_BYTES_MAX,
+  LEADER_WAIT_MS,
+  LEASE_MARGIN_MS,
+  LEASE_MS,
+  RECEIPT_SLOTS,
+  RENEWAL_MS,
+  REOPENED_FILES_MAX,
+  SILENT_LEADER_MS,
+} from '../limits.js';
+import {
+  FILES_SERVICE,
+  FILES_VERSION,
+  findMethod,
+  type ChangeHeader,
+  type ChangingCalls,
+  type FileCallAnswer,
+  type FileCalls,
+  type LeaderCalls,
+  type MountHello,
+  type ReopenedFile,
+  type Served,
+  type SessionTerms,
+  type Success,
+} from '../protocol.js';
+
+/** What a link needs of the mount. */
+export interface LinkUser {
+  readonly calls: Served<LeaderCalls>;
+  openFiles(): ReopenedFile[];
+  /** Drops the cache at once, and resolves when the kernel has nothing of it either. */
+  dropCache(): Promise<void>;
+  /** Returns true if programs believe that they hold locks in this partition. */
+  hasLocks(): boolean;
+  onLocksLost(): void;
+  /** Reports the inodes on which the leader has locks of this mount. */
+  onResumed(lockedInodes: readonly Ino[]): void;
+}
+
+export interface LeaderLinkOptions {
+  readonly peers: Pick<Peers, 'attempt' | 'clock'>;
+  readonly partition: number;
+  readonly hello: Omit<MountHello, 'version'>;
+  /** Keeps the session's generation, also for a process that takes over the mount. */
+  readonly generation: { value: number | undefined };
+}
+
+/** The files that are open on the leader have been opened again on this connection. */
+export interface LeaderConnection {
+  readonly channel: CallChannel;
+  /** Undefined for a leader of the last release. */
+  readonly session: SessionTerms | undefined;
+  /** The times until which the cache may be used, and until which the session certainly lasts. */
+  leaseEndMs: number;
+  sessionEndMs: number;
+}
+
+export type Result<Name extends keyof FileCalls> = Success<ReturnType<FileCalls[Name]>>;
+/** Sees an answer before any later recall. */
+export type OnSuccess<Name extends keyof FileCalls> = (success: Result<Name>) => void;
+
+function successOf<Name extends keyof FileCalls>(answer: FileCallAnswer): Result<Name> {
+  if ('ok' in answer) return answer as Result<Name>;
+  throw 'code' in answer ? reviveError(answer) : new OperatingError('ENOTCONN', answer.again);
+}
+
+function notConnected(thrown: unknown): FileCallAnswer {
+  const { code, message } = asOperatingError(thrown);
+  return code === 'EPROTO' ? { code, message } : { again: message, ran: false };
+}
+
+export class LeaderLink {
+  /** The kernel and the limit on unsaved data bound the callers. */
+  readonly #reads = new Semaphore(FILE_CALLS_MAX);
+  readonly #changes = new Semaphore(FILE_CALLS_MAX);
+  readonly #freeSlots = Array.from({ length: RECEIPT_SLOTS }, (_, slot) => slot);
+  #connection: LeaderConnection | undefined;
+  #connecting: Promise<LeaderConnection> | undefined;
+  /** Resolves when the kernel has dropped what earlier connections have brought. */
+  #dropped: Promise<unknown>;
+  #losses = 0;
+  #isKeeping = false;
+  #isClosed = false;
+
+  /** @param dropped resolves when the kernel has nothing that an earlier process has given it */
+  constructor(
+    private readonly options: LeaderLinkOptions,
+    private readonly user: LinkUser,
+    dropped: Promise<unknown>,
+  ) {
+    this.#dropped = dropped;
+  }
+
+  /** The time for which the cache may still be used. It is not positive without a lease. */
+  get leaseLeftMs(): number {
+    return (this.#current?.leaseEndMs ?? -Infinity) - this.options.peers.clock.monotonicMs();
+  }
+
+  /** True if the locks cannot have been lost unnoticed. */
+  get isSessionCertain(): boolean {
+    return (this.#current?.sessionEndMs ?? -Infinity) > this.options.peers.clock.monotonicMs();
+  }
+
+  /** The most bytes in a batch. */
+  get batchBytes(): number {
+    return this.#connection?.session?.batchBytes ?? FUSE_IO_BYTES_MAX;
+  }
+
+  get #current(): LeaderConnection | undefined {
+    return this.#connection?.channel.isOpen === true ? this.#connection : undefined;
+  }
+
+  /** Waits for a leader. @throws OperatingError EIO */
+  async connection(): Promise<LeaderConnection> {
+    const { ok } = await this.#repeat((connection) => Promise.resolve({ ok: connection }));
+    return ok as LeaderConnection;
+  }
+
+  /** Makes a call that may run twice. @throws OperatingError the leader's error; EIO if no leader answers */
+  ask<Name extends Exclude<keyof FileCalls, keyof ChangingCalls>>(
+    name: Name,
+    given: Parameters<FileCalls[Name]>,
+    onSuccess?: OnSuccess<Name>,
+  ): Promise<Result<Name>> {
+    const attempt = ({ channel, session }: LeaderConnection): Promise<FileCallAnswer> => {
+      const send = (): Promise<FileCallAnswer> => this.#send(channel, name, given, undefined, onSuccess);
+      // A recall may wait for a read, so the wait for recalls must not take the place of one.
+      if (name !== 'awaitRecalls') return this.#reads.run(send);
+      return session === undefined ? Promise.resolve({ ok: undefined }) : send();
+    };
+    return this.#repeat(attempt) as Promise<Result<Name>>;
+  }
+
+  /**
+   * Makes a change exactly once.
+   * @param id identifies the change
+   * @throws OperatingError the leader's error; EIO if no leader answers, or if the mount has lost locks meanwhile
+   */
+  change<Name extends keyof ChangingCalls>(
+    id: string,
+    name: Name,
+    given: Parameters<FileCalls[Name]>,
+    onSuccess?: OnSuccess<Name>,
+  ): Promise<Result<Name>> {
+    const losses = this.#losses;
+    let header: ChangeHeader | undefined;
+    const attempt = (slot: number, { channel, session }: LeaderConnection): Promise<FileCallAnswer> => {
+      if (session === undefined) {
+        const code = header === undefined ? 'EROFS' : 'EIO';
+        refuse(code, `the leader of partition ${this.options.partition} runs an earlier release`);
+      }
+      if (header === undefined && losses !== this.#losses) refuse('EIO', 'the mount has lost its locks');
+      header ??= { id, slot, generation: session.generation };
+      return this.#send(channel, name, given, header, onSuccess);
+    };
+    const deadlineMs = this.#deadlineMs;
+    return this.#changes.run(async () => {
+      const slot = this.#freeSlots.shift() ?? 0;
+      try {
+        return (await this.#repeat((connection) => attempt(slot, connection), deadlineMs)) as Result<Name>;
+      } finally {
+        this.#freeSlots.push(slot);
+      }
+    });
+  }
+
+  /** Ends the session, if a leader is there to hear of it, and fails the calls that wait. */
+  async close(): Promise<void> {
+    const connection = this.#current;
+    this.#isClosed = true;
+    if (connection?.session !== undefined) {
+      await within(this.options.peers.clock, LEASE_MS, connection.channel.call('leave', []));
+    }
+    connection?.channel.socket.destroy();
+  }
+
+  get #deadlineMs(): number {
+    return this.options.peers.clock.monotonicMs() + LEADER_WAIT_MS;
+  }
+
+  #send<Name extends keyof FileCalls>(
+    channel: CallChannel,
+    name: Name,
+    given: readonly unknown[],
+    change: ChangeHeader | undefined,
+    onSuccess: OnSuccess<Name> | undefined,
+  ): Promise<FileCallAnswer> {
+    const header = { isLeased: this.leaseLeftMs > 0, ...(change !== undefined && { change }) };
+    return channel.call(name, given, header, (answer) => {
+      if ('ok' in answer) onSuccess?.(answer as Result<Name>);
+    });
+  }
+
+  async #repeat(
+    attempt: (connection: LeaderConnection) => Promise<FileCallAnswer>,
+    deadlineMs = this.#deadlineMs,
+  ): Promise<Success> {
+    const { peers, partition } = this.options;
+    for (let failures = 1; ; failures++) {
+      const answer = await this.#connect().then(attempt, notConnected);
+      if (!('again' in answer)) return successOf(answer);
+      // ENOTCONN would make the mount look dead.
+      if (this.#isClosed || peers.clock.monotonicMs() >= deadlineMs) {
+        throw new OperatingError('EIO', `no leader of partition ${partition} answers: ${answer.again}`, {
+          hint: 'Run "ostraka cluster status" to see the nodes and the members of etcd.',
+        });
+      }
+      await peers.clock.sleep(backoffMs(BACKOFF, failures));
+    }
+  }
+
+  #connect(): Promise<LeaderConnection> {
+    if (this.#isClosed) return Promise.reject(new OperatingError('ENOTCONN', 'the mount has ended'));
+    const current = this.#current;
+    if (current !== undefined) return Promise.resolve(current);
+    this.#connecting ??= this.#open().finally(() => (this.#connecting = undefined));
+    return this.#connecting;
+  }
+
+  async #open(): Promise<LeaderConnection> {
+    const { peers, partition } = this.options;
+    await this.#connection?.channel.closed;
+    const socket = await peers.attempt(partition, FILES_SERVICE);
+    const messages = new MessageStream(socket, FILE_MESSAGE_BYTES_MAX);
+    const channel = new CallChannel(socket, messages, 'mount', (call, reply) => void this.#serve(call).then(reply));
+    try {
+      const session = await this.#greet(channel);
+      void channel.closed.then(() => this.#dropCache());
+      this.#connection = { channel, session, leaseEndMs: -Infinity, sessionEndMs: -Infinity };
+    } catch (error) {
+      socket.destroy();
+      throw error;
+    }
+    if (this.#isClosed) socket.destroy();
+    if (!this.#isKeeping) void this.#keepSession();
+    return this.#connection;
+  }
+
+  #dropCache(): void {
+    this.#dropped = Promise.all([this.#dropped, this.user.dropCache()]).then(() => undefined);
+  }
+
+  /** Makes a call that sets up or keeps a connection, and closes that if the leader is silent. */
+  async #control<Name extends keyof FileCalls>(
+    channel: CallChannel,
+    name: Name,
+    ...given: Parameters<FileCalls[Name]>
+  ): Promise<ReturnType<FileCalls[Name]>> {
+    const cancel = this.options.peers.clock.after(SILENT_LEADER_MS, () => channel.socket.destroy());
+    const answer = await channel.call(name, given).finally(cancel);
+    return successOf<Name>(answer).ok;
+  }
+
+  async #greet(channel: CallChannel): Promise<SessionTerms | undefined> {
+    const { hello, generation } = this.options;
+    const { session } = await this.#control(channel, 'hello', { ...hello, version: FILES_VERSION });
+    if (session === undefined) {
+      await this.#reopenForReading(channel);
+      return undefined;
+    }
+    if (session.generation !== generation.value && this.user.hasLocks()) {
+      this.#losses++;
+      this.user.onLocksLost();
+    }
+    generation.value = session.generation;
+    const files = this.user.openFiles();
+    while (files.length > 0) await this.#control(channel, 'reopen', files.splice(0, REOPENED_FILES_MAX));
+    this.user.onResumed(await this.#control(channel, 'resume'));
+    return session;
+  }
+
+  /** A file that a leader of the last release cannot open fails when it is used. */
+  async #reopenForReading(channel: CallChannel): Promise<void> {
+    for (const { handle, ino } of this.user.openFiles()) {
+      await this.#control(channel, 'open', handle, ino, 0, { uid: 0, gid: 0, pid: 0 }).catch(ignoreUntilRetry);
+    }
+  }
+
+  /** An idle mount must keep its locks too, so this connects without waiting for a call. */
+  async #keepSession(): Promise<void> {
+    const { clock } = this.options.peers;
+    this.#isKeeping = true;
+    for (let failures = 0; !this.#isClosed;) {
+      try {
+        const connection = await this.#connect();
+        // Only a renewal tells a new leader that the cache is gone, but any call keeps the session alive.
+        const isDropped = await within(
+          clock,
+          RENEWAL_MS,
+          this.#dropped.then(() => true),
+        );
+        if (connection.session !== undefined) await this.#renew(connection, isDropped === true);
+        failures = 0;
+        await this.#pause(connection);
+      } catch (thrown) {
+        ignoreUntilRetry(thrown);
+        failures++;
+        await new Promise<void>((resolve) => clock.after(backoffMs(BACKOFF, failures), resolve));
+      }
+    }
+  }
+
+  /** Waits until the next renewal is due, or the connection has ended. */
+  async #pause({ channel: { socket } }: LeaderConnection): Promise<void> {
+    if (socket.destroyed) return;
+    const { promise, resolve } = new Deferred();
+    const cancel = this.options.peers.clock.after(RENEWAL_MS, resolve);
+    const wake = (): void => resolve();
+    socket.once('close', wake);
+    await promise;
+    cancel();
+    socket.off('close', wake);
+  }
+
+  async #renew(connection: LeaderConnection, isDropped: boolean): Promise<void> {
+    const { clock } = this.options.peers;
+    if (!isDropped) return this.#control(connection.channel, 'discard', []);
+    const endMs = clock.monotonicMs() + LEASE_MS - LEASE_MARGIN_MS;
+    const isLeased = await this.#control(connection.channel, 'renew');
+    connection.sessionEndMs = endMs;
+    if (!isLeased) return;
+    connection.leaseEndMs = endMs;
+    // A mapping reads pages without any request.
+    clock.after(endMs - clock.monotonicMs(), () => {
+      if (connection.leaseEndMs === endMs && connection.channel.isOpen) this.#dropCache();
+    });
+  }
+
+  /** A recall reaches the cache before this first waits. */
+  async #serve({ name, given }: ReceivedCall): Promise<FileCallAnswer> {
+    try {
+      const method =
+        findMethod(this.user.calls, name) ?? refuse('EPROTO', `the leader has sent the unknown call ${name}`);
+      return { ok: await method(...given) };
+    } catch (thrown) {
+      return serialiseError(asOperatingError(thrown));
+    }
+  }
+}

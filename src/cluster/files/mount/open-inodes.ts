@@ -1,0 +1,158 @@
+/** The files that programs have open through a mount, with their unsaved writes and the errors that they are owed. */
+import { must } from '../../../base/assert.js';
+import { Mutex } from '../../../base/async/mutex.js';
+import { ConditionVariable } from '../../../base/async/waiting.js';
+import { OperatingError } from '../../../base/errors.js';
+import type { Log } from '../../../base/log.js';
+import { opensForWrite } from '../../../engine/namespace/api/modes.js';
+import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
+import { UNSAVED_BYTES_MAX } from '../limits.js';
+import type { ReopenedFile } from '../protocol.js';
+import { FileWriter, type WriterResources } from './file-writer.js';
+import { localIno } from './inode-numbers.js';
+import type { RemotePartition } from './remote-partition.js';
+
+/** One result of open(2), or a hold. */
+export interface OpenFile extends Omit<ReopenedFile, 'ino'> {
+  readonly inode: OpenInode;
+  /** The thread that has opened it. The kernel sends its O_TRUNC without a handle. */
+  readonly pid: number;
+  /** The error of lost writes that the next write has to report, and the one for the next `fsync` or `close`. */
+  writeError: OperatingError | undefined;
+  saveError: OperatingError | undefined;
+  /** Every further write fails with this. */
+  lost: OperatingError | undefined;
+}
+
+export interface OpenInode {
+  readonly ino: Ino;
+  readonly partition: RemotePartition;
+  readonly files: Set<OpenFile>;
+  readonly writer: FileWriter;
+  /** The calls about its locks run in order. */
+  readonly locking: Mutex;
+  /** The leader may have locks of this mount on it. */
+  hasLocks: boolean;
+  /** The group whose members keep its set-group-id bit when they write, if it has that bit. */
+  setGroup: number | undefined;
+}
+
+export const isWriter = ({ flags }: OpenFile): boolean => flags !== undefined && opensForWrite(flags);
+
+export class OpenInodes {
+  readonly #files = new Map<OpenHandle, OpenFile>();
+  readonly #inodes = new Map<Ino, OpenInode>();
+  readonly #resources: WriterResources;
+  readonly #saved = new ConditionVariable();
+  #unsavedBytes = 0;
+
+  constructor(
+    resources: Omit<WriterResources, 'countUnsaved'>,
+    private readonly log: Log,
+  ) {
+    this.#resources = { ...resources, countUnsaved: (bytes) => this.#countUnsaved(bytes) };
+  }
+
+  get all(): OpenInode[] {
+    return [...this.#inodes.values()];
+  }
+
+  inode(ino: Ino): OpenInode | undefined {
+    return this.#inodes.get(ino);
+  }
+
+  find(handle: OpenHandle | undefined): OpenFile | undefined {
+    return handle === undefined ? undefined : this.#files.get(handle);
+  }
+
+  file(handle: OpenHandle): OpenFile {
+    return must(this.#files.get(handle), () => `handle ${handle} is not open`);
+  }
+
+  /** Returns what a new leader of a partition must open. */
+  listOpen(partition: RemotePartition): ReopenedFile[] {
+    const files = [...this.#files.values()].filter(({ inode }) => inode.partition === partition);
+    return files.map(({ handle, inode, flags, isUnnamed }) => ({ handle, ino: localIno(inode.ino), flags, isUnnamed }));
+  }
+
+  add(partition: RemotePartition, { ino, ...opened }: ReopenedFile, pid: number): OpenFile {
+    const inode = this.#inodes.get(ino) ?? this.#newInode(partition, ino);
+    const file = { ...opened, inode, pid, writeError: undefined, saveError: undefined, lost: undefined };
+    inode.files.add(file);
+    this.#files.set(file.handle, file);
+    return file;
+  }
+
+  /** The file's writes must have been saved. */
+  remove(file: OpenFile): void {
+    this.#files.delete(file.handle);
+    file.inode.files.delete(file);
+    if (file.inode.files.size === 0) this.#inodes.delete(file.inode.ino);
+  }
+
+  /** Resolves when the mount has room for more unsaved data. */
+  async room(): Promise<void> {
+    while (this.#unsavedBytes > UNSAVED_BYTES_MAX) {
+      for (const { writer } of this.#inodes.values()) writer.send();
+      await this.#saved.wait();
+    }
+  }
+
+  /** Resolves when all writes so far have failed, or are durable and known to the other mounts. */
+  async saveAll(partitions: readonly RemotePartition[]): Promise<void> {
+    await Promise.all(this.all.filter(({ writer }) => writer.isDirty).map(({ writer }) => writer.save()));
+    await Promise.all(partitions.map((partition) => partition.awaitRecalls()));
+  }
+
+  /** Fails the files that had locks in a partition, and all writers, because a lock may protect any file. */
+  loseLocks(partition: RemotePartition): void {
+    const error = new OperatingError('EIO', 'the mount was cut off for so long that it has lost its locks');
+    this.log('error', `${error.message}; the files that are open for writing must be opened again`);
+    for (const inode of this.#inodes.values()) {
+      const hadLocks = inode.hasLocks && inode.partition === partition;
+      if (inode.writer.isDirty) inode.partition.kernel.doubtPages(inode.ino);
+      inode.writer.drop();
+      for (const file of inode.files) {
+        if (hadLocks || isWriter(file)) file.lost = error;
+      }
+      if (hadLocks) inode.hasLocks = false;
+    }
+  }
+
+  /** Records that written data of a file is lost (I8). */
+  loseWrites(inode: OpenInode, error: OperatingError, isLasting: boolean): void {
+    const { ino, partition, files } = inode;
+    this.log('error', `data written to inode ${ino} is lost: ${error.message}`, { ino, code: error.code });
+    void partition.kernel.recallInode(ino);
+    for (const file of files) {
+      if (!isWriter(file)) continue;
+      file.writeError = error;
+      file.saveError = error;
+      if (isLasting) file.lost = error;
+    }
+  }
+
+  #newInode(partition: RemotePartition, ino: Ino): OpenInode {
+    // Writes that follow a lost truncation would be mixed with the old content.
+    const writer = new FileWriter(ino, partition, this.#resources, (error, hasLostTruncation) =>
+      this.loseWrites(inode, error, hasLostTruncation),
+    );
+    const locking = new Mutex();
+    const inode: OpenInode = {
+      ino,
+      partition,
+      files: new Set(),
+      writer,
+      locking,
+      hasLocks: false,
+      setGroup: undefined,
+    };
+    this.#inodes.set(ino, inode);
+    return inode;
+  }
+
+  #countUnsaved(bytes: number): void {
+    this.#unsavedBytes += bytes;
+    if (bytes < 0) this.#saved.notify();
+  }
+}

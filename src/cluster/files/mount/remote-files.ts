@@ -1,0 +1,211 @@
+/** The operations of a mount on open files. */
+import { Buffer } from 'node:buffer';
+import { PendingWork } from '../../../base/async/in-flight.js';
+import { refuse } from '../../../base/errors.js';
+import { ignoreInCleanup } from '../../../base/expected-errors.js';
+import { appends, opensForWrite, S_ISGID } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, FileCaller, Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
+import { FILE_BYTES_MAX } from '../../../engine/namespace/limits.js';
+import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
+import type { SentCaller } from '../protocol.js';
+import { localIno } from './inode-numbers.js';
+import { isWriter, type OpenFile } from './open-inodes.js';
+import type { Partitions } from './partitions.js';
+
+const NO_BYTES = Buffer.alloc(0);
+
+/** @param gid a group on which it depends whether a set-group-id bit stays */
+export function sentCaller(caller: FileCaller, gid?: number): SentCaller {
+  const { uid, pid, umask = 0, contexts = [] } = caller;
+  const groups = gid !== undefined && uid !== 0 && caller.inGroup?.(gid) === true ? [gid] : [];
+  return { uid, gid: caller.gid, pid, umask, contexts, groups };
+}
+
+export const setGroupOf = ({ mode, gid }: Attributes): number | undefined => ((mode & S_ISGID) === 0 ? undefined : gid);
+
+export class RemoteFiles {
+  /** The leaders' parts of the latest closes. */
+  readonly #releases = new PendingWork();
+
+  constructor(private readonly partitions: Partitions) {}
+
+  /** Returns the attributes of an inode, with the unsaved writes of this mount. */
+  async attributes(ino: Ino): Promise<Attributes> {
+    const inode = this.partitions.inodes.inode(ino);
+    const partition = this.partitions.of(ino);
+    const isWritten = inode !== undefined && (inode.writer.isDirty || [...inode.files].some(isWriter));
+    const attributes = await (isWritten ? inode.writer.attributes() : partition.getattr(ino));
+    if (inode !== undefined) inode.setGroup = setGroupOf(attributes);
+    return attributes;
+  }
+
+  /** Precedes a read of cached pages. @throws OperatingError EIO if the file was to be read under a lock */
+  async beforeRead(file: OpenFile): Promise<Attributes> {
+    const { ino, partition } = file.inode;
+    const attributes = await this.attributes(ino);
+    if (file.lost !== undefined && !isWriter(file)) throw file.lost;
+    // The answer has followed all recalls that the leader had sent.
+    await partition.kernel.renewPages(ino);
+    return attributes;
+  }
+
+  /** @param flags undefined only holds the inode */
+  async open(ino: Ino, flags: number | undefined, caller: FileCaller): Promise<OpenHandle> {
+    const { partitions } = this;
+    const partition = partitions.of(ino);
+    const handle = partitions.newHandle();
+    const { session } = await partition.link.connection();
+    let file: OpenFile | undefined;
+    const add = ({ roomBytes }: { readonly roomBytes?: number }): void => {
+      file = partitions.inodes.add(partition, { handle, ino, flags, isUnnamed: false }, caller.pid);
+      if (roomBytes !== undefined) file.inode.writer.roomBytes = roomBytes;
+    };
+    if (flags === undefined) {
+      await partition.link.ask('hold', [handle, localIno(ino)], add);
+      return handle;
+    }
+    if (session === undefined && opensForWrite(flags)) refuse('EROFS', 'the leader runs an earlier release');
+    await partition.link.ask('open', [handle, localIno(ino), flags, sentCaller(caller)], add);
+    // A leader of the last release sends no recalls.
+    if (session === undefined) partition.kernel.doubtPages(ino);
+    try {
+      if (opensForWrite(flags) && caller.uid !== 0) await this.attributes(ino);
+      if (!isControlInode(ino)) await partition.kernel.renewPages(ino);
+    } catch (error) {
+      if (file !== undefined) await this.release(file);
+      throw error;
+    }
+    return handle;
+  }
+
+  /** @param name undefined creates an unnamed file */
+  async create(
+    parent: Ino,
+    name: string | undefined,
+    mode: number,
+    flags: number,
+    caller: FileCaller,
+  ): Promise<{ attributes: Attributes; handle: OpenHandle }> {
+    const { partitions } = this;
+    const partition = partitions.of(parent);
+    const handle = partitions.newHandle();
+    const id = partitions.changeId('create', caller);
+    const sent = sentCaller(caller);
+    const { ok } = await partition.change(
+      id,
+      'create',
+      [handle, localIno(parent), name, mode, flags, sent],
+      (answer) => {
+        const ino = partition.mountIno(answer.ok.ino);
+        const { inode } = partitions.inodes.add(
+          partition,
+          { handle, ino, flags, isUnnamed: name === undefined },
+          caller.pid,
+        );
+        inode.writer.roomBytes = answer.roomBytes ?? Infinity;
+        inode.setGroup = setGroupOf(answer.ok);
+        if (answer.roomBytes !== undefined) partition.kernel.created(ino);
+      },
+    );
+    try {
+      await partition.awaitRecalls();
+    } catch (error) {
+      await this.release(partitions.inodes.file(handle));
+      throw error;
+    }
+    return { attributes: partition.inMount(ok), handle };
+  }
+
+  /** Returns the writer whose truncation to zero may wait for its writes, if there is one. */
+  findTruncatingWriter(ino: Ino, handle: OpenHandle | undefined, { pid }: FileCaller): OpenFile | undefined {
+    const files = [...(this.partitions.inodes.inode(ino)?.files ?? [])].filter(isWriter);
+    if (handle !== undefined) return files.find((file) => file.handle === handle);
+    return files.findLast((file) => file.pid === pid);
+  }
+
+  /** Truncates a file to zero bytes, together with the writes that follow. */
+  async empty(file: OpenFile, caller: FileCaller): Promise<void> {
+    const { writer, setGroup } = file.inode;
+    await this.#confirmLocks(file);
+    if (file.lost !== undefined) throw file.lost;
+    const sent = sentCaller(caller, setGroup);
+    writer.add({ handle: file.handle, offset: 0, data: NO_BYTES, appends: false, empties: true, caller: sent });
+  }
+
+  async read({ handle, inode, lost, flags }: OpenFile, offset: number, bytes: number): Promise<Buffer> {
+    if (lost !== undefined && !opensForWrite(flags ?? 0)) throw lost;
+    if (inode.writer.isDirty) await inode.writer.save();
+    return this.partitions.direct.read(inode.partition.link, handle, offset, bytes);
+  }
+
+  /** Copies `data` before it first waits. */
+  async write(file: OpenFile, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
+    const { ino, partition, writer, setGroup, hasLocks } = file.inode;
+    if (offset + data.length > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
+    const mustConfirm = hasLocks && !partition.link.isSessionCertain;
+    const bytes = mustConfirm ? Buffer.from(data) : data;
+    if (mustConfirm) await this.#confirmLocks(file);
+    // The kernel would report the failure of a mapping's page to nobody.
+    if (caller.writesFromCache !== true || file.lost !== undefined) this.#reportToWriter(file);
+    const isAppend = caller.appends === true;
+    const sent = sentCaller(caller, setGroup);
+    writer.add({ handle: file.handle, offset, data: bytes, appends: isAppend, empties: false, caller: sent });
+    // Such a write has bypassed the kernel's pages, or may end up at another offset.
+    if (isAppend || appends(file.flags ?? 0)) partition.kernel.doubtPages(ino);
+    if (writer.mayLackRoom) {
+      await writer.save();
+      this.#reportToWriter(file);
+    }
+    await this.partitions.inodes.room();
+    return data.length;
+  }
+
+  /** Handles `close` and `fsync`. Each close reports lost writes until a write or `fsync` has, as may one more. */
+  async save(file: OpenFile, isSync: boolean): Promise<void> {
+    const { ino, partition, writer, files } = file.inode;
+    if (!isSync && !isWriter(file)) return;
+    await writer.save();
+    await partition.awaitRecalls();
+    // Another file of this mount may be mapped.
+    if (files.size > 1 && !isControlInode(ino)) await partition.kernel.renewPages(ino);
+    const error = file.saveError ?? file.lost;
+    if (isSync) file.writeError = undefined;
+    if (file.writeError === undefined) file.saveError = undefined;
+    if (error !== undefined) throw error;
+  }
+
+  /** The leader frees the locks that were set through the file. */
+  async release(file: OpenFile): Promise<void> {
+    const { partitions } = this;
+    const { inode } = file;
+    const release = async (): Promise<void> => {
+      // A file that stays listed is opened again on the next leader, with its locks.
+      if (inode.hasLocks) await partitions.inodes.saveAll(partitions.used).catch(ignoreInCleanup);
+      else if (isWriter(file) && inode.writer.isDirty) await inode.writer.save();
+      partitions.inodes.remove(file);
+      const released = inode.partition.link.ask('release', [file.handle], ({ ok: hasLocks }) => {
+        inode.hasLocks &&= hasLocks !== false;
+      });
+      if (inode.hasLocks) await released.catch(ignoreInCleanup);
+      else this.#releases.track(released.catch(ignoreInCleanup));
+    };
+    await (inode.hasLocks ? inode.locking.enqueue(release) : release());
+  }
+
+  /** Resolves when the leaders have closed the files that programs have closed. */
+  released(): Promise<void> {
+    return this.#releases.idle();
+  }
+
+  /** A host that has been cut off must find out whether it still has its locks before it accepts a write. */
+  async #confirmLocks({ inode }: OpenFile): Promise<void> {
+    const { link } = inode.partition;
+    if (inode.hasLocks && !link.isSessionCertain) await link.ask('getattr', [localIno(inode.ino)]);
+  }
+
+  #reportToWriter(file: OpenFile): void {
+    const error = file.writeError ?? file.lost;
+    file.writeError = undefined;
+    if (error !== undefined) throw error;
+  }
+}

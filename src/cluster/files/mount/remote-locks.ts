@@ -1,0 +1,81 @@
+/** The locks of fcntl(2) and flock(2) on a mount, which the leaders keep. */
+import { Deferred } from '../../../base/async/waiting.js';
+import { refuse } from '../../../base/errors.js';
+import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
+import type { KernelNotifier, LockRequest, SharedFiles } from '../../../frontend/api/shared-files.js';
+import type { FileLock } from '../../../metadata/index/schema/mount-rows.js';
+import { LOCK_RETRY_MS } from '../limits.js';
+import type { Partitions } from './partitions.js';
+
+const LAST_OFFSET = 2n ** 63n - 1n;
+
+export class RemoteLocks implements SharedFiles {
+  /** The requests that wait. Each has a blocked thread, so the kernel bounds them. */
+  readonly #waiting = new Set<{ readonly ino: Ino; wake(): void }>();
+
+  constructor(private readonly partitions: Partitions) {
+    partitions.onLocksChanged = (ino) => {
+      for (const waiting of this.#waiting) {
+        if (waiting.ino === ino) waiting.wake();
+      }
+    };
+  }
+
+  attach(kernel: KernelNotifier): void {
+    this.partitions.kernel = kernel;
+  }
+
+  async testLock(ino: Ino, lock: FileLock): Promise<FileLock | undefined> {
+    const { link } = this.partitions.of(ino);
+    if ((await link.connection()).session === undefined) return undefined;
+    return (await link.ask('testLock', [lock])).ok;
+  }
+
+  async setLock(ino: Ino, request: LockRequest, interrupted?: AbortSignal): Promise<void> {
+    const { clock } = this.partitions;
+    for (;;) {
+      // The leader's notice may come before its answer.
+      const { promise: changed, resolve } = new Deferred();
+      const waiting = { ino, wake: (): void => resolve() };
+      this.#waiting.add(waiting);
+      interrupted?.addEventListener('abort', waiting.wake);
+      const cancel = clock.after(LOCK_RETRY_MS, waiting.wake);
+      try {
+        if (await this.#try(request)) return;
+        if (interrupted === undefined) refuse('EAGAIN', 'another owner has the lock');
+        await changed;
+        if (interrupted.aborted) refuse('EINTR', 'a signal has ended the wait for a lock');
+      } finally {
+        cancel();
+        interrupted?.removeEventListener('abort', waiting.wake);
+        this.#waiting.delete(waiting);
+      }
+    }
+  }
+
+  unlockAll(ino: Ino, handle: OpenHandle, owner: bigint): Promise<void> | undefined {
+    if (this.partitions.inodes.inode(ino)?.hasLocks !== true) return undefined;
+    const range = { start: 0n, end: LAST_OFFSET };
+    return this.setLock(ino, { ...range, owner, handle, pid: 0, isFlock: false, isExclusive: false, unlocks: true });
+  }
+
+  /** Resolves with false if another owner has a conflicting lock. */
+  async #try(request: LockRequest): Promise<boolean> {
+    const { partitions } = this;
+    const file = partitions.inodes.file(request.handle);
+    const { inode } = file;
+    // The next owner must find all that was written under the lock, in any file.
+    if (inode.hasLocks && !request.isExclusive) await partitions.inodes.saveAll(partitions.used);
+    return inode.locking.enqueue(async () => {
+      const { session } = await inode.partition.link.connection();
+      if (request.unlocks && !inode.hasLocks) return true;
+      if (file.lost !== undefined && !request.unlocks) throw file.lost;
+      // A leader of the last release keeps no locks, and lets no new mount write.
+      if (session === undefined) return !request.isExclusive || refuse('ENOLCK', 'the leader runs an earlier release');
+      const { ok } = await inode.partition.change(partitions.changeId('setLock'), 'setLock', [request], (answer) => {
+        inode.hasLocks = answer.ok.hasLocks;
+      });
+      return ok.isGranted;
+    });
+  }
+}

@@ -1,0 +1,117 @@
+/** Tests the locks of fcntl(2) and flock(2) between mounts. */
+import t from 'tap';
+import { applyLockRequest } from '../../../src/cluster/files/leader/lock-ranges.js';
+import { RECEIPTS_MS, RENEWAL_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
+import type { FileLock } from '../../../src/metadata/index/schema/mount-rows.js';
+import { codeOf, O_RDWR, root, ROOT, rowsByTable } from '../../engine/namespace/fixture.js';
+import { Partition } from './partition.js';
+
+void t.test('ranges split and join as on Linux', (t) => {
+  let locks: FileLock[] = [];
+  const set = (start: bigint, end: bigint, type: 'r' | 'w' | 'u'): string => {
+    const lock = { owner: 1n, isFlock: false, pid: 1, handle: 1, start, end, isExclusive: type === 'w' };
+    locks = applyLockRequest(locks, { ...lock, unlocks: type === 'u' });
+    const sorted = locks.toSorted((a, b) => Number(a.start - b.start));
+    return sorted.map((each) => `${each.isExclusive ? 'w' : 'r'}${each.start}-${each.end}`).join(' ');
+  };
+  t.equal(set(10n, 19n, 'r'), 'r10-19');
+  t.equal(set(20n, 29n, 'r'), 'r10-29');
+  t.equal(set(15n, 16n, 'w'), 'r10-14 w15-16 r17-29');
+  t.equal(set(30n, 39n, 'w'), 'r10-14 w15-16 r17-29 w30-39');
+  t.equal(set(12n, 31n, 'u'), 'r10-11 w32-39');
+  t.equal(set(0n, 9n, 'u'), 'r10-11 w32-39');
+  t.equal(set(0n, 35n, 'w'), 'w0-39');
+  t.end();
+});
+
+void t.test('a lock excludes other mounts and owners, and hands over what was written under it', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const file = await a.create('lock');
+  const other = await b.open(file[0], O_RDWR);
+  await a.lock(file, { start: 2n ** 62n, end: 2n ** 62n });
+  t.equal(await codeOf(() => b.lock(other, { isExclusive: false })), 'EAGAIN');
+  t.equal(await codeOf(() => a.lock(file, { owner: 2n })), 'EAGAIN');
+  await b.lock(other, { start: 2n ** 62n + 1n });
+  await b.lock(other, { isFlock: true });
+  const wanted = { owner: 1n, start: 0n, end: 2n ** 62n, pid: 1, isFlock: false, isExclusive: false };
+  t.match(await b.namespace.shared.testLock(file[0], { ...wanted, handle: other[1] }), { start: 2n ** 62n, pid: 0 });
+
+  const signal = new AbortController();
+  const interrupted = codeOf(() => b.lock(other, { owner: 3n }, signal.signal));
+  signal.abort();
+  t.equal(await interrupted, 'EINTR');
+
+  const data = await a.create('data');
+  await a.write(data, 0, 'under the lock');
+  const waiting = b.lock(other, {}, new AbortController().signal);
+  await a.namespace.shared.unlockAll(...file, 1n);
+  await waiting;
+  t.equal(await b.read(await b.open(data[0])), 'under the lock');
+  await b.namespace.release(...other);
+  t.equal(await codeOf(() => a.lock(file, { isFlock: true })), 'none', 'the last close frees all locks');
+  t.equal(await codeOf(() => a.lock(file)), 'none');
+});
+
+void t.test('two shared locks of flock(2) can both become exclusive', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const file = await a.create('lock');
+  const other = await b.open(file[0]);
+  await a.lock(file, { isFlock: true, isExclusive: false });
+  await b.lock(other, { isFlock: true, isExclusive: false });
+  t.equal(await codeOf(() => a.lock(file, { isFlock: true })), 'EAGAIN');
+  t.equal(await codeOf(() => b.lock(other, { isFlock: true })), 'none');
+});
+
+void t.test('locks survive a change of leader and a short cut, but not a long one', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const file = await a.create('lock');
+  const data = await a.create('data');
+  const other = await b.open(file[0], O_RDWR);
+  await a.lock(file);
+  a.cut();
+  await partition.replaceLeader();
+  await partition.advance(SESSION_MS - 2 * RENEWAL_MS);
+  t.equal(await codeOf(() => b.lock(other)), 'EAGAIN');
+  a.heal();
+  await partition.pass(a.write(file, 0, 'one').then(() => a.namespace.fsync(...file)));
+  await partition.advance(2 * SESSION_MS);
+  t.equal(await codeOf(() => b.lock(other)), 'EAGAIN', 'an idle mount keeps its locks');
+
+  a.cut();
+  await a.write(file, 0, 'bad');
+  await a.write(data, 0, 'bad');
+  const unlinked = codeOf(() => a.namespace.unlink(ROOT, 'data', root));
+  await partition.advance(SESSION_MS + 2 * RENEWAL_MS);
+  await b.lock(other);
+  await b.write(other, 0, 'two');
+  await b.namespace.fsync(...other);
+  const written = codeOf(() => a.write(file, 0, 'bad'));
+  a.heal();
+  t.same(await partition.pass(Promise.all([written, unlinked])), ['EIO', 'EIO']);
+  for (const each of [file, data]) t.equal(await codeOf(() => a.namespace.flush(...each)), 'EIO');
+  t.equal(await b.read(other), 'two');
+  t.equal(await b.read(await b.open(data[0])), '');
+  t.equal(await codeOf(async () => a.write(await a.open(data[0], O_RDWR), 0, 'again')), 'none');
+});
+
+void t.test('I10: a mount that has ended or stays silent leaves no row', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  await a.lock(await a.create('one'));
+  await b.lock(await b.create('two'));
+  const countRows = async (): Promise<number> => (await rowsByTable(partition.pool.index)).get('+')?.length ?? 0;
+  t.equal(await countRows(), 6);
+  await a.namespace.close();
+  t.equal(await countRows(), 3);
+  b.cut();
+  await partition.pass(b.namespace.close());
+  await partition.clock.advance(RECEIPTS_MS + 2 * RENEWAL_MS);
+  t.equal(await countRows(), 0);
+});
