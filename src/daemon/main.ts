@@ -177,7 +177,19 @@ async function main(args: readonly string[]): Promise<number> {
         const attended = process.connected;
         const wholeCluster = cluster.partition === 0 && process.env[FIRST_PARTITION_ONLY] !== '1';
         return await runNodeMount(
-          { folders, pool: name, cluster, wholeCluster, mountpoint, mountOptions, attended, log },
+          {
+            folders,
+            pool: name,
+            poolId: definition.poolId,
+            isEncrypted,
+            cluster,
+            wholeCluster,
+            mountpoint,
+            mountOptions,
+            attended,
+            takeover,
+            log,
+          },
           { manager, notifyLauncher },
           stops,
         );

@@ -3,6 +3,7 @@ import { systemClock } from '../base/async/clock.js';
 import type { NodeProcess } from './node-main.js';
 import { NodeMount, type NodeMountOptions } from '../cluster/node/node-mount.js';
 import { startWatchdog } from '../pool/process/liveness.js';
+import { CONNECTION_NAME } from '../pool/process/takeover.js';
 import type { StopRequests } from './stop-requests.js';
 
 /** Resolves with the exit code when the partition has been unmounted. @throws OperatingError if it cannot be mounted */
@@ -12,11 +13,13 @@ export async function runNodeMount(
   stops: StopRequests,
 ): Promise<number> {
   const { mountpoint, log } = options;
-  const mount = new NodeMount(options);
+  const mount = new NodeMount({ ...options, mountLost: () => manager?.discard(CONNECTION_NAME) });
   const { ended } = await mount.start(() => stops.defer());
 
   const summary = `Mounted at ${mountpoint}`;
   await manager?.ready(systemClock, summary);
+  // The service manager keeps the connection, so that the mount and its open files survive if this process is killed.
+  if (mount.connection !== undefined) await manager?.keep(systemClock, CONNECTION_NAME, mount.connection);
   await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: mount.notices } });
   stops.serves(mount);
   // A request through the mount would wait for a leader, which a restart of this process cannot bring back.
@@ -26,6 +29,7 @@ export async function runNodeMount(
   await ended;
   endWatchdog?.();
   manager?.stopping();
+  manager?.discard(CONNECTION_NAME);
   log('info', 'unmounted', { mountpoint });
   return 0;
 }

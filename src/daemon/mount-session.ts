@@ -23,7 +23,7 @@ import { recordStrayFiles } from '../admin/client/crash-report.js';
 import { controlFiles } from '../admin/monitoring/status/control-files.js';
 import type { Folders } from '../pool/config/folders.js';
 import type { MountOptions } from '../pool/config/mount-options.js';
-import { LAZY_LIMIT_MS } from '../pool/process/limits.js';
+import { HASTY_DEATHS_MAX, LAZY_LIMIT_MS, SETTLED_MS } from '../pool/process/limits.js';
 import type { Pool } from '../pool/pool.js';
 import { changeDefinition, type PoolDefinition } from '../pool/config/pool-definition.js';
 import type { StatusReport } from '../admin/monitoring/api/status-report.js';
@@ -35,13 +35,6 @@ import {
   type Takeover,
 } from '../pool/process/takeover.js';
 import { describeInode } from '../admin/files/where.js';
-
-/** A daemon that has run this long has survived the requests that the kernel resent to it. */
-const SETTLED_MS = 1000;
-/**
- * After this many daemons in a row died before `SETTLED_MS`, resent requests fail with EIO instead of being run again.
- */
-const HASTY_DEATHS_MAX = 2;
 
 export interface MountSessionOptions {
   readonly folders: Folders;

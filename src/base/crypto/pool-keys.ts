@@ -17,6 +17,7 @@ export type KeyPurpose =
   | 'export'
   | 'audit'
   | 'mount-state'
+  | 'mount-journal'
   | 'key-slots'
   | 'partition'
   | 'bucket-map'

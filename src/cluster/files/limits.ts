@@ -33,6 +33,8 @@ export const SESSION_MS = 30_000;
 export const RECEIPTS_MS = 600_000;
 /** The slots are used in turn, so a receipt outlives its answer by at least half of them. */
 export const RECEIPT_SLOTS = 2 * FILE_CALLS_MAX;
+/** The receipts that a leader remembers beyond the slots. The kernel resends at most half as many requests. */
+export const RECENT_RECEIPTS_MAX = 2048;
 
 /** The inodes that a leader remembers for one mount, at about 40 bytes each, and how many it recalls beyond that. */
 export const LEASED_INODES_MAX = 200_000;

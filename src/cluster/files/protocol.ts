@@ -49,6 +49,8 @@ export interface SessionTerms {
   readonly generation: number;
   /** The most bytes in a batch. */
   readonly batchBytes: number;
+  /** In an encrypted cluster, the key with which this mount seals its journal. */
+  readonly journalKey?: Uint8Array | undefined;
 }
 
 /** A file that a mount has open. The mount chooses the handles, so they stay the same with the next leader. */

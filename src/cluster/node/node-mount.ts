@@ -3,6 +3,8 @@
  * (../../cluster/files/). It therefore stays in place when the leader changes or the node restarts, and it needs no
  * key.
  */
+import { closeSync } from 'node:fs';
+import { performance } from 'node:perf_hooks';
 import * as v from 'valibot';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { declaring, type OperationOn } from '../../admin/api/operation.js';
@@ -11,7 +13,9 @@ import { mountSocket } from '../../admin/client/node-mount-client.js';
 import { ControlServer } from '../../admin/socket/control-server.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { text, flag, count } from '../../base/data/schemas.js';
-import { isErrno, OperatingError } from '../../base/errors.js';
+import { createCipher } from '../../base/crypto/message-cipher.js';
+import { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { connectEtcd } from '../etcd/connect.js';
 import { DirectStores } from '../../data/storage/direct/direct-stores.js';
@@ -23,7 +27,10 @@ import { RemoteNamespace } from '../files/mount/remote-namespace.js';
 import { Peers } from '../peers/peers.js';
 import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js';
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
-import { ensureFolder } from '../../pool/config/folders.js';
+import type { Takeover } from '../../pool/process/takeover.js';
+import { MountTakeover } from '../files/mount/takeover.js';
+import { continueMount, openMountMemory, removeMountMemory, type MountMemory } from './mount-memory.js';
+import { ensureFolder, type PoolIdentity } from '../../pool/config/folders.js';
 import type { MountOptions } from '../../pool/config/mount-options.js';
 import { mountSource } from '../../pool/config/partition-name.js';
 import type { Mount } from '../../frontend/api/mount.js';
@@ -40,12 +47,18 @@ const RETRY_MS = 1000;
 
 export interface NodeMountOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'log'> {
   readonly pool: string;
+  readonly poolId: string;
+  readonly isEncrypted: boolean;
   /** The operator has named the cluster, and not one partition. `pool` is then that of partition 0. */
   readonly wholeCluster: boolean;
   readonly mountpoint: string;
   readonly mountOptions: MountOptions;
   /** A command waits for the mount, and can report a failure. */
   readonly attended: boolean;
+  /** The mount that a process which has crashed has left to this one. */
+  readonly takeover?: Takeover | undefined;
+  /** Is called if that mount cannot be continued, so that its connection is no longer kept. */
+  readonly mountLost?: () => void;
 }
 
 const mountOperation = declaring<NodeMount, object>({});
@@ -139,6 +152,8 @@ export class NodeMount {
     });
     this.#closers.push(() => lock.close());
 
+    const { memory, connection } = await this.#openMemory();
+    const record = memory?.record ?? new MountRecord(systemRandom);
     const kv = await connectEtcd(cluster.etcd, cluster.name, { log });
     this.#closers.push(() => kv.close());
     const view = await this.#retryIfUnattended(() => watchCluster(kv, systemClock));
@@ -152,13 +167,15 @@ export class NodeMount {
       partition: cluster.partition,
       countPartitions: this.#options.wholeCluster ? () => view.partitions : undefined,
       hello: { node: cluster.node.name, readOnly, setId, devices },
-      record: new MountRecord(systemRandom),
+      record,
       stores,
       log,
     });
     this.#closers.push(() => stores.close());
     this.#closers.push(() => peers.close());
     this.#closers.push(() => namespace.close());
+    const takeover = new MountTakeover(namespace.partitions, record);
+    if (record.isInherited) await takeover.reopen(memory?.state.inherited().files ?? [], performance.now());
     // A trial connection fails sooner than a call of the mount would, and says why.
     await this.#retryIfUnattended(async () => {
       const socket = await peers.connect(cluster.partition, FILES_SERVICE);
@@ -169,6 +186,9 @@ export class NodeMount {
       const leader = view.leaderOf(cluster.partition)?.name ?? '?';
       this.readOnlyReason = `node "${leader}" leads it, and runs an earlier release; upgrade that node`;
     }
+
+    if (memory !== undefined) await this.#startJournal(namespace, memory.journalFolder);
+    if (record.isInherited) await takeover.restoreWrites();
 
     beforeMount();
     const describe = namespace.describe.bind(namespace);
@@ -183,7 +203,7 @@ export class NodeMount {
       this.notices.push(message);
     };
     // Every request waits for the network, so polling for the next one would only take time from the leader.
-    const mount = await mountWithBinding(binding, {
+    const options = {
       readOnly,
       noExec,
       noAtime,
@@ -197,13 +217,59 @@ export class NodeMount {
       source: mountSource(cluster, this.#options.wholeCluster),
       shared: namespace.shared,
       spinMicroseconds: 0,
-      onStrayFiles: nonEmpty ? undefined : onStrayFiles,
       log,
-    });
+    };
+    const mount =
+      memory === undefined || connection === undefined
+        ? await mountWithBinding(binding, {
+            ...options,
+            ...(memory !== undefined && { state: memory.state }),
+            onStrayFiles: nonEmpty ? undefined : onStrayFiles,
+          })
+        : await continueMount(connection, options, memory.state, takeover);
+    this.#closers.push(() => removeMountMemory(folders, this.#identity));
     this.#open = { mount, namespace };
     this.#closers.push(() => endTemporaryLock(mount.mountpoint));
-    log('info', 'mounted', { mountpoint: mount.mountpoint });
+    log('info', connection === undefined ? 'mounted' : 'took over the mount of the previous process', {
+      mountpoint: mount.mountpoint,
+    });
     return mount;
+  }
+
+  /** The FUSE connection, if another process could take over the mount after a crash of this one. */
+  get connection(): number | undefined {
+    return this.#open?.mount.connectionToKeep();
+  }
+
+  get #identity(): PoolIdentity {
+    return { name: this.#options.pool, poolId: this.#options.poolId };
+  }
+
+  /** Returns the shared memory, and the connection of an inherited mount if that can be continued. */
+  async #openMemory(): Promise<{ memory: MountMemory | undefined; connection?: number }> {
+    const { folders, takeover, mountLost, log } = this.#options;
+    const open = (isInherited: boolean): Promise<MountMemory | undefined> =>
+      openMountMemory(folders, this.#identity, isInherited).catch((error: unknown) => {
+        log('warn', `this mount will end with its process: ${asOperatingError(error).message}`);
+        return undefined;
+      });
+    if (takeover !== undefined) {
+      const memory = await open(true);
+      if (memory?.state.complete === true && memory.record.isInherited)
+        return { memory, connection: takeover.connection };
+      log('error', 'the mount of the previous process cannot be taken over, so it is mounted again');
+      closeSync(takeover.connection);
+      mountLost?.();
+    }
+    return { memory: await open(false) };
+  }
+
+  /** An encrypted cluster has no journal without the key, which a leader of the last release does not send. */
+  async #startJournal({ partitions }: RemoteNamespace, folder: string): Promise<void> {
+    const { session } = await this.#retryIfUnattended(() => partitions.root.link.connection());
+    if (session === undefined && this.#options.isEncrypted) return;
+    const keys = session?.journalKey && new PoolKeys(session.journalKey);
+    partitions.inodes.journal.place = { folder, cipher: createCipher('mount-journal', { keys, random: systemRandom }) };
   }
 
   /** A mount on a machine that has left the cluster does not adopt the cluster's next secret. */

@@ -11,7 +11,8 @@ import { exists } from '../../base/owned-files.js';
 import { journalFolder, type Folders, type PoolIdentity } from './folders.js';
 
 /** The kinds of file that a pool keeps in shared memory. */
-export type SharedKind = 'journal' | 'mount' | 'written' | 'outdated' | 'ghosts' | 'view' | 'working';
+export type SharedKind =
+  'journal' | 'mount' | 'written' | 'outdated' | 'ghosts' | 'view' | 'working' | 'session' | 'batches';
 
 const KEY_BYTES = 8;
 

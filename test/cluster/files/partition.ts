@@ -9,6 +9,7 @@ import { Deferred } from '../../../src/base/async/waiting.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
 import type { FileServer } from '../../../src/cluster/files/leader/file-server.js';
+import type { PartitionsOptions } from '../../../src/cluster/files/mount/partitions.js';
 import type { RemoteNamespace } from '../../../src/cluster/files/mount/remote-namespace.js';
 import { connectLocally } from '../../../src/cluster/peers/wire.js';
 import type { LockRequest } from '../../../src/frontend/api/shared-files.js';
@@ -30,13 +31,13 @@ export class TestMount {
   #socket: Socket | undefined;
   #isCut = false;
 
-  constructor(partition: Partition) {
+  constructor(partition: Partition, options: Partial<PartitionsOptions>) {
     const attempt = async (): Promise<Socket> => {
       if (this.#isCut) throw new OperatingError('ENOTCONN', 'the link is cut');
       this.#socket = await connectLocally(partition.path);
       return this.#socket;
     };
-    this.namespace = connectMount(partition.path, { peers: { clock: partition.clock, attempt } });
+    this.namespace = connectMount(partition.path, { ...options, peers: { clock: partition.clock, attempt } });
     this.namespace.shared.attach({
       dropInode: async (ino, pages) => this.dropped.push(`${pages ? 'pages' : 'attributes'} ${ino}`) > 0,
       dropName: async (_parent, name) => this.dropped.push(`name ${name}`) > 0,
@@ -118,10 +119,15 @@ export class Partition {
     return partition;
   }
 
-  /** Resolves with a mount that has a lease, if the leader grants one. */
-  async mount(): Promise<TestMount> {
-    const mount = new TestMount(this);
+  unconnectedMount(options: Partial<PartitionsOptions>): TestMount {
+    const mount = new TestMount(this, options);
     this.#mounts.push(mount);
+    return mount;
+  }
+
+  /** Resolves with a mount that has a lease, if the leader grants one. */
+  async mount(options: Partial<PartitionsOptions> = {}): Promise<TestMount> {
+    const mount = this.unconnectedMount(options);
     await mount.namespace.isWritable();
     while (this.mayLease && !mount.isLeased) await systemClock.sleep(1);
     return mount;

@@ -1,4 +1,5 @@
 /** Serves the mounts of all nodes from a partition's daemon. */
+import { Buffer } from 'node:buffer';
 import { createServer, type Socket } from 'node:net';
 import * as v from 'valibot';
 import { PendingWork } from '../../../base/async/in-flight.js';
@@ -82,7 +83,9 @@ class Connection {
     }
     const session = await services.sessions.connect(hello.mount, this.#channel);
     this.#mount = new ConnectedMount(hello, services, session, this.#channel);
-    const terms = { generation: session.row.generation, batchBytes: services.namespace.objects.blobBytesMax };
+    const batchBytes = services.namespace.objects.blobBytesMax;
+    const journalKey = services.keys?.derive('mount-journal', Buffer.from(String(session.id)));
+    const terms = { generation: session.row.generation, batchBytes, journalKey };
     return { writable: !hello.readOnly, session: terms };
   }
 }

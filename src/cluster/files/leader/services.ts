@@ -1,4 +1,5 @@
 /** What all connections of a partition's mounts share. */
+import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import type { PoolNamespace } from '../../../engine/filesystem/pool-namespace.js';
 import type { Namespace } from '../../../engine/namespace/api/namespace.js';
 import type { Describe } from '../../../frontend/api/mount.js';
@@ -17,6 +18,8 @@ export interface FileServerOptions extends SessionsOptions {
   /** Adds `/.ostraka` to the namespace. */
   readonly namespaceFor: (hello: MountHello) => Namespace;
   readonly describe: Describe;
+  /** The keys of an encrypted cluster. */
+  readonly keys?: PoolKeys | undefined;
   readonly layouts: BucketLayouts;
   /** Resolves if this process led at some moment after the call. */
   readonly confirm: () => Promise<void>;

@@ -1,4 +1,5 @@
 /** What a leader knows of one mount, across its connections. */
+import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import { PendingWork } from '../../../base/async/in-flight.js';
 import { refuse } from '../../../base/errors.js';
@@ -9,7 +10,7 @@ import {
   type ReceiptRow,
   type SessionRow,
 } from '../../../metadata/index/schema/mount-rows.js';
-import { RECEIPT_SLOTS } from '../limits.js';
+import { RECEIPT_SLOTS, RECENT_RECEIPTS_MAX } from '../limits.js';
 import type { ChangeHeader } from '../protocol.js';
 import { MountLease } from './leases.js';
 import { OpenFiles } from './open-files.js';
@@ -26,6 +27,8 @@ export class Session {
   silentMs = 0;
   /** The mount has not opened its files again since this leader began. */
   isAwaited = false;
+  /** The latest results. A process that has taken over the mount may use a slot before it repeats that slot's change. */
+  readonly #results = new LRUCache<string, number>({ max: RECENT_RECEIPTS_MAX });
   /** The attempts in progress, by the ids of their changes. */
   readonly #attempts = new Map<string, Promise<unknown>>();
 
@@ -35,6 +38,12 @@ export class Session {
     clock: Clock,
   ) {
     this.lease = new MountLease(clock, (ino) => this.files.hasInode(ino));
+  }
+
+  /** Records a committed receipt. */
+  keepReceipt(slot: number, receipt: ReceiptRow): void {
+    this.receipts.set(slot, receipt);
+    this.#results.set(receipt.changeId, receipt.result);
   }
 
   /**
@@ -52,12 +61,13 @@ export class Session {
     // An attempt from an earlier connection may still be running.
     while (this.#attempts.has(id)) await Promise.allSettled([this.#attempts.get(id)]);
     const receipt = [...this.receipts.values()].find(({ changeId }) => changeId === id);
-    if (receipt !== undefined) return replay(receipt.result);
+    const earlier = receipt?.result ?? this.#results.get(id);
+    if (earlier !== undefined) return replay(earlier);
     if (generation !== this.row.generation) refuse('EIO', 'the mount was cut off for so long that its session expired');
     const attempt = make((change, result = 0) => {
       const made = { changeId: id, result };
       change.put(receiptKey(this.id, slot), encodeReceiptRow(made));
-      change.onCommit(() => this.receipts.set(slot, made));
+      change.onCommit(() => this.keepReceipt(slot, made));
     }).finally(() => this.#attempts.delete(id));
     this.#attempts.set(id, attempt);
     return attempt;

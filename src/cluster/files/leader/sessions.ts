@@ -58,7 +58,7 @@ export class Sessions {
 
   #loadRow(row: MountRow): void {
     const session = this.#sessions.get(row.mount) ?? this.#add(row.mount);
-    if (row.kind === 'receipt') session.receipts.set(row.slot, row.receipt);
+    if (row.kind === 'receipt') session.keepReceipt(row.slot, row.receipt);
     if (row.kind === 'locks') this.locks.load(row.mount, row.ino, row.locks);
     if (row.kind === 'session') {
       session.row = row.session;

@@ -19,6 +19,8 @@ export interface FileWrite {
   readonly appends: boolean;
   readonly empties: boolean;
   readonly caller: SentCaller;
+  /** The number of the kernel's request. */
+  readonly request: number | undefined;
   /** The file shows this as its mtime and ctime until the leader has set them. */
   readonly time: Time;
 }

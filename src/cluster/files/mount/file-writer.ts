@@ -2,6 +2,7 @@
  * The unsaved writes of one file. Batches are stored side by side, and committed one after another. If one fails, those
  * behind it are dropped too, so the file keeps a state that it really had.
  */
+import { must } from '../../../base/assert.js';
 import type { Cancel, Clock, Time } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
@@ -15,6 +16,7 @@ import type { SentBatch } from '../protocol.js';
 import { Batch, type FileWrite } from './batch.js';
 import type { DirectData } from './direct-data.js';
 import type { RemotePartition } from './remote-partition.js';
+import type { JournaledBatch, WriteJournal } from './write-journal.js';
 
 const SECTOR_BYTES = 512;
 const NANOSECONDS = 1e9;
@@ -24,6 +26,7 @@ export interface WriterResources {
   readonly clock: Clock;
   readonly direct: DirectData;
   readonly buffers: BufferPool;
+  readonly journal: WriteJournal;
   newChangeId(): string;
   /** Is called with a positive number for bytes that are written, and with a negative one when they have left. */
   countUnsaved(bytes: number): void;
@@ -80,6 +83,7 @@ export class FileWriter {
       this.#batches.push(batch);
       this.#open = { batch, cancelTimer: clock.after(BATCH_MS, () => this.send()) };
     }
+    this.resources.journal.add(this.ino, this.#open.batch.id, write);
     this.#open.batch.add(write);
     this.resources.countUnsaved(write.data.length);
     if (this.#open.batch.bytes >= batchBytes) this.send();
@@ -91,6 +95,20 @@ export class FileWriter {
     const { batch, cancelTimer } = this.#open;
     this.#open = undefined;
     cancelTimer();
+    this.resources.journal.close(batch.id);
+    this.#enqueue(batch);
+  }
+
+  /** Sends a batch of an earlier process. Its id keeps it from being committed twice. */
+  restore({ id, writes }: JournaledBatch): void {
+    const batch = new Batch(id, must(writes[0], 'a batch has a write'), this.resources.buffers);
+    for (const write of writes) batch.add(write);
+    this.#batches.push(batch);
+    this.resources.countUnsaved(batch.bytes);
+    this.#enqueue(batch);
+  }
+
+  #enqueue(batch: Batch): void {
     const stage = async ({ offset, data }: Batch['ranges'][number]): Promise<SentBatch['ranges'][number]> => {
       const content = batch.isDropped
         ? data
@@ -135,6 +153,7 @@ export class FileWriter {
       this.onLoss(this.#lastError, hasLostTruncation);
     }
     this.#batches = this.#batches.filter((each) => each !== batch);
+    this.resources.journal.remove(this.ino, batch.id);
     batch.close();
     this.resources.countUnsaved(-batch.bytes);
   }

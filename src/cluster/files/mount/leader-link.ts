@@ -40,6 +40,7 @@ import {
   type SessionTerms,
   type Success,
 } from '../protocol.js';
+import type { MountRecord } from './mount-record.js';
 
 /** What a link needs of the mount. */
 export interface LinkUser {
@@ -58,8 +59,7 @@ export interface LeaderLinkOptions {
   readonly peers: Pick<Peers, 'attempt' | 'clock'>;
   readonly partition: number;
   readonly hello: Omit<MountHello, 'version'>;
-  /** Keeps the session's generation, also for a process that takes over the mount. */
-  readonly generation: { value: number | undefined };
+  readonly record: Pick<MountRecord, 'generationOf' | 'setGeneration'>;
 }
 
 /** The files that are open on the leader have been opened again on this connection. */
@@ -269,17 +269,17 @@ export class LeaderLink {
   }
 
   async #greet(channel: CallChannel): Promise<SessionTerms | undefined> {
-    const { hello, generation } = this.options;
+    const { hello, record, partition } = this.options;
     const { session } = await this.#control(channel, 'hello', { ...hello, version: FILES_VERSION });
     if (session === undefined) {
       await this.#reopenForReading(channel);
       return undefined;
     }
-    if (session.generation !== generation.value && this.user.hasLocks()) {
+    if (session.generation !== record.generationOf(partition) && this.user.hasLocks()) {
       this.#losses++;
       this.user.onLocksLost();
     }
-    generation.value = session.generation;
+    record.setGeneration(partition, session.generation);
     const files = this.user.openFiles();
     while (files.length > 0) await this.#control(channel, 'reopen', files.splice(0, REOPENED_FILES_MAX));
     this.user.onResumed(await this.#control(channel, 'resume'));

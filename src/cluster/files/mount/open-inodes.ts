@@ -11,6 +11,7 @@ import type { ReopenedFile } from '../protocol.js';
 import { FileWriter, type WriterResources } from './file-writer.js';
 import { localIno } from './inode-numbers.js';
 import type { RemotePartition } from './remote-partition.js';
+import { LOSS_ID, type WriteJournal } from './write-journal.js';
 
 /** One result of open(2), or a hold. */
 export interface OpenFile extends Omit<ReopenedFile, 'ino'> {
@@ -33,6 +34,8 @@ export interface OpenInode {
   readonly locking: Mutex;
   /** The leader may have locks of this mount on it. */
   hasLocks: boolean;
+  /** Writes or locks have been lost since it was opened. */
+  hasLoss: boolean;
   /** The group whose members keep its set-group-id bit when they write, if it has that bit. */
   setGroup: number | undefined;
 }
@@ -40,6 +43,8 @@ export interface OpenInode {
 export const isWriter = ({ flags }: OpenFile): boolean => flags !== undefined && opensForWrite(flags);
 
 export class OpenInodes {
+  /** The requests whose writes an earlier process has accepted. The kernel may send them again. */
+  readonly acceptedRequests = new Set<number>();
   readonly #files = new Map<OpenHandle, OpenFile>();
   readonly #inodes = new Map<Ino, OpenInode>();
   readonly #resources: WriterResources;
@@ -51,6 +56,15 @@ export class OpenInodes {
     private readonly log: Log,
   ) {
     this.#resources = { ...resources, countUnsaved: (bytes) => this.#countUnsaved(bytes) };
+  }
+
+  get journal(): WriteJournal {
+    return this.#resources.journal;
+  }
+
+  /** True if writers must wait for `room`. */
+  get isFull(): boolean {
+    return this.#unsavedBytes > UNSAVED_BYTES_MAX;
   }
 
   get all(): OpenInode[] {
@@ -87,12 +101,14 @@ export class OpenInodes {
   remove(file: OpenFile): void {
     this.#files.delete(file.handle);
     file.inode.files.delete(file);
-    if (file.inode.files.size === 0) this.#inodes.delete(file.inode.ino);
+    if (file.inode.files.size > 0) return;
+    this.#inodes.delete(file.inode.ino);
+    if (file.inode.hasLoss) this.journal.remove(file.inode.ino, LOSS_ID);
   }
 
   /** Resolves when the mount has room for more unsaved data. */
   async room(): Promise<void> {
-    while (this.#unsavedBytes > UNSAVED_BYTES_MAX) {
+    while (this.isFull) {
       for (const { writer } of this.#inodes.values()) writer.send();
       await this.#saved.wait();
     }
@@ -111,6 +127,7 @@ export class OpenInodes {
     for (const inode of this.#inodes.values()) {
       const hadLocks = inode.hasLocks && inode.partition === partition;
       if (inode.writer.isDirty) inode.partition.kernel.doubtPages(inode.ino);
+      if ([...inode.files].some(isWriter)) this.#markLoss(inode);
       inode.writer.drop();
       for (const file of inode.files) {
         if (hadLocks || isWriter(file)) file.lost = error;
@@ -123,6 +140,7 @@ export class OpenInodes {
   loseWrites(inode: OpenInode, error: OperatingError, isLasting: boolean): void {
     const { ino, partition, files } = inode;
     this.log('error', `data written to inode ${ino} is lost: ${error.message}`, { ino, code: error.code });
+    this.#markLoss(inode);
     void partition.kernel.recallInode(ino);
     for (const file of files) {
       if (!isWriter(file)) continue;
@@ -130,6 +148,11 @@ export class OpenInodes {
       file.saveError = error;
       if (isLasting) file.lost = error;
     }
+  }
+
+  #markLoss(inode: OpenInode): void {
+    inode.hasLoss = true;
+    this.journal.markLoss(inode.ino);
   }
 
   #newInode(partition: RemotePartition, ino: Ino): OpenInode {
@@ -145,6 +168,7 @@ export class OpenInodes {
       writer,
       locking,
       hasLocks: false,
+      hasLoss: false,
       setGroup: undefined,
     };
     this.#inodes.set(ino, inode);

@@ -1,5 +1,6 @@
 /** Connects a mount with the partitions that it shows, each when it is first used. */
 import type { Clock } from '../../../base/async/clock.js';
+import { Deferred } from '../../../base/async/waiting.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import { BLOB_BYTES_MAX } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
@@ -14,6 +15,7 @@ import { LeaderLink, type LeaderLinkOptions, type LinkUser } from './leader-link
 import type { MountRecord } from './mount-record.js';
 import { OpenInodes } from './open-inodes.js';
 import { RemotePartition } from './remote-partition.js';
+import { WriteJournal } from './write-journal.js';
 
 export interface PartitionsOptions extends Pick<LeaderLinkOptions, 'peers'> {
   readonly hello: Omit<LeaderLinkOptions['hello'], 'mount'>;
@@ -29,25 +31,37 @@ export interface PartitionsOptions extends Pick<LeaderLinkOptions, 'peers'> {
 const NO_KERNEL: KernelNotifier = { dropInode: () => Promise.resolve(false), dropName: () => Promise.resolve(false) };
 
 export class Partitions {
-  kernel = NO_KERNEL;
   /** Is called when a leader reports that the locks of a file have changed. */
   onLocksChanged: (ino: Ino) => void = () => undefined;
   readonly clock: Clock;
+  readonly record: MountRecord;
   readonly inodes: OpenInodes;
   readonly direct: DirectData;
   readonly #partitions = new Map<number, RemotePartition>();
   readonly #buffers: BufferPool;
+  readonly #attached = new Deferred();
+  #kernel = NO_KERNEL;
 
   constructor(private readonly options: PartitionsOptions) {
     const { clock } = options.peers;
     this.clock = clock;
+    this.record = options.record;
+    // Before its first request, the kernel of a new mount has nothing.
+    if (!this.record.isInherited) this.#attached.resolve();
     this.direct = new DirectData(options.stores);
     this.#buffers = new BufferPool(BLOB_BYTES_MAX, {
       keepMax: UNSAVED_BYTES_MAX / BLOB_BYTES_MAX,
       resting: { keepMax: 0, clock },
     });
     const newChangeId = (): string => this.changeId('commit');
-    this.inodes = new OpenInodes({ clock, direct: this.direct, buffers: this.#buffers, newChangeId }, options.log);
+    const journal = new WriteJournal(this.record);
+    const resources = { clock, direct: this.direct, buffers: this.#buffers, journal, newChangeId };
+    this.inodes = new OpenInodes(resources, options.log);
+  }
+
+  attach(kernel: KernelNotifier): void {
+    this.#kernel = kernel;
+    this.#attached.resolve();
   }
 
   /** The number of partitions in the mount's tree. */
@@ -76,13 +90,13 @@ export class Partitions {
   }
 
   newHandle(): OpenHandle {
-    return this.options.record.nextNumber();
+    return this.record.nextNumber();
   }
 
   /** Returns the id of a change. That of a request is the same if the kernel sends it to the next process again. */
   changeId(call: string, caller?: FileCaller): string {
     const request = caller?.number?.();
-    return request === undefined ? `${this.options.record.nextNumber()}` : `${call} ${request}`;
+    return request === undefined ? `${this.record.nextNumber()}` : `${call} ${request}`;
   }
 
   async close(): Promise<void> {
@@ -97,19 +111,16 @@ export class Partitions {
     const kernel = new KernelCaches({
       clock,
       kernel: {
-        dropInode: (ino, pages) => this.kernel.dropInode(ino, pages),
-        dropName: (parent, name) => this.kernel.dropName(parent, name),
+        dropInode: (ino, pages) => this.#attached.promise.then(() => this.#kernel.dropInode(ino, pages)),
+        dropName: (parent, name) => this.#kernel.dropName(parent, name),
       },
       isOpen: (ino) => inodes.inode(ino) !== undefined,
       openInodes,
     });
-    const linkOptions = { peers, partition: number, hello: { ...hello, mount: record.id } };
-    const generation = record.generation(number);
-    const link = new LeaderLink(
-      { ...linkOptions, generation },
-      this.#userOf(() => partition),
-      record.kernelDropped,
-    );
+    const linkOptions = { peers, partition: number, hello: { ...hello, mount: record.id }, record };
+    const dropped = this.#attached.promise.then(() => (record.isInherited ? partition.dropCache() : undefined));
+    const user = this.#userOf(() => partition);
+    const link = new LeaderLink(linkOptions, user, dropped);
     const partition: RemotePartition = new RemotePartition(
       link,
       kernel,
@@ -133,9 +144,9 @@ export class Partitions {
       hasLocks: () => inodes.all.some((inode) => inode.hasLocks && inode.partition === partition()),
       onLocksLost: () => inodes.loseLocks(partition()),
       onResumed: (lockedInodes) => {
-        for (const ino of lockedInodes) {
-          const inode = inodes.inode(partition().mountIno(ino));
-          if (inode !== undefined) inode.hasLocks = true;
+        const locked = new Set(lockedInodes.map((ino) => partition().mountIno(ino)));
+        for (const inode of inodes.all) {
+          if (inode.partition === partition()) inode.hasLocks = locked.has(inode.ino);
         }
       },
     };
@@ -143,7 +154,7 @@ export class Partitions {
 
   /** The kernel first sends the pages that programs have changed through a mapping. */
   async #save(ino: Ino): Promise<void> {
-    await this.kernel.dropInode(ino, true);
+    await this.#kernel.dropInode(ino, true);
     await this.inodes.inode(ino)?.writer.save();
   }
 }

@@ -50,14 +50,20 @@ export class RemoteFiles {
   }
 
   /** @param flags undefined only holds the inode */
-  async open(ino: Ino, flags: number | undefined, caller: FileCaller): Promise<OpenHandle> {
+  async open(
+    ino: Ino,
+    flags: number | undefined,
+    caller: FileCaller,
+    handle = this.partitions.newHandle(),
+  ): Promise<OpenHandle> {
     const { partitions } = this;
     const partition = partitions.of(ino);
-    const handle = partitions.newHandle();
     const { session } = await partition.link.connection();
     let file: OpenFile | undefined;
     const add = ({ roomBytes }: { readonly roomBytes?: number }): void => {
-      file = partitions.inodes.add(partition, { handle, ino, flags, isUnnamed: false }, caller.pid);
+      file =
+        partitions.inodes.find(handle) ??
+        partitions.inodes.add(partition, { handle, ino, flags, isUnnamed: false }, caller.pid);
       if (roomBytes !== undefined) file.inode.writer.roomBytes = roomBytes;
     };
     if (flags === undefined) {
@@ -128,8 +134,18 @@ export class RemoteFiles {
     const { writer, setGroup } = file.inode;
     await this.#confirmLocks(file);
     if (file.lost !== undefined) throw file.lost;
+    const request = caller.number?.();
+    if (this.#wasAccepted(request)) return;
     const sent = sentCaller(caller, setGroup);
-    writer.add({ handle: file.handle, offset: 0, data: NO_BYTES, appends: false, empties: true, caller: sent });
+    writer.add({
+      handle: file.handle,
+      offset: 0,
+      data: NO_BYTES,
+      appends: false,
+      empties: true,
+      caller: sent,
+      request,
+    });
   }
 
   async read({ handle, inode, lost, flags }: OpenFile, offset: number, bytes: number): Promise<Buffer> {
@@ -149,14 +165,19 @@ export class RemoteFiles {
     if (caller.writesFromCache !== true || file.lost !== undefined) this.#reportToWriter(file);
     const isAppend = caller.appends === true;
     const sent = sentCaller(caller, setGroup);
-    writer.add({ handle: file.handle, offset, data: bytes, appends: isAppend, empties: false, caller: sent });
+    const request = caller.number?.();
+    if (this.#wasAccepted(request)) return data.length;
+    writer.add({ handle: file.handle, offset, data: bytes, appends: isAppend, empties: false, caller: sent, request });
     // Such a write has bypassed the kernel's pages, or may end up at another offset.
     if (isAppend || appends(file.flags ?? 0)) partition.kernel.doubtPages(ino);
-    if (writer.mayLackRoom) {
+    const { mayLackRoom } = writer;
+    const { inodes, record } = this.partitions;
+    if (request !== undefined && (mayLackRoom || inodes.isFull)) record.noteRequest(request);
+    if (mayLackRoom) {
       await writer.save();
       this.#reportToWriter(file);
     }
-    await this.partitions.inodes.room();
+    await inodes.room();
     return data.length;
   }
 
@@ -201,6 +222,10 @@ export class RemoteFiles {
   async #confirmLocks({ inode }: OpenFile): Promise<void> {
     const { link } = inode.partition;
     if (inode.hasLocks && !link.isSessionCertain) await link.ask('getattr', [localIno(inode.ino)]);
+  }
+
+  #wasAccepted(request: number | undefined): boolean {
+    return request !== undefined && this.partitions.inodes.acceptedRequests.delete(request);
   }
 
   #reportToWriter(file: OpenFile): void {

@@ -22,7 +22,7 @@ export class RemoteLocks implements SharedFiles {
   }
 
   attach(kernel: KernelNotifier): void {
-    this.partitions.kernel = kernel;
+    this.partitions.attach(kernel);
   }
 
   async testLock(ino: Ino, lock: FileLock): Promise<FileLock | undefined> {

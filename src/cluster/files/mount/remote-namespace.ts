@@ -17,6 +17,8 @@ import type {
   OpenHandle,
   RenameFlags,
 } from '../../../engine/namespace/api/namespace.js';
+import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
+import { isSnapshotInode } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { ChangingCalls, FileCalls, SentCaller } from '../protocol.js';
 import { ClusterTree } from './cluster-tree.js';
@@ -192,12 +194,12 @@ export class RemoteNamespace implements Namespace {
   }
 
   async read(
-    _ino: Ino,
+    ino: Ino,
     handle: OpenHandle,
     offset: number,
     bytes: number,
   ): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
-    const content = await this.#files.read(this.#file(handle), offset, bytes);
+    const content = await this.#files.read(await this.#readable(ino, handle), offset, bytes);
     return { pieces: content.length === 0 ? [] : [content], release: () => undefined };
   }
 
@@ -209,12 +211,12 @@ export class RemoteNamespace implements Namespace {
     return this.#files.write(this.#file(handle), offset, data, caller);
   }
 
-  flush(_ino: Ino, handle: OpenHandle): Promise<void> {
-    return this.#files.save(this.#file(handle), false);
+  flush(ino: Ino, handle: OpenHandle): Promise<void> | undefined {
+    return isControlInode(ino) ? undefined : this.#files.save(this.#file(handle), false);
   }
 
-  fsync(_ino: Ino, handle: OpenHandle): Promise<void> {
-    return this.#files.save(this.#file(handle), true);
+  fsync(ino: Ino, handle: OpenHandle): Promise<void> | undefined {
+    return isControlInode(ino) ? undefined : this.#files.save(this.#file(handle), true);
   }
 
   async release(_ino: Ino, handle: OpenHandle): Promise<void> {
@@ -233,7 +235,8 @@ export class RemoteNamespace implements Namespace {
   }
 
   async seek(ino: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
-    await this.#file(handle).inode.writer.save();
+    const { inode } = await this.#readable(ino, handle);
+    await inode.writer.save();
     return (await this.partitions.of(ino).link.ask('seek', [handle, offset, whence])).ok;
   }
 
@@ -303,6 +306,13 @@ export class RemoteNamespace implements Namespace {
 
   #file(handle: OpenHandle): OpenFile {
     return this.partitions.inodes.find(handle) ?? refuse('EBADF', `handle ${handle} is not open`);
+  }
+
+  /** The front end keeps no record of the open files of snapshots, so after a crash they are opened at their next use. */
+  async #readable(ino: Ino, handle: OpenHandle): Promise<OpenFile> {
+    const isForgotten = isSnapshotInode(ino) && this.partitions.inodes.find(handle) === undefined;
+    if (isForgotten) await this.#files.open(ino, 0, { uid: 0, gid: 0, pid: 0 }, handle);
+    return this.#file(handle);
   }
 
   #forKernel(attributes: Attributes, entry?: EntryName): Attributes {

@@ -138,6 +138,11 @@ export class RemotePartition {
     });
   }
 
+  /** Records that an earlier process may have made changes whose recalls it has not awaited. */
+  assumeRecalls(): void {
+    this.#recalling++;
+  }
+
   /** Resolves when no other mount can show the state before this mount's changes (I11). */
   async awaitRecalls(): Promise<void> {
     const recalling = this.#recalling;

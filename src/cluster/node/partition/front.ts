@@ -12,6 +12,7 @@ import { ControlRelay } from '../../../admin/socket/control-relay.js';
 import { must } from '../../../base/assert.js';
 import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
+import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import type { PartitionLeadership } from '../../api/leadership.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
@@ -222,10 +223,11 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
    * @param self the name of this node
    */
   async adoptMounts(mounted: MountedPartition, self: string): Promise<void> {
-    const { socketOf, leadership, mayLease = (): boolean => true, log } = this.#options;
+    const { socketOf, leadership, masterKey, mayLease = (): boolean => true, log } = this.#options;
     this.#files = await openFileServer(mounted, {
       path: socketOf(FILES_SERVICE),
       self,
+      keys: masterKey && new PoolKeys(masterKey),
       layouts: { partition: this.partition, find: (bucket) => this.ranges.findLayout(bucket) },
       confirm: () => leadership.confirm(),
       mayLease,

@@ -8,6 +8,8 @@
  * it. The exception is a name that the object store has changed. Its notification is still waiting for that lock, and
  * the request counts as the later of the two changes.
  *
+ * On a shared mount, other machines change names too. Its namespace recognises a change by the request's number.
+ *
  * If several daemons in a row die right after a takeover, the next one refuses all resent requests (`refusals`).
  */
 import { OperatingError } from '../../../base/errors.js';
@@ -20,17 +22,20 @@ import {
   decodeMkdir,
   decodeMknod,
   decodeNameRequest,
+  decodeOpen,
   decodeRename,
   decodeRename2,
   decodeSetxattr,
   decodeSymlink,
+  decodeTmpfile,
   decodeWrite,
   decodeXattrName,
   type RenameIn,
 } from '../wire/decode.js';
 import { encodeEntry, encodeOpen } from '../wire/encode.js';
+import { keepingPages } from './file-operations.js';
 import { dropListings } from './name-operations.js';
-import { ENTRY_OUT_BYTES, OPEN_OUT_BYTES, OpenReplyFlag, Opcode, RenameBit, WriteFlag } from '../wire/protocol.js';
+import { ENTRY_OUT_BYTES, OPEN_OUT_BYTES, Opcode, RenameBit, WriteFlag } from '../wire/protocol.js';
 import type { FuseRequest } from '../wire/request.js';
 
 /**
@@ -117,16 +122,20 @@ function changes(context: FuseContext): [number, Done][] {
 }
 
 /** Requests that return a handle. The mount state records each handle with the number of its request. */
-function opens({ namespace, outbox, validity, state, outdated }: FuseContext): [number, Done][] {
+function opens(context: FuseContext): [number, Done][] {
+  const { namespace, outbox, validity, state, outdated } = context;
+
   function answer(request: FuseRequest, file: Attributes, handle: OpenHandle): void {
     const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
-    encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, file, validity), handle, OpenReplyFlag.KEEP_CACHE);
+    const { flags } = request.opcode === Opcode.CREATE ? decodeCreate(request) : decodeTmpfile(request);
+    encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, file, validity), handle, keepingPages(context, flags));
   }
 
   async function opened(request: FuseRequest): Promise<boolean> {
     const file = state.openedBy(request.number());
     if (file === undefined) return false;
-    encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), file.handle, OpenReplyFlag.KEEP_CACHE);
+    const caching = keepingPages(context, decodeOpen(request).flags);
+    encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), file.handle, caching);
     return true;
   }
 
@@ -142,7 +151,7 @@ function opens({ namespace, outbox, validity, state, outdated }: FuseContext): [
   async function created(request: FuseRequest): Promise<boolean> {
     if (await madeUnnamed(request)) return true;
     const { name, flags } = decodeCreate(request);
-    if (outdated.has(request.ino, name)) return false;
+    if (context.shared !== undefined || outdated.has(request.ino, name)) return false;
     const found = await namespace.lookup(request.ino, name, request);
     if (found === undefined) return false;
     const handle = await namespace.open(found.ino, flags, request);
@@ -166,8 +175,9 @@ export function resentOperations(
   context: FuseContext,
   operations: readonly (FuseOperation | undefined)[],
 ): Map<number, FuseOperation> {
+  const checked = context.shared === undefined ? changes(context) : [];
   return new Map(
-    [...changes(context), ...opens(context)].map(([opcode, done]): [number, FuseOperation] => [
+    [...checked, ...opens(context)].map(([opcode, done]): [number, FuseOperation] => [
       opcode,
       async (request) => {
         if (!(await done(request))) await operations[opcode]?.(request);
