@@ -36,6 +36,7 @@ export class PartitionAnswers {
   constructor(
     private readonly client: Asker,
     private readonly request: ControlRequest,
+    private readonly onlyPartitions?: readonly number[],
   ) {}
 
   /**
@@ -90,7 +91,8 @@ export class PartitionAnswers {
   }
 
   async #fetch(): Promise<void> {
-    const request = this.#page === undefined ? { ...this.request, all_partitions: true } : { verb: 'partitions-more' };
+    const reach = { all_partitions: true, only_partitions: this.onlyPartitions };
+    const request = this.#page === undefined ? { ...this.request, ...reach } : { verb: 'partitions-more' };
     // Both requests have the answer of the second.
     this.#page = await this.client.request(request as ControlRequest<'partitions-more'>);
     this.#waiting.push(...this.#page.items);

@@ -217,7 +217,7 @@ export class Daemon {
       if (this.#closing !== undefined && operation.whileStopping !== true) {
         throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
       }
-      if (request.all_partitions === true || request.on_host !== undefined) {
+      if (request.all_partitions === true || (request.only_partitions ?? request.on_host) !== undefined) {
         refuse('EINVAL', 'the pool is not a cluster');
       }
       if (operation.on === 'service') return operation.run(service, request, origin);

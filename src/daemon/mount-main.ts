@@ -1,7 +1,10 @@
 /** The life of a daemon process that mounts a partition on a node of a cluster. `main.ts` loads it. */
 import { systemClock } from '../base/async/clock.js';
+import { asOperatingError } from '../base/errors.js';
 import type { NodeProcess } from './node-main.js';
 import { NodeMount, type NodeMountOptions } from '../cluster/node/node-mount.js';
+import { recordNodeMount } from '../pool/config/last-mount.js';
+import { mountSource } from '../pool/config/partition-name.js';
 import { startWatchdog } from '../pool/process/liveness.js';
 import { CONNECTION_NAME } from '../pool/process/takeover.js';
 import type { StopRequests } from './stop-requests.js';
@@ -12,9 +15,13 @@ export async function runNodeMount(
   { manager, notifyLauncher }: NodeProcess,
   stops: StopRequests,
 ): Promise<number> {
-  const { mountpoint, log } = options;
+  const { folders, pool, cluster, wholeCluster, mountpoint, log } = options;
   const mount = new NodeMount({ ...options, mountLost: () => manager?.discard(CONNECTION_NAME) });
   const { ended } = await mount.start(() => stops.defer());
+  const source = mountSource(cluster, wholeCluster);
+  await recordNodeMount(folders, cluster.name, pool, { mountpoint, source }).catch((error: unknown) => {
+    log('warn', `the mount point could not be recorded: ${asOperatingError(error).message}`);
+  });
 
   const summary = `Mounted at ${mountpoint}`;
   await manager?.ready(systemClock, summary);

@@ -83,6 +83,8 @@ type Route<Request, Answer> =
 export interface Partitions {
   /** Returns the number of partitions, which grows when a partition is added. */
   readonly count: () => number;
+  /** The partitions in which the request runs, if not in all. Its plan may still ask the others. */
+  readonly only?: readonly number[] | undefined;
   /** Asks one partition to answer by itself. */
   readonly ask: (partition: number, request: AnyRequest) => Promise<unknown>;
 }

@@ -63,7 +63,9 @@ async function runEverywhere(
     }
   };
   const order = operation.steps === undefined ? 'together' : 'in-turn';
-  const runPass = () => fanOut({ partitions: () => numbersBelow(partitions.count()), order }, runIn);
+  const wanted = (): number[] =>
+    numbersBelow(partitions.count()).filter((each) => partitions.only?.includes(each) ?? true);
+  const runPass = () => fanOut({ partitions: wanted, order }, runIn);
   const first = await runPass();
   const marks = new Set(first.covered.values());
   const { covered, absent, missing } = marks.size > 1 ? await runPass() : first;

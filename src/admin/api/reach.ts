@@ -1,6 +1,6 @@
 /** The fields with which a request reaches beyond the partition that is asked. */
 import * as v from 'valibot';
-import { about, flag, text } from '../../base/data/schemas.js';
+import { about, count, flag, text } from '../../base/data/schemas.js';
 import type { AnyRequest, RequestFields, AdminOperation, Steps } from './operation.js';
 import type { PartitionsPage, PartitionStep } from './partitions-page.js';
 
@@ -9,6 +9,7 @@ export const reachFields = {
     'In a cluster: runs it in every partition. The answer then has the form of `partitions-more`.',
     v.optional(flag),
   ),
+  only_partitions: about('With `all_partitions`: leaves out the other partitions.', v.optional(v.array(count))),
   on_host: about('In a cluster: runs it on the store of this host, which is a pool of its own.', v.optional(text)),
 };
 
@@ -20,7 +21,10 @@ export function takesAllPartitions({ route }: Pick<AdminOperation, 'route'>): bo
 /** Returns the further fields that an operation accepts. */
 export function listReachFields(operation: Pick<AdminOperation, 'route' | 'onStore'>): v.ObjectEntries {
   const entries: v.ObjectEntries = {};
-  if (takesAllPartitions(operation)) entries.all_partitions = reachFields.all_partitions;
+  if (takesAllPartitions(operation)) {
+    entries.all_partitions = reachFields.all_partitions;
+    entries.only_partitions = reachFields.only_partitions;
+  }
   if (operation.onStore === true) entries.on_host = reachFields.on_host;
   return entries;
 }

@@ -9,6 +9,7 @@ import { isInMemory, type MountEntry, findMountOfPath, mountTable } from '../../
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { diskOnSameDrive } from '../../pool/members/devices.js';
 import type { OperationContext } from '../api/operation-context.js';
+import { isInOwnMount } from '../api/own-mount.js';
 
 /** The mounts of this machine, and the disks of the pool. No path here has symbolic links. */
 export interface MachineLayout {
@@ -70,22 +71,16 @@ export function judgeDirectory(
  * thread pool.
  * @throws OperatingError ENXIO if neither exists; EINVAL if it is in the pool's own mount
  */
-export async function reachDirectory(
-  { mount, clock }: OperationContext,
-  address: string,
-  signal: AbortSignal,
-): Promise<void> {
-  const place = await mount?.place();
-  const mounts = await mountTable();
-  const refuseOwnMount = (path: string): void => {
-    if (place !== undefined && findMountOfPath(mounts, path)?.device === findMountOfPath(mounts, place)?.device) {
+export async function reachDirectory(context: OperationContext, address: string, signal: AbortSignal): Promise<void> {
+  const refuseOwnMount = async (path: string): Promise<void> => {
+    if (await isInOwnMount(context, path)) {
       refuse('EINVAL', 'the directory of the backup is inside the pool itself', 'Choose a directory on another disk.');
     }
   };
-  refuseOwnMount(address);
+  await refuseOwnMount(address);
 
   const touch = async (path: string): Promise<void> => {
-    const directory = await HeldDirectory.open(path, clock, signal);
+    const directory = await HeldDirectory.open(path, context.clock, signal);
     directory.close();
   };
   await touch(address).catch((thrown: unknown) => {
@@ -95,7 +90,7 @@ export async function reachDirectory(
 
   const resolver = await pathResolver();
   const resolved = await resolver(address);
-  refuseOwnMount(resolved.path);
+  await refuseOwnMount(resolved.path);
 }
 
 /** Returns warnings about the directory of a new backup. @throws OperatingError */

@@ -7,9 +7,9 @@ import { MiB } from '../../base/limits.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
 import type { BackupWork } from '../../copies/backup/common/backup-context.js';
 import { HeldDirectory } from '../../data/disk/device/held-directory.js';
-import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { BACKUPS_MAX } from '../../pool/limits.js';
 import type { OperationContext } from '../api/operation-context.js';
+import { isInOwnMount } from '../api/own-mount.js';
 import { deriveKey } from '../backups/derive-key.js';
 
 /** The command accepts no larger key file. */
@@ -37,17 +37,13 @@ async function opens(path: string, { target: { key } }: Backup, { clock, signal 
 }
 
 /** Returns what is wrong with the key file, as the rest of a sentence. */
-export async function keyFileFlaw({ backups, mount }: OperationContext, backup: Backup): Promise<string | undefined> {
+export async function keyFileFlaw(context: OperationContext, backup: Backup): Promise<string | undefined> {
   const path = backup.keyFile?.path;
   if (path === undefined) return undefined;
   // The daemon must not open a file in its own mount.
-  const place = await mount?.place();
-  const mounts = await mountTable();
-  const isInPool =
-    place !== undefined && findMountOfPath(mounts, path)?.device === findMountOfPath(mounts, place)?.device;
-  if (isInPool) return 'is inside the pool, and would be lost with it';
+  if (await isInOwnMount(context, path)) return 'is inside the pool, and would be lost with it';
   try {
-    const isCurrent = await backups.perform(undefined, (work) => opens(path, backup, work));
+    const isCurrent = await context.backups.perform(undefined, (work) => opens(path, backup, work));
     return isCurrent ? undefined : 'does not hold the current key';
   } catch (thrown) {
     if (isErrno(thrown, 'ENOENT') || isErrno(thrown, 'ENXIO')) return 'is gone';

@@ -16,6 +16,7 @@ import { clusterOfPartition } from '../../pool/config/partition-name.js';
 import { readBootState } from '../../pool/config/units.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import type { OperationContext } from '../api/operation-context.js';
+import { isInOwnMount } from '../api/own-mount.js';
 import { operation } from '../api/operation.js';
 import { fleetingDirectories } from '../disks/bare-directories.js';
 import type { DoctorEvidence, DoctorFinding } from './examine.js';
@@ -52,6 +53,9 @@ async function fleetingPlaces(
     context.isServer,
     survival?.on_one_device === true ? [] : places.filter(isDirectoryAddress),
   );
+  for (const address of backups.filter(isDirectoryAddress)) {
+    if (await isInOwnMount(context, address)) found.set(address, "lies in the pool's own mount, and is lost with it");
+  }
   for (const address of addresses.filter(isStoreAddress)) {
     const isInPool = await isInOwnBucket(context, address).catch(orElse(false));
     if (isInPool) found.set(address, 'lies in a bucket of this pool, and is lost with it');

@@ -1,11 +1,13 @@
 /** Reads keys and passphrases from files, standard input and the terminal. */
 import { realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
+import { listPoolMounts } from '../../admin/client/pool-mounts.js';
 import type { NewSlot } from '../../base/crypto/key-slots.js';
 import { Secret } from '../../base/crypto/secret.js';
 import { OperatingError, orElse, refuse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { shellWordForMessage } from '../../base/printable.js';
+import type { Folders } from '../../pool/config/folders.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import { readSavedBytes, readSecretText, STANDARD_INPUT } from '../input/saved-file.js';
 import type { KeyContext } from './key-context.js';
@@ -66,7 +68,8 @@ export async function askPassphrase({ output }: KeyContext, question: string): P
 interface PoolPlaces {
   /** The directories of the pool's disks and witnesses. */
   readonly directories: readonly string[];
-  readonly mountpoint?: string | null;
+  /** The present or last mount points of the pool, or of its cluster. */
+  readonly mountpoints?: readonly string[];
 }
 
 /**
@@ -77,7 +80,7 @@ interface PoolPlaces {
 export async function checkKeyFilePlace(
   { output }: KeyContext,
   file: string,
-  { directories, mountpoint }: PoolPlaces,
+  { directories, mountpoints = [] }: PoolPlaces,
 ): Promise<void> {
   const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreAsUnknown);
   if (found?.isFile() !== true) return;
@@ -87,7 +90,8 @@ export async function checkKeyFilePlace(
     return path.startsWith(join(realDirectory, sep));
   };
   const hint = 'Keep the key file on another device.';
-  if (typeof mountpoint === 'string' && (await isBelow(mountpoint))) {
+  for (const mountpoint of mountpoints) {
+    if (!(await isBelow(mountpoint))) continue;
     throw new OperatingError('EINVAL', 'the key file is inside the pool that it would unlock', { path, hint });
   }
 
@@ -212,7 +216,10 @@ export async function firstSecrets(
   ];
 }
 
-/** Returns the directories of a pool's disks, and its last mount point. */
-export function listPoolPlaces({ members, lastMountpoint }: PoolDefinition): PoolPlaces {
-  return { directories: members.map(({ directory }) => directory), mountpoint: lastMountpoint };
+export const diskDirectories = ({ members }: PoolDefinition): string[] => members.map(({ directory }) => directory);
+
+/** Returns the directories of a pool's disks, and its mount points. */
+export async function listPoolPlaces(folders: Folders, definition: PoolDefinition): Promise<Required<PoolPlaces>> {
+  const mounts = await listPoolMounts(folders, definition);
+  return { directories: diskDirectories(definition), mountpoints: mounts.map(({ mountpoint }) => mountpoint) };
 }

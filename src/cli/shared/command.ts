@@ -30,6 +30,8 @@ export interface CommandSession extends CommandContext {
   readonly partitions?: 'all' | 'one' | undefined;
   /** The cluster, if the command covers all its partitions. `forPartitions` then reaches them. */
   readonly whole?: Cluster | undefined;
+  /** The only partitions that `forPartitions` reaches, because the command's path lies in them. */
+  readonly onlyPartitions?: readonly number[];
   /** While such a command shows the answer of one partition: that partition, and what differs in its request. */
   readonly part?: { readonly partition: number; readonly fields?: RequestFields | undefined };
   /** While a command runs for one value of an option after another: which run this is. */
@@ -415,7 +417,8 @@ async function begin(
   let remote = mayBeFirstPartition ? await connectRemote(context, endpoint) : undefined;
   const clusterOfFirst = await firstPartition({ ...context, remote }, title, typedPool);
   if (clusterOfFirst !== undefined) values[poolPlace] = clusterOfFirst;
-  if (endpoint === undefined && store === undefined) await resolveArguments(context, chosen);
+  const isLocal = endpoint === undefined && store === undefined;
+  const mount = isLocal ? await resolveArguments(context, chosen) : undefined;
   const turns = combinations.map((own) => parseValues(parameters, { ...options, ...own }, values));
   const [given = {}] = turns;
 
@@ -423,12 +426,14 @@ async function begin(
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const typedVerb = chosen.parent?.args[0];
-  const namesFirstPartition = clusterOfFirst !== undefined;
+  const isClusterMount = mount?.cluster?.isWhole === true;
+  const namesFirstPartition = clusterOfFirst !== undefined || (mount?.cluster?.partition === 0 && !isClusterMount);
   const named = { pool, namesFirstPartition, title, typedVerb };
   const session = createSession({ ...context, ...named, folders, remote, keyFile, usage });
 
   const namesPool = store === undefined && pool !== '';
-  return { session, turns, choice: namesPool ? readChoice(parameters, options, typedPool === pool) : undefined };
+  const isPlainName = typedPool === pool || isClusterMount;
+  return { session, turns, choice: namesPool ? readChoice(parameters, options, isPlainName) : undefined };
 }
 
 function readChoice(parameters: readonly Added[], options: Options, isPlainName: boolean): PartitionChoice {

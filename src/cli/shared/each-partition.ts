@@ -174,7 +174,7 @@ export async function forPartitions(
   const report = new Report(session, whole, options);
   const coverage = emptyPartitionCoverage<Shown>();
   const showAll = async (node: Pick<DaemonClient, 'request'>): Promise<readonly string[]> => {
-    const answers = new PartitionAnswers(node, request);
+    const answers = new PartitionAnswers(node, request, session.onlyPartitions);
     let previous = -1;
     for await (const answer of answers) {
       const { partition } = answer.first;

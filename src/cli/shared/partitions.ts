@@ -116,6 +116,16 @@ function refuseAll(pool: string, found: Cluster | undefined): never {
   refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${found.cluster}".`);
 }
 
+/** @throws OperatingError EINVAL if the cluster has several partitions */
+export function refuseSeveral(title: string, { cluster, partitions }: Cluster): void {
+  if (partitions === 1) return;
+  refuse(
+    'EINVAL',
+    `"ostraka ${title}" takes one partition`,
+    `Give one of ${cluster}.0 to ${cluster}.${partitions - 1}.`,
+  );
+}
+
 /** Returns the note for a command that covers only partition 0, although it names the cluster. */
 function firstOnlyText({ cluster, partitions, scope }: Cluster, meaning: ClusterName, allOption: string): string {
   const subject = scope === 'one' ? 'This' : 'The node is not running, so this';
@@ -137,10 +147,7 @@ export async function resolveReach(
 
   const hasSeveral = found.partitions > 1;
   if (meansAllPartitions(found, choice)) {
-    if (meaning === 'refused' && hasSeveral) {
-      const hint = `Give one of ${pool}.0 to ${pool}.${found.partitions - 1}.`;
-      refuse('EINVAL', `"ostraka ${title}" takes one partition`, hint);
-    }
+    if (meaning === 'refused') refuseSeveral(title, found);
     return { whole: found, partitions: 'all' };
   }
   if (asked === 'name' && hasSeveral && allOption !== undefined) {

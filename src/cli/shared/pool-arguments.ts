@@ -7,6 +7,7 @@
  */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { listPoolMounts, type PoolMount } from '../../admin/client/pool-mounts.js';
 import { OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import type { Folders } from '../../pool/config/folders.js';
@@ -31,11 +32,15 @@ import { ignoreAsUnknown } from '../../base/expected-errors.js';
 /** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
 const LITERAL_NAME = new Set(['init', 'mount-helper']);
 
-/** Replaces the pool and disk arguments of the verb that is about to run. */
-export async function resolveArguments(context: CommandContext, verb: Command): Promise<void> {
-  if (LITERAL_NAME.has(verb.name())) return;
+/**
+ * Replaces the pool and disk arguments of the verb that is about to run.
+ * @returns the mount, if the pool was given by the mount point of a cluster or a partition
+ */
+export async function resolveArguments(context: CommandContext, verb: Command): Promise<PoolMount | undefined> {
+  if (LITERAL_NAME.has(verb.name())) return undefined;
   const values: unknown[] = verb.processedArgs;
   let pool: string | undefined;
+  let mount: PoolMount | undefined;
   for (const [place, argument] of verb.registeredArguments.entries()) {
     const kind = argument.name().split('|')[0];
     const text = values[place];
@@ -47,10 +52,19 @@ export async function resolveArguments(context: CommandContext, verb: Command): 
     if (kind === 'NAME' || kind === 'POOL') {
       pool = await poolName(context.folders, text);
       values[place] = pool;
+      if (pool !== text) mount = await nodeMountOf(context.folders, await readDefinition(context.folders, pool));
     } else if ((kind === 'DISK' || kind === 'OLD') && pool !== undefined) {
       values[place] = await diskName(context, await readDefinition(context.folders, pool), text);
     }
   }
+  return mount;
+}
+
+/** Returns the present or last mount of a partition on this node, or undefined for any other pool. */
+async function nodeMountOf(folders: Folders, definition: PoolDefinition): Promise<PoolMount | undefined> {
+  if (definition.cluster === undefined) return undefined;
+  const mounts = await listPoolMounts(folders, definition);
+  return mounts.find(({ pool }) => pool === definition.name);
 }
 
 /**
@@ -98,7 +112,9 @@ export async function findPoolsAtPath(folders: Folders, path: string): Promise<P
     const definition = await findDefinition(folders, name).catch(ignoreAsUnknown);
     if (definition === undefined) continue;
     if (mount !== undefined && !mountSources(definition).includes(mount.source)) continue;
-    if (definition.lastMountpoint === path || (mount !== undefined && (await hasMoved(folders, definition, mount)))) {
+    const nodeMount = await nodeMountOf(folders, definition);
+    const last = nodeMount?.mountpoint ?? definition.lastMountpoint;
+    if (last === path || (mount !== undefined && (await hasMoved(folders, definition, mount)))) {
       found.push(definition);
     }
   }

@@ -494,6 +494,9 @@ export class ClusterNode {
     if (this.#stopping && operation.whileStopping !== true) {
       throw new OperatingError('ECONNRESET', 'the node is shutting down');
     }
+    if (request.only_partitions !== undefined && request.all_partitions !== true) {
+      refuse('EINVAL', 'the request has "only_partitions" without "all_partitions"');
+    }
     if (request.all_partitions !== undefined || request.on_host !== undefined) return this.#reach(asked, call);
     if (operation.on === 'service') {
       const run = (): unknown => operation.run(this.#service(asked), request, call);
@@ -526,6 +529,7 @@ export class ClusterNode {
     if (single !== undefined) refuse('EINVAL', `the request has both "all_partitions" and "${single}"`);
     return whole.tasks.begin(plain, (ended) => ({
       count: () => view.partitions,
+      only: call.request.only_partitions as readonly number[] | undefined,
       ask: (partition, request) => {
         const operation = must(operations.get(request.verb), 'the request has an operation');
         return this.#handle(partition, { operation, request, connection: ended, caller: call.caller });

@@ -114,6 +114,7 @@ export async function forgetCluster(folders: Folders, cluster: string, keepsRepl
       const definition = await findDefinition(folders, pool).catch(ignoreCodes('EINVAL'));
       if (definition?.cluster?.name !== cluster) continue;
       if (!keepsReplicas) await rm(poolPaths(folders, pool).working, { recursive: true, force: true });
+      await rm(poolPaths(folders, pool).lastMount, { force: true });
       await rm(definitionPath(folders, pool));
     }
   });

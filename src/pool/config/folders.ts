@@ -141,6 +141,8 @@ export interface PoolPaths {
   readonly log: string;
   /** The directory of the audit log. */
   readonly audit: string;
+  /** Where a partition of a cluster was last mounted. */
+  readonly lastMount: string;
   /** SQLite files of the working replica. */
   readonly working: string;
   /** The witness that `init` creates when the disks alone are too few voters. */
@@ -154,6 +156,7 @@ export function poolPaths(folders: Folders, name: string): PoolPaths {
     opening: join(folders.run, `${name}.opening`),
     log: join(folders.state, `${name}.log`),
     audit: join(folders.state, `${name}.audit`),
+    lastMount: join(folders.state, `${name}.last-mount`),
     working: join(folders.state, 'working', name),
     witness: join(folders.state, 'witness', name),
   };

@@ -42,6 +42,11 @@ export function mountSources({ name, cluster }: NamedPool): string[] {
   return cluster?.partition === 0 ? [name, `${name}.0`] : [name];
 }
 
+/** Returns whether a source in the mount table is a cluster or one of its partitions. */
+export function isClusterSource(cluster: string, source: string): boolean {
+  return source === cluster || source.replace(/\.\d+$/, '') === cluster;
+}
+
 /** Returns the name of the pool that is the store of a cluster's host. */
 export const storePool = (cluster: string): string => `${cluster}-store`;
 

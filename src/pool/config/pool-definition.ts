@@ -21,6 +21,7 @@ import { clusterSettingsSchema } from './cluster-settings.js';
 import { consoleSettingsSchema, type ConsoleSettings } from './console-settings.js';
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
 import { readJsonFile, type JsonFile } from './json-file.js';
+import { partitionName } from './partition-name.js';
 import { s3SettingsSchema, websiteSettingsSchema, type S3Settings, type WebsiteSettings } from './s3-settings.js';
 import { serverSettingsSchema } from './server-settings.js';
 import { settingsSchema } from './settings.js';
@@ -348,4 +349,12 @@ async function takeLock(folder: NativeDirectory): Promise<void> {
 /** Returns the directories or addresses of the members that hold data. */
 export function dataPlaces(members: readonly { readonly role: string; readonly directory: string }[]): string[] {
   return members.flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
+}
+
+/** Returns the pools of a cluster's partitions that this machine knows, in their order. */
+export async function definedPartitions(folders: Folders, cluster: string): Promise<string[]> {
+  const defined = await definedPools(folders);
+  const pools = [cluster];
+  while (defined.includes(partitionName(cluster, pools.length))) pools.push(partitionName(cluster, pools.length));
+  return pools;
 }

@@ -131,7 +131,8 @@ backup each, and with --away they may have the same address.`,
     'photos usb --to /mnt/usb/nas --backup-key-file key',
     'photos far --to ssh://far/tank/nas --keep daily=30',
   ],
-}).action(async (session, given) => {
+}).action(async (named, given) => {
+  const { session, paths } = await existingPaths(named, given.path);
   const { output, pool } = session;
   const { backup: name, to: address, backupKeyFile: file, unencrypted = false, every, keep, limit } = given;
   const { accounts, expireOthers = false, replace = false, parity, verifyEvery } = given;
@@ -148,7 +149,6 @@ backup each, and with --away they may have the same address.`,
   await refuseMountpoint(session, address);
   const exclusions = await exclusionFields(session, given);
   const { answer, key, unmounted } = await session.open(async (client, opened) => {
-    const paths = given.path && (await existingPaths(session, client, given.path));
     const repository = kind.needsKey ? await repositoryFields(session, client, address, file, unencrypted) : undefined;
     const request = {
       verb: 'backup-add',

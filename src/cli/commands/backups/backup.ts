@@ -212,13 +212,10 @@ const promote = remoteCommand('promote', 'make a received copy writable', {
 The source's backups to this directory fail from then on. To send its changes
 back, define a backup from it to the source's directory.`,
   examples: ['tank photos'],
-}).action(async (session, { dir }) => {
-  const path = await session.open(async (client) => {
-    const found = await existingPath(session, client, dir);
-    const { held = [] } = await client.request({ verb: 'backup-promote', path: found });
-    session.output.warnings(held.map((bucket) => `The ${heldText(bucket)}.`));
-    return found;
-  });
+}).action(async (named, { dir }) => {
+  const { session, path } = await existingPath(named, dir);
+  const { held = [] } = await session.open((client) => client.request({ verb: 'backup-promote', path }));
+  session.output.warnings(held.map((bucket) => `The ${heldText(bucket)}.`));
   session.output.line(`${path} is writable now.`);
   session.output.result({ pool: session.pool, path });
 });

@@ -1,10 +1,13 @@
 /** The options with which `backup add` and `backup set` leave files out. */
 import type { PatternMatches } from '../../../admin/backups/pattern-matches.js';
+import { refuse } from '../../../base/errors.js';
+import { partitionName } from '../../../pool/config/partition-name.js';
 import { readSavedText } from '../../input/saved-file.js';
+import type { PathHome } from '../../shared/cluster-paths.js';
 import type { CommandSession } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, repeated } from '../../shared/parameters.js';
-import { lastMountpoint } from '../../shared/path-on-pool.js';
+import { mountsOf } from '../../shared/path-on-pool.js';
 import { storedPattern } from './typed-patterns.js';
 
 export const EXCLUSIONS = {
@@ -18,6 +21,18 @@ export const EXCLUSIONS = {
   '--no-exclude-caches': 'undo --exclude-caches',
 } as const;
 
+/** A stored pattern names no partition. @throws OperatingError EXDEV if the backup does not cover that of the path */
+function checkPartition({ whole, pool, output }: CommandSession, typed: string, pattern: string, home: PathHome): void {
+  const holders = home.partitions.map((partition) => partitionName(home.cluster, partition));
+  if (whole === undefined && !holders.includes(pool)) {
+    const holder = `${home.cluster}.${home.partitions[0]}`;
+    refuse('EXDEV', `${typed} is in partition ${holder}, which this backup does not cover`, 'Leave the pattern out.');
+  }
+  if (whole !== undefined && holders.length < whole.partitions) {
+    output.note(`${typed} becomes the pattern "${pattern}", which applies to every partition.`);
+  }
+}
+
 export async function exclusionFields(session: CommandSession, given: Given<typeof EXCLUSIONS>) {
   const { exclude = [], excludeFrom = [], clearExcludes, excludeCaches } = given;
   let saved: string[] = [];
@@ -27,9 +42,13 @@ export async function exclusionFields(session: CommandSession, given: Given<type
     if (lines.length === 0) session.output.warning(`${file} has no pattern.`);
     saved = saved.concat(lines);
   }
-  const mountpoint = await lastMountpoint(session);
+  const mounts = await mountsOf(session);
   const patterns: string[] = [];
-  for (const typed of [...saved, ...exclude]) patterns.push(await storedPattern(typed, mountpoint));
+  for (const typed of [...saved, ...exclude]) {
+    const { pattern, home } = await storedPattern(typed, mounts);
+    if (home !== undefined && home.isAbsent !== true) checkPartition(session, typed, pattern, home);
+    patterns.push(pattern);
+  }
   return { exclude: patterns.length > 0 ? patterns : undefined, clearExcludes, excludeCaches };
 }
 

@@ -1,7 +1,5 @@
 /** Converts the paths and the addresses of the commands of this folder, and finds the keys of a store. */
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import { RATE_LIMIT_MIN } from '../../../admin/limits.js';
-import type { DaemonClient } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { parseRate } from '../../../base/values/size.js';
 import { trimInvisible } from '../../../base/values/text.js';
@@ -9,12 +7,14 @@ import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import { parseStoreAddress } from '../../../data/disk/s3/address.js';
 import type { RepositoryHeader, RepositoryKey } from '../../../copies/backup/repository/api.js';
 import { isDirectoryAddress, isInsideDirectory } from '../../../data/disk/object/directory-address.js';
+import { findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { askPassphrase, isTyped, readKeyFile } from '../../keys/read-secret.js';
+import { inPartitionOf, type LocatedPath } from '../../shared/cluster-paths.js';
 import type { CommandSession } from '../../shared/command.js';
 import { refuseValue } from '../../shared/parameters.js';
-import { inPool, lastMountpoint } from '../../shared/path-on-pool.js';
-import { targetNames } from '../pools/snapshot-paths.js';
+import { inPool, mountsOf, type MountView } from '../../shared/path-on-pool.js';
+import { targetPath } from '../pools/snapshot-paths.js';
 
 export const KEY_FILE = {
   '--backup-key-file <FILE>': 'the key or passphrase of the repository; - means standard input',
@@ -32,27 +32,36 @@ export function parseRateLimit(text: string, option: string): number | undefined
     : refuseValue(option, text, 'Give a rate of at least 4K, such as 5M or 500K.');
 }
 
-async function mountpointOf(session: CommandSession, client: DaemonClient): Promise<string | undefined> {
-  if (session.remote) return undefined;
-  const last = await lastMountpoint(session);
-  if (last !== undefined) return last;
-  const { mountpoint } = await requestStatus(client);
-  return mountpoint ?? undefined;
+/** A path from the root of a pool, and the session that reaches that pool or partition. */
+interface ReachedPath {
+  readonly session: CommandSession;
+  readonly path: string;
 }
 
-/** Returns the path from the pool's root of something that exists. The text may also lead into the mount. */
-export async function existingPath(session: CommandSession, client: DaemonClient, text = '/'): Promise<string> {
-  if (text === '/') return text;
-  const mountpoint = await mountpointOf(session, client);
-  const { names } = await inPool(text, mountpoint);
-  return `/${names.join('/')}`;
+const pathText = ({ names }: LocatedPath): string => `/${names.join('/')}`;
+
+/** Converts the path of something that exists. The text may also lead into a mount. */
+export async function existingPath(session: CommandSession, text = '/'): Promise<ReachedPath> {
+  const found = await inPool(text, await mountsOf(session));
+  return { session: inPartitionOf(session, found), path: pathText(found) };
 }
 
 /** Works like `existingPath`, for a directory that may have to be made. */
-export async function newPath(session: CommandSession, client: DaemonClient, text: string): Promise<string> {
-  const mountpoint = await mountpointOf(session, client);
-  const names = await targetNames(text, mountpoint, !session.remote);
-  return `/${names.join('/')}`;
+export async function newPath(session: CommandSession, text: string): Promise<ReachedPath> {
+  const found = await targetPath(text, await mountsOf(session), !session.remote);
+  return { session: inPartitionOf(session, found), path: pathText(found) };
+}
+
+/** Works like `existingPath`, for the values of an option that may be repeated or left out. */
+export async function existingPaths(
+  session: CommandSession,
+  texts: readonly string[] | undefined,
+): Promise<{ session: CommandSession; paths?: string[] }> {
+  if (texts === undefined) return { session };
+  const mounts = await mountsOf(session);
+  const found: LocatedPath[] = [];
+  for (const text of texts) found.push(await inPool(text, mounts));
+  return { session: inPartitionOf(session, ...found), paths: found.map(pathText) };
 }
 
 function environmentCredentials(): StoreCredentials | undefined {
@@ -116,19 +125,24 @@ export function warnOfUnreadKey({ output }: CommandSession, file: string | undef
 }
 
 /**
- * Refuses a backup directory inside the pool's last mount point. The daemon knows only a present mount, and a later one
- * would hide the backup.
+ * Refuses a backup directory inside a present or last mount point of the pool or its cluster. The daemon knows only the
+ * present mounts of its own machine, and a later one would hide the backup.
  */
 export async function refuseMountpoint(session: CommandSession, address: string): Promise<void> {
   if (session.remote || !isDirectoryAddress(address)) return;
-  const mountpoint = await lastMountpoint(session);
-  if (!mountpoint) return;
+  const mounts = await mountsOf(session);
+  if (mounts.length === 0) return;
   const physical = await pathResolver();
   const { path } = await physical(address);
-  if (isInsideDirectory(path, mountpoint)) {
+  // A bind mount has the device of the original.
+  const device = findMountOfPath(await mountTable(), path)?.device;
+  const isBound = ({ cluster, entry }: MountView): boolean =>
+    cluster !== undefined && entry !== undefined && entry.device === device;
+  const around = mounts.find((mount) => isInsideDirectory(path, mount.mountpoint) || isBound(mount));
+  if (around !== undefined) {
     refuse(
       'EINVAL',
-      `the directory of the backup is inside the pool's mount point ${mountpoint}`,
+      `the directory of the backup is inside the pool's mount point ${around.mountpoint}`,
       'Choose a directory on another disk.',
     );
   }
@@ -137,13 +151,3 @@ export async function refuseMountpoint(session: CommandSession, address: string)
 /** Returns the fields of a request that name one path, or several. */
 export const pathFields = (paths: readonly string[]): { path: string; paths?: string[] } =>
   paths.length > 1 ? { path: '/', paths: [...paths] } : { path: paths[0] ?? '/' };
-
-export async function existingPaths(
-  session: CommandSession,
-  client: DaemonClient,
-  texts: readonly string[],
-): Promise<string[]> {
-  const paths: string[] = [];
-  for (const text of texts) paths.push(await existingPath(session, client, text));
-  return paths;
-}

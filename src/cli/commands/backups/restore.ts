@@ -77,7 +77,8 @@ The copy gives no additional user access to them, and you can delete it.`,
     'photos --from vault --into old --at "2 days ago"',
     'photos --from vault --into old --path 2024/a.jpg',
   ],
-}).action(async (session, given) => {
+}).action(async (named, given) => {
+  const { session, path: into } = await newPath(named, given.into);
   const { from, at, point, source, path = ['/'], backupKeyFile: file, limit, accounts = false, exact } = given;
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
@@ -87,7 +88,7 @@ The copy gives no additional user access to them, and you can delete it.`,
   const { received } = await session.open(async (client) => {
     const request = {
       verb: 'backup-restore',
-      into: await newPath(session, client, given.into),
+      into,
       ...pathFields(path),
       at: at === Infinity ? SECONDS_MAX : at,
       point,

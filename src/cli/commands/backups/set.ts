@@ -36,7 +36,8 @@ that has kept all points has no counts yet, so name every period that you need.
 The values of --path replace the earlier ones, and the next run then reads all
 files. Those of --exclude are added to the earlier ones.`,
   examples: ['photos usb --every 6h', 'photos usb --keep daily=30,yearly=5', 'photos usb --path taxes --path 2031'],
-}).action(async (session, given) => {
+}).action(async (named, given) => {
+  const { session, paths } = await existingPaths(named, given.path);
   const { output, pool } = session;
   const { backup: name, to: address, path, every, keep, limit, parity, verifyEvery, accounts, expireOthers } = given;
   const credentials = given.newCredentials && newCredentials();
@@ -57,10 +58,7 @@ files. Those of --exclude are added to the earlier ones.`,
   needsChange(session, { ...change, path }, '--every');
   if (address !== undefined) await refuseMountpoint(session, address);
 
-  const report = await session.open(async (client) => {
-    const paths = path && (await existingPaths(session, client, path));
-    return client.request({ verb: 'backup-set', name, ...change, paths });
-  });
+  const report = await session.open((client) => client.request({ verb: 'backup-set', name, ...change, paths }));
   output.fields({
     backup: name,
     copies: copiedText(report),

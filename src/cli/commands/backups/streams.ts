@@ -10,6 +10,7 @@ import { parseKeep } from '../../../copies/backup/common/retention.js';
 import { command, type CommandSession } from '../../shared/command.js';
 import { refusesTransfer } from '../../shared/exit-codes.js';
 import { onlyOne, append } from '../../shared/parameters.js';
+import { refuseSeveral } from '../../shared/partitions.js';
 import { STANDARD_INPUT } from '../../input/saved-file.js';
 import { formatTime } from '../../shared/values.js';
 import { existingPath, newPath } from './places.js';
@@ -24,7 +25,11 @@ export const send = command('send', 'write a snapshot, or what changed between t
     '<POOL>': 'the pool',
     '[SNAPSHOT]': 'the snapshot to send; without one, a read-only or full pool sends its present files',
     '--since <SNAPSHOT>': 'send only what changed since this snapshot, which the receiver has',
-    '--path <DIR>': { ...onlyOne('send only this directory; the default is the entire pool'), inPool: true },
+    '--path <DIR>': {
+      ...onlyOne('send only this directory; the default is the entire pool'),
+      inPool: true,
+      clusterName: 'whole',
+    },
     '--resume <TOKEN>': { about: 'send the rest of an interrupted stream', conflicts: ['since', 'path'] },
     '--accounts': 'also send the S3 users, keys and policies',
     '--plain': 'repeat shared data, for a receiver that refuses format version 2',
@@ -36,7 +41,9 @@ even if the pool is. With --json, the report goes to standard error.
 The snapshot schedule keeps the last snapshot that was sent of a directory, and
 its base. "ostraka backup" does all of this on a schedule.`,
   examples: ['photos mon > mon.stream', 'photos tue --since mon | ssh vault ostraka receive tank --into a'],
-}).action(async (session, { snapshot, since, path, resume, accounts = false, plain = false }) => {
+}).action(async (named, { snapshot, since, path: given, resume, accounts = false, plain = false }) => {
+  const { session, path } = await existingPath(named, given);
+  if (session.whole !== undefined) refuseSeveral(session.title, session.whole);
   const { output, pool } = session;
   if (snapshot !== undefined && resume !== undefined) {
     session.usage('give either a snapshot or --resume, whose token names one');
@@ -47,7 +54,7 @@ its base. "ostraka backup" does all of this on a schedule.`,
       verb: 'send',
       snapshot,
       since,
-      path: await existingPath(session, client, path),
+      path,
       resume,
       accounts,
       plain,
@@ -102,14 +109,14 @@ What has arrived of an interrupted stream is kept out of sight. The error gives
 the token with which the sender continues. The exit code is 4 if the stream is
 truncated, altered, out of order or from another tree.`,
   examples: ['tank --into photos < mon.stream', 'tank --into photos --abort'],
-}).action(async (session, { into: given, force = false, accounts = false, abort, token }) => {
+}).action(async (named, { into: given, force = false, accounts = false, abort, token }) => {
+  const { session, path: into } = await newPath(named, given);
   const { output, pool } = session;
   if (!abort && !token) {
     needInput(session, 'Pipe the stream of "ostraka send" to this command, or redirect it from a file.');
   }
   const options = { quiet: token === true };
   await session.open(async (client) => {
-    const into = await newPath(session, client, given);
     if (abort) {
       const { aborted } = await client.request({ verb: 'receive-abort', into });
       output.line(
@@ -160,19 +167,19 @@ cannot delete or promote anything, or use --force. States expire only by the
 
 Example:
   restrict,command="ostraka backup serve tank --into photos" ssh-ed25519 AAAA…`,
-}).action(async (session, { into, keep, accounts = false }) => {
+}).action(async (named, { into, keep, accounts = false }) => {
   const { SSH_ORIGINAL_COMMAND: requested, SSH_CLIENT: peer } = process.env;
-  needInput(session, 'ssh runs this command for "ostraka backup run" on another machine.');
+  needInput(named, 'ssh runs this command for "ostraka backup run" on another machine.');
   // A forced command is confined even if it names no directory.
   const isConfined = into !== undefined || requested !== undefined;
+  // What a key reaches must not depend on the directory in which sshd starts the command.
+  const { session, path } =
+    into?.startsWith('/') === true ? await existingPath(named, into) : { session: named, path: into ?? '/' };
+  const confinedTo = isConfined ? path : undefined;
   const work = async (client: DaemonClient): Promise<void> => {
-    // What a key reaches must not depend on the directory in which sshd starts the command.
-    let confinedTo: string | undefined;
-    if (into?.startsWith('/') === true) confinedTo = await existingPath(session, client, into);
-    else if (isConfined) confinedTo = into ?? '/';
     await client.request({
       verb: 'backup-serve',
-      pool: session.pool,
+      pool: named.pool,
       into: confinedTo,
       keep,
       accounts,

@@ -38,8 +38,8 @@ export async function warnOfKeyFile(
     const isOnSystemDisk = device === findMountOfPath(mounts, '/')?.device;
     return !isOnSystemDisk && device === findMountOfPath(mounts, real)?.device;
   };
-  const { directories, mountpoint } = listPoolPlaces(await readDefinition(folders, pool));
-  const mounted = mounts.filter((each) => each.mountpoint === mountpoint).map((each) => each.mountpoint);
+  const { directories, mountpoints } = await listPoolPlaces(folders, await readDefinition(folders, pool));
+  const mounted = mountpoints.filter((point) => mounts.some(({ mountpoint }) => mountpoint === point));
   const heldByPool = await Promise.all([...mounted, ...directories].map(holdsKey));
   if (heldByPool.includes(true)) {
     output.warning(

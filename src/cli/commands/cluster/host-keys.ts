@@ -1,5 +1,6 @@
 /** How the commands of a host unlock an encrypted cluster, and arrange that for the next boot. */
 import { stat } from 'node:fs/promises';
+import { listPoolMounts } from '../../../admin/client/pool-mounts.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { isErrno, refuse } from '../../../base/errors.js';
 import type { HostConnection } from '../../../cluster/hosts/machine/connection.js';
@@ -26,17 +27,24 @@ export const BOOT_KEY_OPTIONS = {
 /** Where a host finds its key at boot: in a file, or in a systemd credential. */
 export type BootKey = Pick<Host, 'keyFile' | 'credential'>;
 
+/** @param cluster its name, if this machine may have mounted it */
 export async function chooseBootKey(
   context: CommandContext,
   { rememberKeyFile, credential }: Given<typeof BOOT_KEY_OPTIONS>,
   directories: readonly string[],
+  cluster?: string,
 ): Promise<BootKey> {
+  const definition = cluster === undefined ? undefined : await findDefinition(context.folders, cluster);
+  const mounts = definition === undefined ? [] : await listPoolMounts(context.folders, definition);
+  const mountpoints = mounts.map(({ mountpoint }) => mountpoint);
   const keyFile = rememberKeyFile ? await pathToRemember(context.keyFile) : undefined;
   if (keyFile !== undefined) {
-    await checkKeyFilePlace(context, keyFile, { directories });
+    await checkKeyFilePlace(context, keyFile, { directories, mountpoints });
     await warnIfTemporary(context, keyFile);
   }
-  return { keyFile, credential: credential === undefined ? undefined : await credentialPath(credential) };
+  const path = credential === undefined ? undefined : await credentialPath(credential);
+  if (path !== undefined) await checkKeyFilePlace(context, path, { directories: [], mountpoints });
+  return { keyFile, credential: path };
 }
 
 /** The node's definition takes the path over from the host's settings. */

@@ -167,7 +167,7 @@ passphrase, unless it gets a key file or the host remembers one.`,
     });
   }
   const disks = known?.hosts.find(({ id }) => id === host.id)?.disks ?? [];
-  const bootKey = await chooseBootKey(context, given, disks);
+  const bootKey = await chooseBootKey(context, given, disks, pool);
   await startHost(context, host);
   if (wait) await awaitHost(context, await readHost(folders, pool), bootKey);
   output.line(`Host "${host.name}" of cluster "${pool}" is ${wait ? 'running' : 'starting'}.`);

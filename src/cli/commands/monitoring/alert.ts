@@ -5,6 +5,7 @@ import { constants } from 'node:fs';
 import { access, realpath, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { deliverWithoutDaemon, recordServiceFailure } from '../../../admin/client/crash-report.js';
+import { listPoolMounts } from '../../../admin/client/pool-mounts.js';
 import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import type { Log } from '../../../base/log.js';
@@ -333,8 +334,8 @@ function parseId(text: string): number {
 const mayExecute = (path: string): Promise<boolean> => access(path, constants.X_OK).then(() => true, orElse(false));
 
 async function checkCommand(
-  { output }: CommandContext,
-  { lastMountpoint }: PoolDefinition,
+  { folders, output }: CommandContext,
+  definition: PoolDefinition,
   path: string,
 ): Promise<void> {
   const found = await stat(path).catch(ignoreAbsent);
@@ -343,9 +344,9 @@ async function checkCommand(
   if (!found.isFile() || !(await mayExecute(path))) {
     throw new OperatingError('EINVAL', 'the command is not an executable file', { path, hint });
   }
-  if (lastMountpoint !== null) {
-    const real = await realpath(path).catch(orElse(path));
-    if (real.startsWith(`${lastMountpoint}/`)) {
+  const real = await realpath(path).catch(orElse(path));
+  for (const { mountpoint } of await listPoolMounts(folders, definition)) {
+    if (real.startsWith(`${mountpoint}/`)) {
       const message = 'the command is on the pool, so it could not report that the pool has failed';
       throw new OperatingError('EINVAL', message, { path });
     }

@@ -86,13 +86,14 @@ export async function chooseUnitKey(
     if (context.keyFile !== undefined) refuse('EINVAL', 'give either a key file or a credential, not both');
     const path = await credentialPath(credential);
     await verify(context, definition, { credential: path });
-    await checkKeyFilePlace(context, path, { ...listPoolPlaces(definition), directories: [] });
+    const { mountpoints } = await listPoolPlaces(context.folders, definition);
+    await checkKeyFilePlace(context, path, { mountpoints, directories: [] });
     return { credential: path, isDoubtful: await warnIfTemporary(context, path) };
   }
   if (context.keyFile !== undefined) {
     const file = await pathToRemember(context.keyFile);
     await unlockPool(context, definition);
-    await checkKeyFilePlace(context, file, listPoolPlaces(definition));
+    await checkKeyFilePlace(context, file, await listPoolPlaces(context.folders, definition));
     return { file, isDoubtful: await warnIfTemporary(context, file) };
   }
   if (encryption.keyFile !== undefined) {

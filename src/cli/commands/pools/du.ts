@@ -11,7 +11,7 @@ import { forPartitions } from '../../shared/each-partition.js';
 import type { Cell, Output } from '../../shared/output.js';
 import { poolPath } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
-import { historyNames, parseCountLimit } from './snapshot-paths.js';
+import { historyPath, parseCountLimit } from './snapshot-paths.js';
 
 /** The entries that are listed unless the user asks for another number. */
 const DEFAULT_ENTRIES = 50;
@@ -37,8 +37,9 @@ hard links counts once, and data that is shared with a copy counts for each.
 To keep a directory's history from growing, use "ostraka snapshot exclude". To
 free the history that it has, use "ostraka snapshot purge".`,
   examples: ['photos', 'photos /srv/photos/2024 --limit 10'],
-}).action(async (session, { path: given, limit = DEFAULT_ENTRIES }) => {
-  const request = { verb: 'du', path: await historyNames(session, given ?? '/'), limit } as const;
+}).action(async (named, { path: given, limit = DEFAULT_ENTRIES }) => {
+  const { names, session } = await historyPath(named, given ?? '/');
+  const request = { verb: 'du', path: names, limit } as const;
   await forPartitions(
     session,
     request,

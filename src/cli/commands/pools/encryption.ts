@@ -124,7 +124,7 @@ works whether or not the pool is mounted, and rewrites no data.`,
     const keyFile = await pathToRemember(context.keyFile);
     // The path is stored only once that file has unlocked the pool.
     const { definition } = await begin(context);
-    await checkKeyFilePlace(context, keyFile, listPoolPlaces(definition));
+    await checkKeyFilePlace(context, keyFile, await listPoolPlaces(context.folders, definition));
     await changeDefinition(folders, pool, (known) => ({ ...known, encryption: { keyFile } }));
     await recordSuccess(context, pool, 'encryption-remember-key-file', { keyFile });
     output.line(`Commands now unlock pool "${pool}" with ${keyFile}.`);
@@ -268,7 +268,7 @@ function newSlot({ keys, definition, list }: Keyring, key: Omit<NewSlot, 'number
 /** A key in two slots would still work after one of them was removed, so a key that the pool has is refused. */
 async function readNewSlot(keyring: Keyring, file: string | undefined): Promise<KeySlot> {
   const { context, definition, list } = keyring;
-  const key = await readNewSecret(context, file, '--new-key-file', listPoolPlaces(definition));
+  const key = await readNewSecret(context, file, '--new-key-file', await listPoolPlaces(context.folders, definition));
   const existing = await openKeySlots(definition, [list], key.secret).catch(ignoreCodes('EACCES'));
   if (existing === undefined) return newSlot(keyring, key);
   return refuse('EEXIST', `the new key is already in slot ${existing.slot.number}`, 'Nothing was changed.');

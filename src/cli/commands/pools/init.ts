@@ -20,7 +20,7 @@ import {
   REMEMBER_HELP,
   pathToRemember,
   firstSecrets,
-  listPoolPlaces,
+  diskDirectories,
   printRecoveryKey,
 } from '../../keys/read-secret.js';
 import { recordSuccess } from '../../shared/audited.js';
@@ -83,7 +83,7 @@ Example:
   if (keys !== undefined) context.unlocked = { poolId: definition.poolId, keys };
   await recordSuccess(context, name, 'init', {
     code: definition.code,
-    directories: listPoolPlaces(definition).directories,
+    directories: diskDirectories(definition),
   });
 
   output.warnings(warnings);
@@ -143,7 +143,7 @@ export const register = command(
     },
   });
   const { name, code, members, settings } = definition;
-  await recordSuccess(context, name, 'import', { directories: listPoolPlaces(definition).directories });
+  await recordSuccess(context, name, 'import', { directories: diskDirectories(definition) });
   for (const directory of missing) {
     output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
   }

@@ -84,7 +84,7 @@ until the end. A legal hold lasts until it is turned off.`,
         return output.result({ pool, path: absolute, ...before });
       }
 
-      const name = named === undefined ? await nameOf(path) : undefined;
+      const name = place.ino === undefined ? undefined : await nameOf(path);
       const totals = await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before);
       const report = await client.request({ verb: 'lock-show', ...place });
       if (totals.refused > 0) {

@@ -10,9 +10,10 @@ import { forPartitions } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { forEach } from '../../shared/parameters.js';
-import { lastMountpoint } from '../../shared/path-on-pool.js';
+import { inPartitionsOf } from '../../shared/cluster-paths.js';
+import { mountsOf } from '../../shared/path-on-pool.js';
 import { shellWord } from '../../shared/shell-word.js';
-import { FAILURES_KEPT_MAX, ownName, presentMountpoint, sourceNames } from './snapshot-paths.js';
+import { FAILURES_KEPT_MAX, ownName, sourcePath } from './snapshot-paths.js';
 
 interface SnapshotPath {
   readonly name: string;
@@ -43,9 +44,10 @@ A locked file stays. It is listed, like every path that still differs, and the
 exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
   },
-).action(async (session, { snapshot, path: given, yes }) => {
-  const mountpoint = (await presentMountpoint(session)) ?? (await lastMountpoint(session));
-  const target = { name: snapshot, path: given === undefined ? [] : await sourceNames(given, mountpoint, snapshot) };
+).action(async (named, { snapshot, path: given = '/', yes }) => {
+  const source = await sourcePath(given, await mountsOf(named), snapshot);
+  const session = inPartitionsOf(named, source);
+  const target = { name: snapshot, path: source.names };
   const path = `/${target.path.join('/')}`;
   if (!yes) await confirm(session, target);
   await forPartitions(session, { verb: 'snapshot-rollback', ...target }, async ({ context, output, pool }, client) => {
@@ -56,7 +58,7 @@ exit code is then 1. If the command is interrupted, run it again.`,
     output.line(`Rolled ${what} back to snapshot "${name}": ${totalsText(state).join(', ')}.`);
     const only = target.path.length === 0 ? '' : ` --path ${shellWord(target.path.join('/'))}`;
     // The pool of partition 0 has the name of the cluster, which may stand for all partitions.
-    const own = context.partitions === 'one' && pool === session.pool ? `${pool}.0` : pool;
+    const own = context.partitions === 'one' && pool === named.pool ? `${pool}.0` : pool;
     output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);
     output.line('That snapshot keeps all present files, also those in excluded directories, until you delete it.');
     output.result({

@@ -10,7 +10,7 @@ import type { Cell } from '../../shared/output.js';
 import { onlyOne, poolPath } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { formatTime, present } from '../../shared/values.js';
-import { historyNames, parseCountLimit } from './snapshot-paths.js';
+import { historyPath, parseCountLimit } from './snapshot-paths.js';
 
 function versionRow({ type, size, modified_at: modified, ...version }: FileVersionReport): Cell[] {
   const shownSize = type === 'file' ? formatBytes(size) : type;
@@ -26,8 +26,9 @@ The oldest version comes first. A version is one content: a new owner or mode
 makes none. To get one back, give its newest snapshot to "ostraka snapshot
 restore". If the file had another path, "ostraka snapshot find" looks for it.`,
   examples: ['photos /srv/photos/2024/notes.txt'],
-}).action(async (session, { path }) => {
-  const request = { verb: 'snapshot-versions', path: await historyNames(session, path) } as const;
+}).action(async (named, { path }) => {
+  const { names, session } = await historyPath(named, path);
+  const request = { verb: 'snapshot-versions', path: names } as const;
   const show: Show = async ({ output }, client) => {
     const found: FileVersionReport[] = [];
     for await (const { items } of taskPages(client, request)) found.push(...items);
@@ -54,8 +55,9 @@ export const find = remoteCommand('find', 'search the pool and all snapshots for
   help: `
 A path counts as deleted if only snapshots have it, as after a rename too.`,
   examples: ['photos beach', "photos '2024*.jpg' --path holidays"],
-}).action(async (session, { text: name, path, limit = FOUND_PATHS_MAX }) => {
-  const request = { verb: 'snapshot-find', name, path: await historyNames(session, path ?? '/'), limit } as const;
+}).action(async (named, { text: name, path, limit = FOUND_PATHS_MAX }) => {
+  const { names, session } = await historyPath(named, path ?? '/');
+  const request = { verb: 'snapshot-find', name, path: names, limit } as const;
   const show: Show = async ({ output }, client) => {
     const found: FoundPathReport[] = [];
     let isCut = false;
@@ -84,15 +86,18 @@ function listExcluded(session: CommandSession): Promise<void> {
   return forPartitions(session, request, show, { quiet: request });
 }
 
-async function mark(session: CommandSession, given: string, excluded: boolean): Promise<void> {
-  const request = { verb: 'snapshot-exclude', path: await historyNames(session, given), excluded } as const;
+async function mark(named: CommandSession, given: string, excluded: boolean): Promise<void> {
+  const { names, session } = await historyPath(named, given);
+  const [only, other] = session.onlyPartitions ?? [];
+  const owner = only === undefined || other !== undefined ? session.pool : `${session.pool}.${only}`;
+  const request = { verb: 'snapshot-exclude', path: names, excluded } as const;
   await forPartitions(session, request, async ({ output, pool }, client) => {
     const { path, changed } = await client.request(request);
     output.result({ pool, path, excluded, changed });
     output.line(`New snapshots of pool "${pool}" ${excluded ? 'do not keep' : 'keep'} the contents of ${path}.`);
     if (!excluded) return;
     output.line('Backups still copy them, and a rollback leaves them as they are.');
-    output.line(`To free what earlier snapshots keep, run: ostraka snapshot purge ${session.pool} ${shellWord(path)}`);
+    output.line(`To free what earlier snapshots keep, run: ostraka snapshot purge ${owner} ${shellWord(path)}`);
   });
 }
 

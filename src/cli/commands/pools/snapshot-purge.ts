@@ -11,7 +11,7 @@ import { forPartitions } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { poolPath } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
-import { purgedNames } from './snapshot-paths.js';
+import { purgedPath } from './snapshot-paths.js';
 
 type PurgeRequest = ControlRequest<'snapshot-purge' | 'snapshot-purge-summary'>;
 
@@ -39,8 +39,9 @@ snapshot from which a mirror continues keeps the path until that backup has run.
 It refuses a path that a held snapshot has, or that has a locked file. Once it
 has begun, the daemon completes it, also after a crash.`,
   examples: ['photos /srv/photos/downloads', 'photos 2024/passport.jpg --yes'],
-}).action(async (session, { path: given, skipHeld, skipBases, dryRun, yes }) => {
-  const fields = { path: await purgedNames(session, given), skipHeld, skipBases };
+}).action(async (named, { path: given, skipHeld, skipBases, dryRun, yes }) => {
+  const { names, session } = await purgedPath(named, given);
+  const fields = { path: names, skipHeld, skipBases };
   const summary = { verb: 'snapshot-purge-summary', ...fields } as const;
   if (dryRun) return showSummary(session, summary, (output, text) => output.line(text));
   // One partition must not begin while another would refuse.

@@ -21,12 +21,12 @@ import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { parseUntil, poolPath } from '../../shared/parameters.js';
-import { lastMountpoint } from '../../shared/path-on-pool.js';
+import { mountsOf } from '../../shared/path-on-pool.js';
 import { formatTime, present } from '../../shared/values.js';
 import { rollback } from './rollback.js';
 import { exclude, find, include, versions } from './snapshot-history.js';
 import { purge } from './snapshot-purge.js';
-import { FAILURES_KEPT_MAX, ownName, presentMountpoint, sourceNames, targetNames } from './snapshot-paths.js';
+import { FAILURES_KEPT_MAX, ownName, restoreSession, sourcePath, targetPath } from './snapshot-paths.js';
 import { snapshotSchedule } from './snapshot-schedule.js';
 
 const SNAPSHOT = { '<POOL>': 'the pool', '<SNAPSHOT>': 'the snapshot' } as const;
@@ -138,10 +138,12 @@ A path that cannot be restored, such as that of a locked file, is reported, and
 the exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
   }).action(async (session, { oldPermissions, ...given }) => {
-    const mounted = await presentMountpoint(session);
-    const mountpoint = mounted ?? (await lastMountpoint(session));
-    const path = await sourceNames(given.path, mountpoint, given.snapshot);
-    const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !session.remote);
+    const mounts = await mountsOf(session);
+    const source = await sourcePath(given.path, mounts, given.snapshot);
+    const target = given.to === undefined ? source : await targetPath(given.to, mounts, !session.remote);
+    const reached = await restoreSession(session, source, target);
+    const path = source.names;
+    const to = target.names;
     const request = {
       verb: 'snapshot-restore',
       name: given.snapshot,
@@ -150,11 +152,11 @@ the exit code is then 1. If the command is interrupted, run it again.`,
       oldPermissions,
       omissions: true,
     } as const;
-    await forPartitions(session, request, async ({ context, output, pool }, client) => {
+    await forPartitions(reached, request, async ({ context, output, pool }, client) => {
       const name = ownName(context, given.snapshot);
       const { failures, omissions, ...totals } = await restore(output, client, request);
 
-      const top = pool === session.pool ? mounted : undefined;
+      const top = mounts.find((mount) => mount.pool === pool)?.entry?.mountpoint;
       const destination = [top ?? '', ...to].join('/') || '/';
       output.line(`Restored ${totalsText(totals).join(', ')}, at ${destination}.`);
       output.result({

@@ -3,7 +3,6 @@ import { stat } from 'node:fs/promises';
 import { posix, resolve } from 'node:path';
 import type { VersioningRequest } from '../../../admin/buckets/operations.js';
 import type { BucketReport } from '../../../admin/buckets/reports.js';
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
@@ -13,10 +12,12 @@ import { encodeName } from '../../../base/printable.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../../engine/namespace/limits.js';
+import { clusterOfPartition, partitionSuffix } from '../../../pool/config/partition-name.js';
+import { bucketPathInMount, inPartitionOf } from '../../shared/cluster-paths.js';
 import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { POOL, parseUidOrGid, refuseValue, type Given, onlyOne } from '../../shared/parameters.js';
-import { lastMountpoint } from '../../shared/path-on-pool.js';
+import { inPool, locateExisting, mountsOf } from '../../shared/path-on-pool.js';
 import { warnIfUnreadable } from '../../shared/single-changes.js';
 import { uploadsText } from '../reports.js';
 import { formatNames, noneYet, formatDay } from '../../shared/values.js';
@@ -71,18 +72,21 @@ Buckets cannot be nested.`,
       'photos raw --path /srv/photos/raw --uid 1000 --gid 1000',
       'photos vault --object-lock --retention 30d',
     ],
-  }).action(async ({ context, output, pool, open }, { bucket: name, path, owner, uid, gid, ...given }) => {
+  }).action(async ({ context, output, pool }, { bucket: name, path, owner, uid, gid, ...given }) => {
     const versioning = versioningOf(given);
-    const made = await open(async (client) => {
-      const directory = path === undefined ? undefined : await locate(context, client, path);
-      return client.request({ verb: 'bucket-create', name, directory, owner, uid, gid, versioning });
-    });
-    output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
+    const { session, directory } = path === undefined ? { session: context } : await locate(context, path);
+    const request = { verb: 'bucket-create', name, directory, owner, uid, gid, versioning } as const;
+    const made = await session.open((client) => client.request(request));
+    const cluster = await clusterOfBucket(context, made);
+    output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of ${holderText(pool, cluster, made)}.`);
+    // The bucket exists, even if partition 0 does not answer now.
+    const mountPath = cluster && (await bucketPathInMount(context, cluster, made).catch(ignoreAsUnknown));
+    if (mountPath) output.line(`A mount of cluster "${cluster}" shows it as ${mountPath}.`);
     if (made.owner === null) {
       output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
     }
     printVersioning(output, made);
-    output.result({ pool, ...made });
+    output.result({ pool, ...made, mount_path: mountPath });
   }),
   remoteCommand('set', "change a bucket's owner, policy, public access, versioning and Object Lock", {
     takes: {
@@ -211,10 +215,11 @@ No file is deleted. A bucket that was created with --path is only unpublished.
 Any other bucket must be empty unless --keep-files is given. Unfinished
 multipart uploads are aborted.`,
     examples: ['photos backups'],
-  }).action(async ({ output, pool, send }, { bucket: name, keepFiles = false }) => {
+  }).action(async ({ context, output, pool, send }, { bucket: name, keepFiles = false }) => {
     const gone = await send({ verb: 'bucket-delete', name, keepFiles });
     const kept = keepFiles || gone.published;
-    const remains = kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : '';
+    const holder = holderText(pool, await clusterOfBucket(context, gone), gone);
+    const remains = kept ? ` Its files remain in ${gone.path ?? '?'} of ${holder}.` : '';
     output.line(`Deleted the bucket "${name}".${remains}`);
     output.result({ pool, ...gone, files_kept: kept });
   }),
@@ -225,35 +230,50 @@ async function hasComplianceMode(session: CommandSession, client: DaemonClient, 
   return found?.object_lock?.default_retention?.mode === 'compliance';
 }
 
-/** Returns the inode number of a directory in the pool's mount, or else a path from the root of the pool. */
+/** Returns the name of the cluster, if the bucket is in one. */
+async function clusterOfBucket(session: CommandSession, { partition }: BucketReport): Promise<string | undefined> {
+  if (partition === undefined) return undefined;
+  const scope = await session.send({ verb: 'cluster-scope' }).catch(ignoreAsUnknown);
+  return scope?.cluster ?? clusterOfPartition(session.pool, partitionSuffix(session.pool) ?? 0);
+}
+
+function holderText(pool: string, cluster: string | undefined, { partition }: BucketReport): string {
+  return cluster === undefined ? `pool "${pool}"` : `partition ${cluster}.${partition}`;
+}
+
+/**
+ * Returns the inode number of a directory in the mount of a single machine, or else a path from the root of the pool.
+ * The session reaches the directory's partition.
+ */
 async function locate(
-  { context, pool, remote }: CommandSession,
-  client: DaemonClient,
+  session: CommandSession,
   path: string,
-): Promise<number | string> {
+): Promise<{ session: CommandSession; directory?: number | string }> {
   // An unset shell variable must not publish the whole pool.
   if (path === '') refuse('EINVAL', 'the value of --path is empty', 'Give / to publish the whole pool.');
-  const status = remote ? undefined : await requestStatus(client);
-  const mountpoint = status?.mountpoint ?? null;
-  if (mountpoint !== null) {
+  const mounts = await mountsOf(session);
+  const single = mounts.find(({ cluster, entry }) => cluster === undefined && entry !== undefined);
+  if (single !== undefined) {
     const [found, root] = await Promise.all(
-      [path, mountpoint].map((each) => stat(encodeName(each)).catch(ignoreAsUnknown)),
+      [path, single.mountpoint].map((each) => stat(encodeName(each)).catch(ignoreAsUnknown)),
     );
-    if (found !== undefined && found.dev === root?.dev) return found.ino;
+    if (found !== undefined && found.dev === root?.dev) return { session, directory: found.ino };
+  }
+  const existing = await locateExisting(mounts, path);
+  const located = existing ?? (await inPool(resolve(path), mounts));
+  if (existing !== undefined || 'mountpoint' in located) {
+    return { session: inPartitionOf(session, located), directory: `/${located.names.join('/')}` };
   }
 
-  const place = mountpoint ?? (await lastMountpoint(context));
-  if (place !== undefined && `${resolve(path)}/`.startsWith(`${place}/`)) {
-    return resolve(path).slice(place.length) || '/';
-  }
   const inside = posix.normalize(path);
   // Outside the mount, "." and ".." must not be taken for the root of the pool.
   if (/^\.\.?(\/|$)/.test(inside)) {
-    throw new OperatingError('EINVAL', `${remote ? path : resolve(path)} is not in a mount of pool "${pool}"`, {
+    const shown = session.remote ? path : resolve(path);
+    throw new OperatingError('EINVAL', `${shown} is not in a mount of pool "${session.pool}"`, {
       hint: "Give a path in the pool's mount, or a path from the root of the pool.",
     });
   }
-  return inside;
+  return { session, directory: inside };
 }
 
 function rowOf(report: BucketReport): Cell[] {

@@ -3,9 +3,9 @@
  * the secret.
  */
 import { realpath, stat } from 'node:fs/promises';
-import { basename, dirname } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import type { ShareReport } from '../../../admin/access/reports.js';
-import type { ObjectPlace } from '../../../admin/api/paths.js';
+import type { FileReference, ObjectPlace } from '../../../admin/api/paths.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { PRESIGNED_SECONDS_MAX } from '../../../frontend/s3/protocol/limits.js';
@@ -54,13 +54,18 @@ revokes it. Only the URL goes to standard output.`,
     const path = local ? dirname(local.path) : file;
     await withPath(context, named, path, 'share', async ({ client, pool, place }) => {
       client.path = local?.path;
-      const inDirectory = local ? { name: basename(local.path), file: local.ino } : {};
-      const object = await client.request({ verb: 'share-locate', ...place, ...inDirectory });
+      const object = await client.request({ verb: 'share-locate', ...(local ? inDirectory(place, local) : place) });
       const signed = await sign(client, object);
       printShare(output, { pool, ...signed });
     });
   },
 );
+
+/** Returns the fields that name a file of this machine, given those of its directory. */
+function inDirectory(directory: FileReference, { path, ino }: { readonly path: string; readonly ino: number }) {
+  const name = basename(path);
+  return directory.path === undefined ? { ...directory, name, file: ino } : { path: join(directory.path, name) };
+}
 
 function printShare(output: Output, shared: ShareReport & { pool: string | undefined }): void {
   output.result(shared);

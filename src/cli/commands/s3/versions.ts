@@ -45,9 +45,9 @@ it are listed. A restored version becomes a new version, so nothing is lost.`,
     else if (restore !== undefined && to === undefined) verb = 'version-restore';
 
     await withPath(context, named, local?.directory ?? file, verb, async (found) => {
-      const { client, pool, path } = found;
+      const { client, pool } = found;
       const ino = found.place.ino ?? ROOT_INO;
-      const rest = local?.rest ?? path.slice(1);
+      const rest = [found.place.path?.slice(1), local?.rest].filter(Boolean).join('/');
       const place = await client.request({ verb: 'version-locate', ino, rest });
       const subject = { file, pool, ...place };
       if (restore !== undefined && to !== undefined) {

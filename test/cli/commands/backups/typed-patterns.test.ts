@@ -6,6 +6,7 @@ import { storedPattern } from '../../../../src/cli/commands/backups/typed-patter
 t.test('patterns from the root, from a folder and from outside the mount', async (t) => {
   const folder = t.testdir({ m: { anna: { videos: {} }, 'a [1]': {} }, link: t.fixture('symlink', 'm') });
   const mountpoint = join(folder, 'm');
+  const mounts = [{ mountpoint, locate: (names: string[]) => Promise.resolve({ names }) }];
   const before = process.cwd();
   const cases: Record<string, Record<string, string | RegExp>> = {
     'm/anna': {
@@ -37,8 +38,8 @@ t.test('patterns from the root, from a folder and from outside the mount', async
       process.chdir(join(folder, directory));
       for (const [typed, wanted] of Object.entries(patterns)) {
         const title = `${typed} in ${directory}`;
-        if (typeof wanted === 'string') t.equal(await storedPattern(typed, mountpoint), wanted, title);
-        else await t.rejects(storedPattern(typed, mountpoint), wanted, title);
+        if (typeof wanted === 'string') t.equal((await storedPattern(typed, mounts)).pattern, wanted, title);
+        else await t.rejects(storedPattern(typed, mounts), wanted, title);
       }
     }
   } finally {

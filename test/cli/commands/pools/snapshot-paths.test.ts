@@ -1,13 +1,14 @@
 /** Tests the spellings of the paths of `ostraka snapshot restore`. A plain directory stands for the mount point. */
 import { mkdir, realpath, symlink } from 'node:fs/promises';
 import t from 'tap';
-import { sourceNames, targetNames } from '../../../../src/cli/commands/pools/snapshot-paths.js';
+import { sourcePath, targetPath } from '../../../../src/cli/commands/pools/snapshot-paths.js';
 
 const top = await realpath(t.testdir());
 const mount = `${top}/mnt`;
 await mkdir(`${mount}/sub`, { recursive: true });
 await symlink('mnt/sub', `${top}/link`);
 await symlink('/etc', `${mount}/now-a-link`);
+const mounts = [{ mountpoint: mount, locate: (names: string[]) => Promise.resolve({ names }) }];
 const home = process.cwd();
 t.afterEach(() => {
   process.chdir(home);
@@ -32,19 +33,19 @@ t.test('the path to restore', async (t) => {
   ];
   for (const [cwd, text, names] of cases) {
     process.chdir(cwd);
-    t.equal((await sourceNames(text, mount, 's')).join('/'), names, `${text} in ${cwd}`);
+    t.equal((await sourcePath(text, mounts, 's')).names.join('/'), names, `${text} in ${cwd}`);
   }
   process.chdir(top);
   for (const text of ['', '../a', '.ostraka/snapshots/other/a', '.ostraka/stats']) {
-    await t.rejects(sourceNames(text, mount, 's'), { code: 'EINVAL' }, text);
+    await t.rejects(sourcePath(text, mounts, 's'), { code: 'EINVAL' }, text);
   }
 });
 
 t.test('the target', async (t) => {
-  t.same(await targetNames(`${mount}/etc/old`, mount), ['etc', 'old']);
-  t.same(await targetNames('etc/old', undefined), ['etc', 'old']);
-  t.same(await targetNames('/restored-files/old', mount), ['restored-files', 'old']);
+  t.same((await targetPath(`${mount}/etc/old`, mounts)).names, ['etc', 'old']);
+  t.same((await targetPath('etc/old', [])).names, ['etc', 'old']);
+  t.same((await targetPath('/restored-files/old', mounts)).names, ['restored-files', 'old']);
   for (const text of ['/etc/old', `${mount}/.ostraka/snapshots/s/a`]) {
-    await t.rejects(targetNames(text, mount), { code: 'EINVAL' }, text);
+    await t.rejects(targetPath(text, mounts), { code: 'EINVAL' }, text);
   }
 });
