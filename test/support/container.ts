@@ -171,7 +171,7 @@ export class Container {
   }
 
   /** Boots the container and waits until its start-up has finished. */
-  async boot(binds: readonly Bind[], { withProject = true } = {}): Promise<void> {
+  async boot(binds: readonly Bind[], { withProject = true, untilUnit = '' } = {}): Promise<void> {
     const project = [packageRoot, await realpath(join(packageRoot, 'node_modules')), await realpath(process.execPath)];
     const readOnly = new Set(withProject ? project : []);
     const child = spawn(
@@ -194,20 +194,22 @@ export class Container {
       stream.setEncoding('utf8').on('data', (text: string) => (this.#console = (this.#console + text).slice(-10_000)));
     }
     try {
-      await until('the machine has booted', () => this.#hasBooted(), BOOT_LIMIT_MS);
+      await until('the machine has booted', () => this.#hasBooted(untilUnit), BOOT_LIMIT_MS);
     } catch (error) {
       throw new Error(`${String(error)}\n${this.#console}\n${await this.journal().catch(String)}`);
     }
   }
 
-  async #hasBooted(): Promise<boolean> {
+  /** @param unit unless empty, the boot has come far enough once this unit is active */
+  async #hasBooted(unit: string): Promise<boolean> {
     const pid = this.#nspawn?.pid ?? 0;
     if (this.#nspawn?.exitCode !== null) throw new Error(`systemd-nspawn ended: ${this.#console}`);
     const [leader] = (await readFile(`/proc/${pid}/task/${pid}/children`, 'utf8')).trim().split(' ').filter(Boolean);
     if (leader === undefined) return false;
     this.#leader = Number(leader);
-    const { stdout } = await this.run(['systemctl', 'is-system-running'], { mayFail: true });
-    return /^(running|degraded)$/.test(stdout.trim());
+    const question = unit === '' ? ['is-system-running'] : ['is-active', unit];
+    const { stdout } = await this.run(['systemctl', ...question], { mayFail: true });
+    return /^(running|degraded|active)$/.test(stdout.trim());
   }
 
   /** Runs a program in the container. */

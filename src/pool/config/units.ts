@@ -17,6 +17,9 @@ export function unitNames(pool: string): { readonly service: string; readonly sc
   };
 }
 
+/** Returns the service that mounts a cluster or a partition. The node has a service of its own. */
+export const nodeMountUnitName = (pool: string): string => `ostraka-mount@${pool}.service`;
+
 /** Returns the directory for systemd units: the given one, or else that of the system or of the user. */
 export function unitFolder(given: string | undefined): string {
   if (given !== undefined) return resolve(given);

@@ -11,6 +11,7 @@ import { cannotBoot, Container } from '../../support/container.js';
 import { mainProgram, until } from '../../support/pool.js';
 
 const UNIT = 'ostraka-host@big.service';
+const MOUNT_UNIT = 'ostraka-mount@big.service';
 const LIMIT_MS = 300_000;
 const skip = lacksEtcd() || ((await cannotBoot()) ?? false);
 
@@ -97,12 +98,40 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   await ostraka(1, 'stop', 'big');
   t.notMatch(await processes(), /bin\/etcd --name|daemon\.js big/, 'a stop leaves nothing running');
   await ostraka(1, 'start', 'big');
+
+  const program = [process.execPath, mainProgram];
+  const sourceAt = async (path: string): Promise<string> =>
+    (await container.run(['findmnt', '-n', '-o', 'SOURCE', path], { mayFail: true })).stdout.trim();
+  await run('mkdir', '/srv/big');
+  await run(...program, 'systemd', 'install', 'big', '/srv/big', '--enable');
+  t.same((await run('systemd-analyze', 'verify', MOUNT_UNIT)).stderr, '');
+  t.match(await container.show(MOUNT_UNIT, 'After'), UNIT);
+  await run('systemctl', 'stop', MOUNT_UNIT);
+  t.not((await container.run(['touch', '/srv/big/stray'], { mayFail: true })).code, 0, 'the mount point is locked');
+  await run('systemctl', 'start', MOUNT_UNIT);
   await container.powerOff();
   t.match(await readFile(container.file('/var/lib/ostraka/big.log'), 'utf8'), /the node has stopped/);
-  await container.boot(binds);
+  // The end of the boot waits for the mount, which needs the other hosts.
+  await container.boot(binds, { untilUnit: UNIT });
   await Promise.all([2, 3].map((host) => ostraka(host, 'start', 'big')));
   await healthy();
   t.equal(await container.show(UNIT, 'SubState'), 'running', 'the host has started at boot');
+  await until('the mount has returned', async () => (await sourceAt('/srv/big')) === 'big', LIMIT_MS, 1000);
+  const leave = [...program, 'cluster', 'leave', 'big', '--force'];
+  t.match((await container.run(leave, { mayFail: true })).stderr, /uninstall\s+big\s+--mount-only/);
+  await run(...program, 'systemd', 'uninstall', 'big', '--mount-only');
+
+  const { stdout: line } = await run(...program, 'systemd', 'fstab', 'big.0', '/srv/big');
+  await run('sh', '-c', 'printf %s "$0" >>/etc/fstab', line);
+  await run('systemctl', 'daemon-reload');
+  await Promise.all([2, 3].map((host) => ostraka(host, 'stop', 'big')));
+  await run('systemctl', 'start', '--no-block', 'srv-big.mount');
+  const waits = async (): Promise<boolean> => /waiting…/.test((await run('journalctl', '-u', 'srv-big.mount')).stdout);
+  await until('the line of fstab waits for the cluster', waits, LIMIT_MS, 1000);
+  await Promise.all([2, 3].map((host) => ostraka(host, 'start', 'big')));
+  await run('systemctl', 'start', 'srv-big.mount');
+  t.equal(await sourceAt('/srv/big'), 'big.0');
+  await run('systemctl', 'stop', 'srv-big.mount');
 
   await ostraka(1, 'leave', 'big', '--force');
   t.same(

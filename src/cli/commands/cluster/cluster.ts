@@ -36,6 +36,7 @@ import type { Output } from '../../shared/output.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { parseListening } from '../s3/server-options.js';
+import { checkBootMounts } from './boot-mounts.js';
 import {
   NEW_ETCD,
   etcdOptions,
@@ -393,6 +394,7 @@ async function forget(
       `On another host, run: ostraka cluster retire ${cluster} --host ${leaving}`,
     );
   }
+  await checkBootMounts(context, cluster);
   if ((await findDefinition(folders, cluster)) !== undefined) await refuseNodeMounts(folders, cluster);
   await stopHost(host, true);
   await recordSuccess(context, cluster, 'cluster-leave', { node: name });
@@ -424,6 +426,7 @@ async function removeOther(context: CommandContext, target: FoundCluster, node: 
 async function removeSelf(context: CommandContext, target: FoundCluster, force: boolean): Promise<void> {
   const { folders, output } = context;
   const { node } = must(target.own, 'this machine is a node');
+  await checkBootMounts(context, target.name);
   await refuseNodeMounts(folders, target.name);
   let whyKept: string | undefined;
   try {

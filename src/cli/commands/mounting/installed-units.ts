@@ -62,9 +62,14 @@ export function parseUnitKey(unit: string, pool: string): UnitKey {
   return credential === undefined ? {} : { credential };
 }
 
-export async function readInstalled(folder: string, pool: string): Promise<Installed | undefined> {
+/** @param unit the service, if it is not the pool's own */
+export async function readInstalled(
+  folder: string,
+  pool: string,
+  unit = unitNames(pool).service,
+): Promise<Installed | undefined> {
   const names = unitNames(pool);
-  const service = await readFile(join(folder, names.service), 'utf8').catch(ignoreAbsent);
+  const service = await readFile(join(folder, unit), 'utf8').catch(ignoreAbsent);
   // A masked unit is empty.
   if (!service) return undefined;
   const timer = await readFile(join(folder, names.timer), 'utf8').catch(ignoreAbsent);

@@ -5,7 +5,7 @@
  *   umount.ostraka DIR [-flnrv] [-t TYPE] [-N NAMESPACE]
  *
  * Mounting returns when the mount is usable, and unmounting when everything is durable. Both exit with 32 on failure,
- * as mount(8) does.
+ * as mount(8) does. The mount of a cluster waits for its leaders, because at boot the hosts are still starting.
  *
  * umount(8) calls the helper only when it consults the mount table: when systemd stops a mount unit (`umount -c`), and
  * for fstab lines with user-space options (`x-…`, `_netdev`). Otherwise it gets the type "fuse" from statfs(2) and
@@ -26,7 +26,7 @@ import type { CommandContext } from '../../shared/context.js';
 import { append } from '../../shared/parameters.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { findPoolsAtPath } from '../../shared/pool-arguments.js';
-import { mountPool } from './mount.js';
+import { mountPool, sourceOf } from './mount.js';
 import { runProgram, readText } from './system.js';
 import { unmountPool } from './unmount.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
@@ -114,11 +114,11 @@ Example:
   asMountProgram(context, async () => {
     const passed = splitMountOptions(optionLists).filter((name) => !MOUNT_ONLY_OPTION.test(name));
     const pool = await poolOf(context, source);
-    const withheld = await withheldOptions(pool, dir, passed);
+    const withheld = await withheldOptions(sourceOf(context, pool), dir, passed);
     const names = [...passed, ...withheld];
     if (!onlyChecks && !names.includes('remount')) {
       const used = ignoresUnknown ? names.filter(isKnownMountOption) : names;
-      await mountPool(context, pool, dir, [used.join(',')], 'background');
+      await mountPool(context, pool, dir, [used.join(',')], 'background', { waitsForCluster: true });
       return;
     }
     if (!onlyChecks) await remount(context, pool, dir, names);

@@ -5,10 +5,13 @@
 import { stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
+import { systemClock } from '../../../base/async/clock.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError, asOperatingError, isErrno } from '../../../base/errors.js';
 import { shellWordForMessage } from '../../../base/printable.js';
+import { retry, steady } from '../../../base/tasks/backoff.js';
 import type { Folders } from '../../../pool/config/folders.js';
+import { readLastMountpoint } from '../../../pool/config/last-mount.js';
 import {
   mountOptionNames,
   parseMountOptions,
@@ -34,6 +37,10 @@ import { launchForCommand, waitInForeground } from './foreground.js';
 import { isMountedByFstab, reserveMountpoint } from './reserve-mountpoint.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
+/** How long mount(8) waits for a cluster. The line of `ostraka systemd fstab` allows it ten minutes. */
+const CLUSTER_WAIT_MS = 9 * 60_000;
+const CLUSTER_RETRY_MS = 2000;
+
 export const mount = command('mount', 'mount a pool; returns when the mount is usable', {
   clusterName: 'first',
   takes: {
@@ -53,7 +60,7 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
   const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
   if (foreground) return waitInForeground(launched);
   const mode = launched.readOnlyReason === undefined ? '' : ', read-only';
-  output.line(`Pool "${pool}" is mounted at ${resolve(mountpoint)}${mode}.`);
+  output.line(`Pool "${sourceOf(context, pool)}" is mounted at ${resolve(mountpoint)}${mode}.`);
   if (launched.endpoint !== undefined) output.line(`It serves S3 at ${launched.endpoint}`);
 });
 
@@ -100,7 +107,11 @@ Example:
 const isService = (foreground = false): boolean =>
   foreground && findServiceManager(process.env, process.pid) !== undefined;
 
-type MountContext = CommandContext & Pick<CommandSession, 'namesFirstPartition'>;
+export type MountContext = CommandContext & Pick<CommandSession, 'namesFirstPartition'>;
+
+/** Returns the name by which the mount table and fstab(5) know the mount that the command names. */
+export const sourceOf = ({ namesFirstPartition }: MountContext, pool: string): string =>
+  namesFirstPartition === true ? `${pool}.0` : pool;
 
 interface CheckedMount {
   readonly folders: Folders;
@@ -138,10 +149,10 @@ export async function checkMount(
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (findTakeover(process.env, process.pid) === undefined) {
     if (definition.cluster === undefined) await refuseMountedPool(folders, definition, { staysOpen: true });
-    const mountsAtBoot = asService || (await isMountedByFstab(pool, target));
+    const mountsAtBoot = asService || (await isMountedByFstab(sourceOf(context, pool), target));
     await checkMountpoint(target, nonEmpty).catch(async (error: unknown) => {
       // One late write at a shutdown must not keep the pool from starting at the next boot.
-      const isUsualPlace = mountsAtBoot && definition.lastMountpoint === target;
+      const isUsualPlace = mountsAtBoot && (await readLastMountpoint(folders, definition)) === target;
       if (!isUsualPlace || !isErrno(error, 'ENOTEMPTY')) throw error;
       if (await hasMountBelow(target)) throw error;
       await refuseBoundDirectories(target);
@@ -159,6 +170,7 @@ export async function checkMount(
 /**
  * Checks the arguments, starts the daemon and prints its warnings and the JSON result. Resolves when the mount is
  * usable.
+ * @param waitsForCluster keep trying for a while if the pool's cluster does not serve yet
  */
 export async function mountPool(
   context: MountContext,
@@ -166,15 +178,19 @@ export async function mountPool(
   mountpoint: string,
   optionLists: readonly string[],
   mode: 'background' | 'foreground' | 'foreground with log file',
+  { waitsForCluster = false } = {},
 ): Promise<Launched> {
-  const { output } = context;
+  const { folders, output } = context;
   const checked = await checkMount(context, name, mountpoint, optionLists);
-  const launched = await launchForCommand({
-    ...checked,
-    foreground: mode !== 'background',
-    logsToFile: mode !== 'foreground',
-    progress: (text) => output.remark(text),
-  });
+  const launch = (): Promise<Launched> =>
+    launchForCommand({
+      ...checked,
+      foreground: mode !== 'background',
+      logsToFile: mode !== 'foreground',
+      progress: (text) => output.remark(text),
+    });
+  const { cluster } = await readDefinition(folders, name);
+  const launched = await (waitsForCluster && cluster !== undefined ? onceClusterServes(context, launch) : launch());
   const readOnly = launched.readOnlyReason !== undefined || parseMountOptions(optionLists).readOnly;
   warnOfStart(output, launched);
   output.result({
@@ -186,6 +202,15 @@ export async function mountPool(
     warnings: [...optionWarnings(optionLists), ...launched.messages],
   });
   return launched;
+}
+
+function onceClusterServes({ output }: CommandContext, launch: () => Promise<Launched>): Promise<Launched> {
+  const endMs = systemClock.monotonicMs() + CLUSTER_WAIT_MS;
+  return retry(systemClock, steady(CLUSTER_RETRY_MS), launch, (thrown, failures) => {
+    const mayPass = isErrno(thrown, 'ENOTCONN') || isErrno(thrown, 'EIO');
+    if (mayPass && failures === 1) output.note(`${asOperatingError(thrown).message}: waiting…`);
+    return mayPass && systemClock.monotonicMs() < endMs;
+  });
 }
 
 /** A mount hides the directories below it. Disks there would go offline, and an offline disk could not return. */

@@ -18,8 +18,9 @@ import {
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { readFstabLines } from '../../../pool/config/fstab.js';
 import type { PoolIdentity } from '../../../pool/config/folders.js';
+import { mountSources } from '../../../pool/config/partition-name.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
-import { unitFolder } from '../../../pool/config/units.js';
+import { nodeMountUnitName, unitFolder, unitNames } from '../../../pool/config/units.js';
 import type { CommandContext } from '../../shared/context.js';
 import { readInstalled } from './installed-units.js';
 
@@ -28,10 +29,10 @@ const REMEDIES: Partial<Record<ErrnoName, string>> = {
   EBUSY: ' Only root can lock it below a mount, so "ostraka unmount" will do that.',
 };
 
-/** Returns whether fstab(5) mounts the pool, or any pool if none is given, at this path during the boot. */
-export async function isMountedByFstab(pool: string | undefined, path: string): Promise<boolean> {
+/** Returns whether fstab(5) mounts this source, or any pool if none is given, at this path during the boot. */
+export async function isMountedByFstab(source: string | undefined, path: string): Promise<boolean> {
   const physical = await pathResolver();
-  for (const { mountpoint, options } of await readFstabLines(pool)) {
+  for (const { mountpoint, options } of await readFstabLines(source)) {
     const listed = await physical(mountpoint);
     if (listed.path === path && !options.includes('noauto')) return true;
   }
@@ -104,10 +105,12 @@ export async function reserveForService(
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
   const mounted = (await listMountsAtPath(path)).at(-1);
-  if (mounted !== undefined && (mounted.type !== MOUNT_TYPE || mounted.source !== pool)) return;
+  const definition = await readDefinition(context.folders, pool);
+  const isOwn = mounted?.type === MOUNT_TYPE && mountSources(definition).includes(mounted.source);
+  if (mounted !== undefined && !isOwn) return;
   const hasFiles = mounted === undefined ? await holdsFiles(path).catch(orElse(true)) : false;
   if (hasFiles && !keepsContent) return;
-  await reserveMountpoint(context, await readDefinition(context.folders, pool), path, keepsContent);
+  await reserveMountpoint(context, definition, path, keepsContent);
 }
 
 /** Returns whether a line in fstab or an installed service mounts any pool at this path. */
@@ -115,10 +118,12 @@ async function isUsedAtBoot({ folders }: CommandContext, path: string): Promise<
   if (await isMountedByFstab(undefined, path)) return true;
   const physical = await pathResolver();
   for (const pool of await definedPools(folders)) {
-    const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreCodes('EACCES'));
-    if (installed?.mountpoint === undefined) continue;
-    const listed = await physical(installed.mountpoint);
-    if (listed.path === path) return true;
+    for (const unit of [unitNames(pool).service, nodeMountUnitName(pool)]) {
+      const installed = await readInstalled(unitFolder(undefined), pool, unit).catch(ignoreCodes('EACCES'));
+      if (installed?.mountpoint === undefined) continue;
+      const listed = await physical(installed.mountpoint);
+      if (listed.path === path) return true;
+    }
   }
   return false;
 }

@@ -1,5 +1,6 @@
 /** Asks the running systemd about a pool's service, and starts it. */
 import { realpath } from 'node:fs/promises';
+import { nodeMountpoint } from '../../../admin/client/node-mount-client.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { orElse, refuse } from '../../../base/errors.js';
 import { packageRoot } from '../../../base/package-root.js';
@@ -15,7 +16,7 @@ import type { Output } from '../../shared/output.js';
 import { present } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { readInstalled, type Installed } from './installed-units.js';
-import { type UnitOptions, mountUnitName } from './service-units.js';
+import { type UnitOptions, mountUnitName, serviceName } from './service-units.js';
 import { ownCommand, runProgram } from './system.js';
 import { ignoreAsUnknown, ignoreOptionalStep } from '../../../base/expected-errors.js';
 
@@ -37,8 +38,7 @@ export function systemctl(args: readonly string[]): Promise<void> {
   return runProgram('systemctl', [...scope(), ...args], `For details, run: ${journal}`);
 }
 
-const commandText = (verb: string, pool: string): string =>
-  ['systemctl', ...scope(), verb, unitNames(pool).service].join(' ');
+const commandText = (verb: string, service: string): string => ['systemctl', ...scope(), verb, service].join(' ');
 
 function isActive(unit: string): Promise<boolean> {
   return systemctl(['is-active', unit]).then(() => true, orElse(false));
@@ -52,17 +52,19 @@ function isActive(unit: string): Promise<boolean> {
 export async function checkRunningService(
   output: Output,
   installed: Installed | undefined,
-  { pool, mountpoint, mountOptions }: UnitOptions,
+  options: UnitOptions,
   isWantedNow: boolean,
 ): Promise<void> {
+  const { pool, mountpoint, mountOptions } = options;
+  const service = serviceName(options);
   // Without a unit of its own, a service runs from the package's template.
   const earlier = installed ?? { mountpoint: `/srv/${pool}`, mountOptions: '' };
   if (earlier.mountpoint === mountpoint && earlier.mountOptions === mountOptions) return;
   if (!(await isManaged())) return;
-  if (!(await isActive(unitNames(pool).service))) return;
+  if (!(await isActive(service))) return;
   const message = `the service of pool "${pool}" is running with another mount point or other mount options`;
-  if (isWantedNow) refuse('EBUSY', message, `Nothing was changed. Run "${commandText('stop', pool)}" first.`);
-  output.warning(`${message}. The new ones apply in full only after "${commandText('restart', pool)}".`);
+  if (isWantedNow) refuse('EBUSY', message, `Nothing was changed. Run "${commandText('stop', service)}" first.`);
+  output.warning(`${message}. The new ones apply in full only after "${commandText('restart', service)}".`);
 }
 
 /**
@@ -87,14 +89,14 @@ export async function warnOfOtherProgram(output: Output, pool: string): Promise<
 
 /** Says how the running mount differs from that of the unit, if it does. */
 async function mountDifference(
-  { pool, mountpoint, mountOptions, user }: UnitOptions,
+  { pool, mountpoint, mountOptions, user, nodeMount }: UnitOptions,
   status: StatusReport | undefined,
 ): Promise<string | undefined> {
   if (mountpoint === undefined) return status?.mountpoint ? `is still mounted at ${status.mountpoint}` : undefined;
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
   const mount = (await listMountsAtStoredPath(path)).at(-1);
-  if (mount?.source !== pool) return `is not mounted at ${mountpoint}`;
+  if (mount?.source !== (nodeMount?.source ?? pool)) return `is not mounted at ${mountpoint}`;
 
   const wanted = parseMountOptions([mountOptions]);
   const shown = `${mount.flags},${mount.options}`.split(',');
@@ -132,18 +134,24 @@ export async function enableService(
       'The units were written. Enable them once systemd is running.',
     );
   }
-  const { pool, mountpoint, partitions } = options;
+  const { pool, mountpoint, partitions, nodeMount } = options;
+  const service = serviceName(options);
   // A node has a status only once the partitions have their leaders.
   const askStatus = async (): Promise<StatusReport | undefined> =>
-    partitions === undefined ? askDaemon(context, pool, { verb: 'status' }) : undefined;
-  const byHand = (await isActive(unitNames(pool).service)) ? undefined : await askStatus().catch(ignoreAsUnknown);
+    (partitions ?? nodeMount) === undefined ? askDaemon(context, pool, { verb: 'status' }) : undefined;
+  const isService = await isActive(service);
+  if (nodeMount !== undefined && !isService && (await nodeMountpoint(context.folders, pool, 'status')) !== null) {
+    const hint = `The units were written. Run "ostraka unmount ${pool}", and repeat this command.`;
+    refuse('EBUSY', `pool "${pool}" is already mounted, but not by its service`, hint);
+  }
+  const byHand = isService ? undefined : await askStatus().catch(ignoreAsUnknown);
   if (byHand?.work === null && (byHand.mountpoint !== null || byHand.state === 'served')) {
     const hint = `The units were written. Run "ostraka stop ${pool}", and repeat this command.`;
     refuse('EBUSY', `pool "${pool}" is already running, but not as its service`, hint);
   }
 
   // systemd refuses a start after too many failed ones. The reset fails for a unit that it has not loaded yet.
-  await systemctl(['reset-failed', unitNames(pool).service]).catch(ignoreOptionalStep);
+  await systemctl(['reset-failed', service]).catch(ignoreOptionalStep);
   await systemctl(['enable', '--now', ...units]);
   const status = await askStatus();
   const { output } = context;
@@ -161,7 +169,7 @@ export async function enableService(
     refuse(
       'EBUSY',
       `the service is running, but pool "${pool}" ${difference}`,
-      `Run "${commandText('restart', pool)}". "${commandText('cat', pool)}" shows whether a drop-in overrides the unit.`,
+      `Run "${commandText('restart', service)}". "${commandText('cat', service)}" shows whether a drop-in overrides the unit.`,
     );
   }
 
@@ -172,7 +180,7 @@ export async function enableService(
   }
   const when = (await startsAtBoot()) ? 'at every boot' : 'whenever you are logged in';
   const condition = options.key?.isDoubtful === true ? ', if it has its key then' : '';
-  output.line(`Pool "${pool}" is ${how}, now and ${when}${condition}.`);
+  output.line(`Pool "${nodeMount?.source ?? pool}" is ${how}, now and ${when}${condition}.`);
 }
 
 /**
@@ -182,9 +190,12 @@ export async function enableService(
 export async function scheduleRetry(pool: string, environment: NodeJS.ProcessEnv): Promise<void> {
   const { INVOCATION_ID: invocation, SERVICE_RESULT: result, EXIT_STATUS: status } = environment;
   if (invocation === undefined || result !== 'exit-code' || Number(status) === exitCodes.permission.code) return;
+  const { service } = unitNames(pool);
   const retry = `ostraka-retry-${pool}`;
   if (await isActive(`${retry}.timer`)) return;
-  const script = ['is-failed', 'reset-failed', '--no-block start'].map((verb) => commandText(verb, pool)).join(' && ');
+  const script = ['is-failed', 'reset-failed', '--no-block start']
+    .map((verb) => commandText(verb, service))
+    .join(' && ');
   const flags = [`--unit=${retry}`, `--on-active=${RETRY_AFTER}`, '--collect', '--property=SuccessExitStatus=1'];
   await runProgram('systemd-run', [...scope(), ...flags, 'sh', '-c', script]);
 }

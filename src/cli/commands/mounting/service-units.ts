@@ -10,7 +10,7 @@ import { Buffer } from 'node:buffer';
 import { dirname } from 'node:path';
 import { assert } from '../../../base/assert.js';
 import { DAEMON_NICE_STEPS } from '../../../base/limits.js';
-import { unitNames } from '../../../pool/config/units.js';
+import { nodeMountUnitName, unitNames } from '../../../pool/config/units.js';
 import { credentialName } from '../../keys/key-context.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { present } from '../../shared/values.js';
@@ -24,6 +24,15 @@ export interface UnitKey {
   readonly dropIn?: true;
   /** The key may be missing at boot. */
   readonly isDoubtful?: boolean;
+}
+
+/** A mount on a node of a cluster. It has a process of its own, which needs neither disks nor a key. */
+export interface NodeMountUnit {
+  /** NAME for the whole cluster, or else NAME.N. */
+  readonly source: string;
+  readonly cluster: string;
+  /** The machine is a host, so the cluster's etcd and stores do not run in its containers. */
+  readonly isHost: boolean;
 }
 
 export interface UnitOptions {
@@ -40,6 +49,8 @@ export interface UnitOptions {
   readonly onNfs?: boolean;
   /** If the service is a node of a cluster: the pools of all partitions. */
   readonly partitions?: readonly string[] | undefined;
+  /** Present if the service is a mount on a node. */
+  readonly nodeMount?: NodeMountUnit | undefined;
   /** The configuration and state directories. */
   readonly folders: readonly string[];
   /** Program and first arguments of the `ostraka` command. */
@@ -64,8 +75,14 @@ export interface Unit {
   readonly text: string;
 }
 
+export function serviceName({ pool, nodeMount }: UnitOptions): string {
+  return nodeMount === undefined ? unitNames(pool).service : nodeMountUnitName(pool);
+}
+
 /** Returns all units of a pool, with the pool's service first. */
 export function buildUnits(options: UnitOptions): Unit[] {
+  if (options.nodeMount !== undefined)
+    return [{ name: serviceName(options), text: nodeMountText(options, options.nodeMount) }];
   const { service, scrub, timer } = unitNames(options.pool);
   return [
     { name: service, text: serviceText(options) },
@@ -152,11 +169,12 @@ const FILE_SERVERS = ['smbd', 'smb', 'nfs-ganesha'];
  * Returns the services that start after the pool is mounted, and stop before it. Their sockets start too early to wait
  * for it.
  */
-function laterServices({ mountpoint, stores, partitions, onNfs }: UnitOptions): string[] {
+function laterServices({ mountpoint, stores, partitions, nodeMount, onNfs }: UnitOptions): string[] {
   if (mountpoint === undefined) return [];
   // A store or etcd may itself run in a container, and systemd starts the NFS server before it mounts anything over
   // NFS.
-  const engines = stores === true || partitions !== undefined ? [] : CONTAINER_ENGINES;
+  const mayNeedContainers = nodeMount === undefined ? stores === true || partitions !== undefined : !nodeMount.isHost;
+  const engines = mayNeedContainers ? [] : CONTAINER_ENGINES;
   const services = [...engines, ...FILE_SERVERS];
   if (onNfs !== true) services.push('nfs-server');
   return services.map((name) => `${name}.service`);
@@ -227,6 +245,13 @@ function hardening(user: boolean, network: boolean): string[] {
     'LimitCORE=0',
   ];
 }
+
+const MOUNT_CAPABILITIES = [
+  '# Needed to see in /proc whether a program reads or writes, which some requests of the kernel do not say.',
+  'CapabilityBoundingSet=CAP_SYS_PTRACE',
+  '# Needed to lock the mount point against writes while the pool is not mounted.',
+  'CapabilityBoundingSet=CAP_LINUX_IMMUTABLE CAP_FOWNER',
+];
 
 function serviceText(options: UnitOptions): string {
   const { pool, mountpoint, mountOptions, command, user } = options;
@@ -300,13 +325,7 @@ function serviceText(options: UnitOptions): string {
     '# The daemon replaces an S3 worker that the kernel has killed for lack of memory. By default, systemd would stop the service.',
     'OOMPolicy=continue',
     hardening(user, true),
-    !user &&
-      mountpoint !== undefined && [
-        '# Needed to see in /proc whether a program reads or writes, which some requests of the kernel do not say.',
-        'CapabilityBoundingSet=CAP_SYS_PTRACE',
-        '# Needed to lock the mount point against writes while the pool is not mounted.',
-        'CapabilityBoundingSet=CAP_LINUX_IMMUTABLE CAP_FOWNER',
-      ],
+    !user && mountpoint !== undefined && MOUNT_CAPABILITIES,
     '',
     '[Install]',
     `WantedBy=${user ? 'default.target' : 'multi-user.target'}`,
@@ -314,6 +333,56 @@ function serviceText(options: UnitOptions): string {
 }
 
 export const hostUnitName = (cluster: string): string => `ostraka-host@${cluster}.service`;
+
+/** Returns the service that runs the node beside a mount. */
+function nodeService({ cluster, isHost }: NodeMountUnit): string {
+  return isHost ? hostUnitName(cluster) : unitNames(cluster).service;
+}
+
+function nodeMountText(options: UnitOptions, nodeMount: NodeMountUnit): string {
+  const { pool, mountpoint, mountOptions, command, user } = options;
+  assert(mountpoint !== undefined, 'the service of a mount has a mount point');
+  const start = [...command, 'mount', nodeMount.source, mountpoint, '--foreground'];
+  if (mountOptions !== '') start.push('-o', mountOptions);
+
+  return lines(
+    head({ ...options, pool: nodeMount.source }, 'The service'),
+    '[Unit]',
+    `Description=Mount of Ostraka pool ${nodeMount.source}`,
+    mounts(options),
+    '# The mount starts after the node and stops before it. A restart of the node alone leaves it in place.',
+    `After=${nodeService(nodeMount)}`,
+    '# These would otherwise use the bare mount point.',
+    `Before=${laterServices(options).join(' ')}`,
+    '# The cluster may return at any time, so systemd never gives up.',
+    'StartLimitIntervalSec=0',
+    '',
+    '[Service]',
+    'Type=notify',
+    'NotifyAccess=main',
+    environmentLines(options),
+    `ExecStart=${commandLine(start)}`,
+    '# The unmount fails while files are open; SIGTERM then gives programs ten seconds.',
+    `ExecStop=-${commandLine([...command, 'unmount', pool])}`,
+    '# The start waits until the cluster serves. After this time the boot goes on, and the next start waits again.',
+    'TimeoutStartSec=10min',
+    'TimeoutStopSec=5min',
+    'WatchdogSec=3min',
+    'WatchdogSignal=SIGKILL',
+    'Restart=on-failure',
+    'RestartSec=3s',
+    '# The mount may leave its FUSE connection with systemd, for the process that follows a crash.',
+    'FileDescriptorStoreMax=1',
+    '# A helper that waits on the mount cannot be killed, so systemd must not wait for it.',
+    'KillMode=process',
+    !user && 'OOMScoreAdjust=-900',
+    hardening(user, false),
+    !user && MOUNT_CAPABILITIES,
+    '',
+    '[Install]',
+    `WantedBy=${user ? 'default.target' : 'multi-user.target'}`,
+  );
+}
 
 /** Returns the service of a cluster's host. @param options the options of its store, with the supervisor's command */
 export function hostUnit(cluster: string, options: UnitOptions): string {
@@ -406,17 +475,18 @@ function timerText(options: UnitOptions): string {
 
 /** Returns the fstab(5) line that mounts the pool at boot without a service. */
 export function fstabLine(unit: UnitOptions): string {
-  const { pool, mountpoint, mountOptions, diskMounts, key, stores } = unit;
+  const { pool, mountpoint, mountOptions, diskMounts, key, stores, nodeMount } = unit;
   assert(mountpoint !== undefined, 'a line of fstab has a mount point');
   const field = (text: string): string =>
     text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
   // A comma would end the option.
   const after = [...new Set(diskMounts)].filter((path) => !path.includes(',')).map((path) => `x-systemd.after=${path}`);
+  if (nodeMount !== undefined) after.push(`x-systemd.after=${nodeService(nodeMount)}`);
   const before = laterServices(unit).map((name) => `x-systemd.before=${name}`);
 
   const options = [mountOptions === '' ? 'defaults' : mountOptions];
   if (key?.file !== undefined) options.push(key.file.includes(',') ? `key-file="${key.file}"` : `key-file=${key.file}`);
   if (stores === true) options.push('_netdev');
   options.push('nofail', 'x-systemd.mount-timeout=10min', ...after, ...before);
-  return [pool, mountpoint, 'ostraka', options.join(','), '0', '0'].map(field).join(' ');
+  return [nodeMount?.source ?? pool, mountpoint, 'ostraka', options.join(','), '0', '0'].map(field).join(' ');
 }

@@ -10,13 +10,13 @@ import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { printable, shellWordForMessage } from '../../../base/printable.js';
 import { checkCalendar, shortestGapDays } from '../../../base/values/calendar.js';
-import { partitionName } from '../../../pool/config/partition-name.js';
+import { findHost } from '../../../cluster/hosts/machine/host.js';
 import { connectionVariables, secretVariables } from '../../../pool/config/connection-variables.js';
 import { ownUid, type Folders } from '../../../pool/config/folders.js';
 import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../pool/config/mount-options.js';
 import {
   checkPoolName,
-  definedPools,
+  definedPartitions,
   readDefinition,
   type PoolDefinition,
 } from '../../../pool/config/pool-definition.js';
@@ -28,14 +28,15 @@ import type { CommandContext } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
 import { pathResolver, type PhysicalPath } from '../../../frontend/fuse/physical-path.js';
-import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
+import { nodeMountUnitName, unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import { chooseUnitKey } from './boot-keys.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { keptMountOptions, readInstalled, type Installed } from './installed-units.js';
+import { type MountContext, sourceOf } from './mount.js';
 import { endPresetScrubs } from './preset-scrubs.js';
 import { releaseMountpoint, reserveForService } from './reserve-mountpoint.js';
 import { checkRunningService, enableService, LINGER_WARNING, scope, systemctl } from './service-control.js';
-import { buildUnits, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
+import { buildUnits, fstabLine, type NodeMountUnit, type UnitOptions, type UnitKey } from './service-units.js';
 import { replaceFile, listRequiredMounts, ownCommand, fstabEntries, readText } from './system.js';
 
 /** The service must use the same directories as this command. */
@@ -76,6 +77,9 @@ until you give others.
 scrub-interval. "--scrub off" also turns that setting off, unless you have set
 it yourself.
 
+On a node of a cluster, MOUNTPOINT gives the service ostraka-mount@NAME, which
+only mounts the cluster or a partition. It starts after the node's service.
+
 Example:
   ostraka systemd install photos /srv/photos --enable
   systemctl status ostraka@photos
@@ -89,13 +93,18 @@ Example:
     }
     warnOfOptions(context, given.options, false);
     const folder = unitFolder(unitDir);
-    const installed = await readInstalled(folder, pool);
+    const { cluster } = await readDefinition(context.folders, pool);
+    const isNodeMount = cluster !== undefined && !serve;
+    const service = isNodeMount ? nodeMountUnitName(pool) : unitNames(pool).service;
+    const installed = await readInstalled(folder, pool, service);
     const choices =
-      installed === undefined ? given : await withKept(context, pool, installed, { ...given, isMounted: !serve });
+      installed === undefined
+        ? given
+        : await withKept(context, pool, installed, { ...given, isMounted: !serve, isNodeMount });
     const options = await unitOptions(context, pool, mountpoint, choices);
     if (installed !== undefined) warnOfDropped(context, installed, options);
-    const { service, timer } = unitNames(pool);
-    const hasTimer = !isNoTimer(options.scrubCalendar);
+    const { timer } = unitNames(pool);
+    const hasTimer = !isNodeMount && !isNoTimer(options.scrubCalendar);
     const units = buildUnits(options)
       .filter(({ name }) => hasTimer || name !== timer)
       .map(({ name, text }) => ({ path: join(folder, name), text }));
@@ -129,7 +138,7 @@ Example:
         );
       }
     }
-    if (!hasTimer && (await exists(join(folder, timer)))) {
+    if (!hasTimer && !isNodeMount && (await exists(join(folder, timer)))) {
       if (await isManaged()) await systemctl(['disable', '--now', timer]);
       await rm(join(folder, timer));
     }
@@ -147,8 +156,12 @@ Example:
     output.result({ ...result, written: [...units.map(({ path }) => path), ...helpers], enabled: enable });
   }),
   command('uninstall', "stop the service, unmount the pool and remove its units; the pool's data is kept", {
-    takes: { ...POOL, '--unit-dir <DIR>': 'the directory that holds the units' },
-  }).action(({ context, pool }, { unitDir }) => uninstall(context, pool, unitDir)),
+    takes: {
+      ...POOL,
+      '--unit-dir <DIR>': 'the directory that holds the units',
+      '--mount-only': "in a cluster: remove the service of the mount, and keep the node's",
+    },
+  }).action(({ context, pool }, { unitDir, mountOnly = false }) => uninstall(context, pool, unitDir, mountOnly)),
   command('fstab', 'print the /etc/fstab line that mounts a pool at boot without a service', {
     takes: {
       ...POOL,
@@ -178,7 +191,7 @@ async function withKept(
   context: CommandContext,
   pool: string,
   installed: Installed,
-  given: Choices & { readonly isMounted: boolean },
+  given: Choices & { readonly isMounted: boolean; readonly isNodeMount: boolean },
 ): Promise<Choices> {
   const { encryption } = await readDefinition(context.folders, pool);
   const givenKey = context.keyFile ?? parseMountOptions(given.options).keyFile ?? given.credential;
@@ -188,13 +201,13 @@ async function withKept(
     options.length > 0 && `-o ${options.join(',')}`,
     key.file !== undefined && `--key-file ${shellWordForMessage(key.file)}`,
     key.credential !== undefined && `--credential ${shellWordForMessage(key.credential)}`,
-    given.scrub === undefined && `--scrub ${shellWordForMessage(installed.scrub)}`,
+    given.scrub === undefined && !given.isNodeMount && `--scrub ${shellWordForMessage(installed.scrub)}`,
   );
   if (kept.length > 0) context.output.note(`These options of the installed units stay: ${kept.join(' ')}`);
   context.keyFile ??= key.file;
   return {
     options: [...options, ...given.options],
-    scrub: given.scrub ?? installed.scrub,
+    scrub: given.isNodeMount ? given.scrub : (given.scrub ?? installed.scrub),
     credential: given.credential ?? key.credential,
   };
 }
@@ -242,25 +255,30 @@ function warnOfOptions({ output }: CommandContext, lists: readonly string[], byM
 }
 
 export async function unitOptions(
-  context: CommandContext,
+  context: MountContext,
   pool: string,
   mountpoint: string | undefined,
-  { options: optionLists, scrub: scrubCalendar = 'monthly', credential }: Choices,
+  { options: optionLists, scrub, credential }: Choices,
 ): Promise<UnitOptions> {
   const { folders } = context;
+  const scrubCalendar = scrub ?? 'monthly';
   const scrubDays = isNoTimer(scrubCalendar) ? undefined : await checkScrubCalendar(scrubCalendar);
   const physical = await pathResolver();
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
-  const key = await chooseUnitKey(context, definition, credential);
-  const places = definition.members.map(({ directory }) => directory);
-  const stores = places.some(isStoreAddress);
+  const nodeMount = mountpoint === undefined ? undefined : await nodeMountUnit(context, definition);
+  if (nodeMount !== undefined && (scrub ?? credential ?? context.keyFile) !== undefined) {
+    refuse('EINVAL', 'the mount of a cluster takes neither a key nor --scrub', "They belong to the node's service.");
+  }
+  const key = nodeMount === undefined ? await chooseUnitKey(context, definition, credential) : undefined;
+  const places = nodeMount === undefined ? definition.members.map(({ directory }) => directory) : [];
+  const stores = nodeMount !== undefined || places.some(isStoreAddress);
   const disks = await Promise.all(places.filter((place) => !isStoreAddress(place)).map(physical));
   const table = await mountTable();
   const mounted = new Set(table.map((each) => each.mountpoint));
   const listed = await fstab(physical);
   // The file system of the key is wanted like those of the disks.
-  const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
+  const keyPath = key?.file ?? key?.credential ?? (key && definition.encryption?.keyFile);
   const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
   const keyMounts = listRequiredMounts(keyPlaces, mounted, listed).filter(
     (path) => mounted.has(path) || listed.has(path),
@@ -286,10 +304,11 @@ export async function unitOptions(
     diskMounts: [...new Set([...listRequiredMounts(disks, mounted, listed), ...keyMounts])],
     folders: [folders.config, folders.state, ...behindLinks],
     command: ownCommand(),
-    environment: unitEnvironment(context, stores),
+    environment: unitEnvironment(context, places.some(isStoreAddress)),
     stores,
     onNfs: neededPaths.some((path) => findMountOfPath(table, path)?.type.startsWith('nfs')),
-    partitions: await partitionPools(folders, definition, mountpoint),
+    partitions: nodeMount === undefined ? await partitionPools(folders, definition) : undefined,
+    nodeMount,
     scrubCalendar: scrubCalendar.trim(),
     scrubDays,
     user: ownUid() !== 0,
@@ -297,31 +316,27 @@ export async function unitOptions(
   };
 }
 
+/** Returns undefined unless the pool is a partition of a cluster. */
+async function nodeMountUnit(
+  context: MountContext,
+  { name, cluster }: PoolDefinition,
+): Promise<NodeMountUnit | undefined> {
+  if (cluster === undefined) return undefined;
+  const host = await findHost(context.folders, cluster.name);
+  return { source: sourceOf(context, name), cluster: cluster.name, isHost: host !== undefined };
+}
+
 /**
  * Returns the pools of a cluster, or undefined for any other pool.
  * @throws OperatingError EINVAL unless the unit would run the node
  */
-async function partitionPools(
-  folders: Folders,
-  { cluster }: PoolDefinition,
-  mountpoint: string | undefined,
-): Promise<string[] | undefined> {
+async function partitionPools(folders: Folders, { cluster }: PoolDefinition): Promise<string[] | undefined> {
   if (cluster === undefined) return undefined;
-  if (cluster.partition !== 0 || mountpoint !== undefined) {
-    throw new OperatingError(
-      'EINVAL',
-      'the service of a cluster runs its node, for all partitions and without a mount point',
-      {
-        hint: `Run: ostraka systemd install ${cluster.name} --serve`,
-      },
-    );
+  if (cluster.partition !== 0) {
+    const hint = `Run: ostraka systemd install ${cluster.name} --serve`;
+    refuse('EINVAL', 'the service of a cluster runs its node, for all partitions', hint);
   }
-  const defined = await definedPools(folders);
-  const pools = [cluster.name];
-  while (defined.includes(partitionName(cluster.name, pools.length))) {
-    pools.push(partitionName(cluster.name, pools.length));
-  }
-  return pools;
+  return definedPartitions(folders, cluster.name);
 }
 
 /**
@@ -352,13 +367,19 @@ async function checkDirectory(path: string): Promise<void> {
   if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path });
 }
 
-async function uninstall(context: CommandContext, name: string, unitDir: string | undefined): Promise<void> {
+async function uninstall(
+  context: CommandContext,
+  name: string,
+  unitDir: string | undefined,
+  mountOnly: boolean,
+): Promise<void> {
   const { output } = context;
   checkPoolName(name);
   const folder = unitFolder(unitDir);
   const { service, scrub, timer } = unitNames(name);
   const there: string[] = [];
-  for (const unit of [timer, scrub, service]) {
+  const mountService = nodeMountUnitName(name);
+  for (const unit of mountOnly ? [mountService] : [mountService, timer, scrub, service]) {
     const found = await stat(join(folder, unit)).catch(ignoreAbsent);
     if (found !== undefined) there.push(unit);
   }
@@ -369,7 +390,7 @@ async function uninstall(context: CommandContext, name: string, unitDir: string 
     });
   }
 
-  const installed = await readInstalled(folder, name);
+  const installed = await readInstalled(folder, name, there.includes(mountService) ? mountService : service);
   const managed = await isManaged();
   // The timer goes first, so that it cannot start a unit that was just stopped.
   if (managed) {

@@ -16,6 +16,7 @@ import { shellWordForMessage } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { nodeNotRunning } from '../../../pool/config/cluster-settings.js';
 import { daemonPaths } from '../../../pool/config/folders.js';
+import { readLastMountpoint } from '../../../pool/config/last-mount.js';
 import { mountSources } from '../../../pool/config/partition-name.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { mountTable } from '../../../frontend/fuse/mount-table.js';
@@ -55,7 +56,8 @@ export const unmount = command(
   const stop = typedVerb === 'stop' ? stopDaemon : unmountPool;
   const definition = await readDefinition(folders, pool);
   await stop(context, definition, lazy);
-  if (definition.lastMountpoint !== null) await lockAfterUnmount(context, definition.lastMountpoint);
+  const mountpoint = await readLastMountpoint(folders, definition);
+  if (mountpoint !== undefined) await lockAfterUnmount(context, mountpoint);
 });
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
