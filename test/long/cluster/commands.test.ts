@@ -19,6 +19,8 @@ import { mainProgram, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import { freePort } from '../../support/ports.js';
+import { cannotRun } from '../../posix/targets.js';
+import { testMountPaths } from './mount-paths.js';
 
 const WAIT_MS = 200_000;
 const POOLS = [CLUSTER, `${CLUSTER}.1`];
@@ -104,6 +106,12 @@ t.test('one node deduplicates both partitions', async (t) => {
     partitions: POOLS.map(() => ({ dedup_saved_bytes: BODY.length })),
   });
   t.match((await two.ostraka(['status', CLUSTER, '--all'])).stdout, 'Shared data saves 586 KiB');
+});
+
+t.test('commands take a path in a mount', { skip: await cannotRun() }, async (t) => {
+  await spread();
+  const [first] = await leaders();
+  await testMountPaths(t, first === one.name ? one : two, clientOf(one));
 });
 
 t.test('a change of the stores reaches every partition', async (t) => {
