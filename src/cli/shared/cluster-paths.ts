@@ -159,7 +159,7 @@ function commonHome(session: CommandSession, paths: readonly LocatedPath[]): Pat
  * Returns the session for a request that goes to the one partition in which the paths lie.
  * @throws OperatingError EXDEV if they lie in several, or in another than the command line names
  */
-export function inPartitionOf(session: CommandSession, ...paths: readonly LocatedPath[]): CommandSession {
+export function choosePartition(session: CommandSession, ...paths: readonly LocatedPath[]): CommandSession {
   const home = commonHome(session, paths);
   if (home === undefined) return session;
   const [partition = 0] = home.partitions;
@@ -172,9 +172,9 @@ export function inPartitionOf(session: CommandSession, ...paths: readonly Locate
   return createSession({ ...session, pool, namesFirstPartition, whole: undefined, partitions: 'one' });
 }
 
-/** Works like `inPartitionOf`, for `forPartitions`. The output for a whole cluster keeps its form. */
-export function inPartitionsOf(session: CommandSession, ...paths: readonly LocatedPath[]): CommandSession {
-  if (session.whole === undefined) return inPartitionOf(session, ...paths);
+/** Works like `choosePartition`, for `forPartitions`. The output for a whole cluster keeps its form. */
+export function limitToPartitions(session: CommandSession, ...paths: readonly LocatedPath[]): CommandSession {
+  if (session.whole === undefined) return choosePartition(session, ...paths);
   const home = commonHome(session, paths);
   if (home === undefined || home.partitions.length >= session.whole.partitions) return session;
   return createSession({ ...session, onlyPartitions: home.partitions });

@@ -15,7 +15,7 @@ import { findDefinition, readDefinition, type PoolDefinition } from '../../pool/
 import { findMountOfPath, mountTable, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
-import { inPartitionOf, inPartitionsOf, type LocatedPath, locateInMount } from './cluster-paths.js';
+import { choosePartition, limitToPartitions, type LocatedPath, locateInMount } from './cluster-paths.js';
 import type { CommandSession } from './command.js';
 import type { CommandContext } from './context.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
@@ -61,7 +61,7 @@ export async function withPath(
   if (namesOf(text).includes('..')) {
     refuse('EINVAL', `${text} contains ".."`, 'Give the path from the root of the pool.');
   }
-  const located = await inPool(text, await mountsOf(session));
+  const located = await inPool(text, await listMountViews(session));
   const { names, mountpoint } = located;
   const path = `/${names.join('/')}`;
   const literal = `/${namesOf(text).join('/')}`;
@@ -98,11 +98,11 @@ export async function withPath(
     await work({ ...opened, session: own, client, pool: own.pool, place: { path }, path });
   };
   if (typeof requestFor === 'string') {
-    const own = inPartitionOf(session, located);
+    const own = choosePartition(session, located);
     return own.open((client, opened) => show(own, client, opened), { quiet: { verb: requestFor } });
   }
   const request = requestFor({ path });
-  return forPartitions(inPartitionsOf(session, located), request, show, { quiet: request });
+  return forPartitions(limitToPartitions(session, located), request, show, { quiet: request });
 }
 
 /** A mount point below which paths stand for those of a pool. */
@@ -120,7 +120,7 @@ async function viewMounts(session: CommandSession, definition: PoolDefinition): 
  * Returns the present or last mounts of the pool, or of its cluster. There are none with `--endpoint`, because the
  * mount point of another machine means nothing here.
  */
-export async function mountsOf(session: CommandSession): Promise<MountView[]> {
+export async function listMountViews(session: CommandSession): Promise<MountView[]> {
   if (session.remote !== undefined) return [];
   return viewMounts(session, await readDefinition(session.folders, session.pool));
 }
@@ -191,7 +191,7 @@ async function onClusterMount(
     session.output.note(`This covers only partition 0. For all partitions, give ${home.cluster} before the path.`);
   }
 
-  const own = inPartitionOf(session, located);
+  const own = choosePartition(session, located);
   return own.open((client) => {
     client.path = resolve(path);
     const place = { path: `/${names.join('/')}` };

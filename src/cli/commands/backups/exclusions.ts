@@ -7,7 +7,7 @@ import type { PathHome } from '../../shared/cluster-paths.js';
 import type { CommandSession } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, repeated } from '../../shared/parameters.js';
-import { mountsOf } from '../../shared/path-on-pool.js';
+import { listMountViews } from '../../shared/path-on-pool.js';
 import { storedPattern } from './typed-patterns.js';
 
 export const EXCLUSIONS = {
@@ -42,7 +42,7 @@ export async function exclusionFields(session: CommandSession, given: Given<type
     if (lines.length === 0) session.output.warning(`${file} has no pattern.`);
     saved = saved.concat(lines);
   }
-  const mounts = await mountsOf(session);
+  const mounts = await listMountViews(session);
   const patterns: string[] = [];
   for (const typed of [...saved, ...exclude]) {
     const { pattern, home } = await storedPattern(typed, mounts);

@@ -10,10 +10,10 @@ import { isDirectoryAddress, isInsideDirectory } from '../../../data/disk/object
 import { findMountOfPath, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { askPassphrase, isTyped, readKeyFile } from '../../keys/read-secret.js';
-import { inPartitionOf, type LocatedPath } from '../../shared/cluster-paths.js';
+import { choosePartition, type LocatedPath } from '../../shared/cluster-paths.js';
 import type { CommandSession } from '../../shared/command.js';
 import { refuseValue } from '../../shared/parameters.js';
-import { inPool, mountsOf, type MountView } from '../../shared/path-on-pool.js';
+import { inPool, listMountViews, type MountView } from '../../shared/path-on-pool.js';
 import { targetPath } from '../pools/snapshot-paths.js';
 
 export const KEY_FILE = {
@@ -42,14 +42,14 @@ const pathText = ({ names }: LocatedPath): string => `/${names.join('/')}`;
 
 /** Converts the path of something that exists. The text may also lead into a mount. */
 export async function existingPath(session: CommandSession, text = '/'): Promise<ReachedPath> {
-  const found = await inPool(text, await mountsOf(session));
-  return { session: inPartitionOf(session, found), path: pathText(found) };
+  const found = await inPool(text, await listMountViews(session));
+  return { session: choosePartition(session, found), path: pathText(found) };
 }
 
 /** Works like `existingPath`, for a directory that may have to be made. */
 export async function newPath(session: CommandSession, text: string): Promise<ReachedPath> {
-  const found = await targetPath(text, await mountsOf(session), !session.remote);
-  return { session: inPartitionOf(session, found), path: pathText(found) };
+  const found = await targetPath(text, await listMountViews(session), !session.remote);
+  return { session: choosePartition(session, found), path: pathText(found) };
 }
 
 /** Works like `existingPath`, for the values of an option that may be repeated or left out. */
@@ -58,10 +58,10 @@ export async function existingPaths(
   texts: readonly string[] | undefined,
 ): Promise<{ session: CommandSession; paths?: string[] }> {
   if (texts === undefined) return { session };
-  const mounts = await mountsOf(session);
+  const mounts = await listMountViews(session);
   const found: LocatedPath[] = [];
   for (const text of texts) found.push(await inPool(text, mounts));
-  return { session: inPartitionOf(session, ...found), paths: found.map(pathText) };
+  return { session: choosePartition(session, ...found), paths: found.map(pathText) };
 }
 
 function environmentCredentials(): StoreCredentials | undefined {
@@ -130,7 +130,7 @@ export function warnOfUnreadKey({ output }: CommandSession, file: string | undef
  */
 export async function refuseMountpoint(session: CommandSession, address: string): Promise<void> {
   if (session.remote || !isDirectoryAddress(address)) return;
-  const mounts = await mountsOf(session);
+  const mounts = await listMountViews(session);
   if (mounts.length === 0) return;
   const physical = await pathResolver();
   const { path } = await physical(address);

@@ -26,7 +26,7 @@ import type { CommandContext } from '../../shared/context.js';
 import { append } from '../../shared/parameters.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { findPoolsAtPath } from '../../shared/pool-arguments.js';
-import { mountPool, sourceOf } from './mount.js';
+import { mountPool, namedSource } from './mount.js';
 import { runProgram, readText } from './system.js';
 import { unmountPool } from './unmount.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
@@ -114,7 +114,7 @@ Example:
   asMountProgram(context, async () => {
     const passed = splitMountOptions(optionLists).filter((name) => !MOUNT_ONLY_OPTION.test(name));
     const pool = await poolOf(context, source);
-    const withheld = await withheldOptions(sourceOf(context, pool), dir, passed);
+    const withheld = await withheldOptions(namedSource(context, pool), dir, passed);
     const names = [...passed, ...withheld];
     if (!onlyChecks && !names.includes('remount')) {
       const used = ignoresUnknown ? names.filter(isKnownMountOption) : names;

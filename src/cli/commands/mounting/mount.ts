@@ -60,7 +60,7 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
   const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
   if (foreground) return waitInForeground(launched);
   const mode = launched.readOnlyReason === undefined ? '' : ', read-only';
-  output.line(`Pool "${sourceOf(context, pool)}" is mounted at ${resolve(mountpoint)}${mode}.`);
+  output.line(`Pool "${namedSource(context, pool)}" is mounted at ${resolve(mountpoint)}${mode}.`);
   if (launched.endpoint !== undefined) output.line(`It serves S3 at ${launched.endpoint}`);
 });
 
@@ -110,7 +110,7 @@ const isService = (foreground = false): boolean =>
 export type MountContext = CommandContext & Pick<CommandSession, 'namesFirstPartition'>;
 
 /** Returns the name by which the mount table and fstab(5) know the mount that the command names. */
-export const sourceOf = ({ namesFirstPartition }: MountContext, pool: string): string =>
+export const namedSource = ({ namesFirstPartition }: MountContext, pool: string): string =>
   namesFirstPartition === true ? `${pool}.0` : pool;
 
 interface CheckedMount {
@@ -149,7 +149,7 @@ export async function checkMount(
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (findTakeover(process.env, process.pid) === undefined) {
     if (definition.cluster === undefined) await refuseMountedPool(folders, definition, { staysOpen: true });
-    const mountsAtBoot = asService || (await isMountedByFstab(sourceOf(context, pool), target));
+    const mountsAtBoot = asService || (await isMountedByFstab(namedSource(context, pool), target));
     await checkMountpoint(target, nonEmpty).catch(async (error: unknown) => {
       // One late write at a shutdown must not keep the pool from starting at the next boot.
       const isUsualPlace = mountsAtBoot && (await readLastMountpoint(folders, definition)) === target;

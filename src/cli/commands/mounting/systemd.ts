@@ -32,7 +32,7 @@ import { nodeMountUnitName, unitNames, unitFolder, isManaged, startsAtBoot } fro
 import { chooseUnitKey } from './boot-keys.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { keptMountOptions, readInstalled, type Installed } from './installed-units.js';
-import { type MountContext, sourceOf } from './mount.js';
+import { type MountContext, namedSource } from './mount.js';
 import { endPresetScrubs } from './preset-scrubs.js';
 import { releaseMountpoint, reserveForService } from './reserve-mountpoint.js';
 import { checkRunningService, enableService, LINGER_WARNING, scope, systemctl } from './service-control.js';
@@ -323,7 +323,7 @@ async function nodeMountUnit(
 ): Promise<NodeMountUnit | undefined> {
   if (cluster === undefined) return undefined;
   const host = await findHost(context.folders, cluster.name);
-  return { source: sourceOf(context, name), cluster: cluster.name, isHost: host !== undefined };
+  return { source: namedSource(context, name), cluster: cluster.name, isHost: host !== undefined };
 }
 
 /**

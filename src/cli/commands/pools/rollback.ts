@@ -10,8 +10,8 @@ import { forPartitions } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { forEach } from '../../shared/parameters.js';
-import { inPartitionsOf } from '../../shared/cluster-paths.js';
-import { mountsOf } from '../../shared/path-on-pool.js';
+import { limitToPartitions } from '../../shared/cluster-paths.js';
+import { listMountViews } from '../../shared/path-on-pool.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { FAILURES_KEPT_MAX, ownName, sourcePath } from './snapshot-paths.js';
 
@@ -45,8 +45,8 @@ exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
   },
 ).action(async (named, { snapshot, path: given = '/', yes }) => {
-  const source = await sourcePath(given, await mountsOf(named), snapshot);
-  const session = inPartitionsOf(named, source);
+  const source = await sourcePath(given, await listMountViews(named), snapshot);
+  const session = limitToPartitions(named, source);
   const target = { name: snapshot, path: source.names };
   const path = `/${target.path.join('/')}`;
   if (!yes) await confirm(session, target);

@@ -5,10 +5,10 @@ import { exists } from '../../../base/owned-files.js';
 import { parseCount } from '../../../base/values/number.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
-import { inPartitionsOf, type LocatedPath, withFormerHomes } from '../../shared/cluster-paths.js';
+import { limitToPartitions, type LocatedPath, withFormerHomes } from '../../shared/cluster-paths.js';
 import type { CommandSession } from '../../shared/command.js';
 import { refuseValue } from '../../shared/parameters.js';
-import { inPool, mountsOf, type MountView } from '../../shared/path-on-pool.js';
+import { inPool, listMountViews, type MountView } from '../../shared/path-on-pool.js';
 
 /** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
 export const FAILURES_KEPT_MAX = 1000;
@@ -40,8 +40,8 @@ interface HistoryPath {
  * Returns a path of the pool, which may also be given in the directory of any snapshot. @throws OperatingError EINVAL
  */
 export async function historyPath(given: CommandSession, text: string): Promise<HistoryPath> {
-  const path = await inHistory(text, await mountsOf(given));
-  const session = inPartitionsOf(given, await withFormerHomes(given, path));
+  const path = await inHistory(text, await listMountViews(given));
+  const session = limitToPartitions(given, await withFormerHomes(given, path));
   const [control, snapshots, snapshot, ...inside] = path.names;
   const isInSnapshot = control === CONTROL_NAME && snapshots === SNAPSHOTS_NAME && snapshot !== undefined;
   return isInSnapshot ? { names: inside, session, snapshot } : { names: path.names, session };
@@ -70,10 +70,10 @@ export async function restoreSession(
   source: LocatedPath,
   target: LocatedPath,
 ): Promise<CommandSession> {
-  if (target.home !== undefined && target.home.bucket === undefined) return inPartitionsOf(session, source, target);
+  if (target.home !== undefined && target.home.bucket === undefined) return limitToPartitions(session, source, target);
   const from = await withFormerHomes(session, source);
   const to = target === source ? from : await withFormerHomes(session, target);
-  return inPartitionsOf(session, from, to);
+  return limitToPartitions(session, from, to);
 }
 
 export function parseCountLimit(text: string, option: string, most: number): number {

@@ -21,7 +21,7 @@ import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { parseUntil, poolPath } from '../../shared/parameters.js';
-import { mountsOf } from '../../shared/path-on-pool.js';
+import { listMountViews } from '../../shared/path-on-pool.js';
 import { formatTime, present } from '../../shared/values.js';
 import { rollback } from './rollback.js';
 import { exclude, find, include, versions } from './snapshot-history.js';
@@ -138,7 +138,7 @@ A path that cannot be restored, such as that of a locked file, is reported, and
 the exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
   }).action(async (session, { oldPermissions, ...given }) => {
-    const mounts = await mountsOf(session);
+    const mounts = await listMountViews(session);
     const source = await sourcePath(given.path, mounts, given.snapshot);
     const target = given.to === undefined ? source : await targetPath(given.to, mounts, !session.remote);
     const reached = await restoreSession(session, source, target);

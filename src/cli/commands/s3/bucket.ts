@@ -13,11 +13,11 @@ import { parseDuration } from '../../../base/values/duration.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../../engine/namespace/limits.js';
 import { clusterOfPartition, partitionSuffix } from '../../../pool/config/partition-name.js';
-import { bucketPathInMount, inPartitionOf } from '../../shared/cluster-paths.js';
+import { bucketPathInMount, choosePartition } from '../../shared/cluster-paths.js';
 import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { POOL, parseUidOrGid, refuseValue, type Given, onlyOne } from '../../shared/parameters.js';
-import { inPool, locateExisting, mountsOf } from '../../shared/path-on-pool.js';
+import { inPool, locateExisting, listMountViews } from '../../shared/path-on-pool.js';
 import { warnIfUnreadable } from '../../shared/single-changes.js';
 import { uploadsText } from '../reports.js';
 import { formatNames, noneYet, formatDay } from '../../shared/values.js';
@@ -251,7 +251,7 @@ async function locate(
 ): Promise<{ session: CommandSession; directory?: number | string }> {
   // An unset shell variable must not publish the whole pool.
   if (path === '') refuse('EINVAL', 'the value of --path is empty', 'Give / to publish the whole pool.');
-  const mounts = await mountsOf(session);
+  const mounts = await listMountViews(session);
   const single = mounts.find(({ cluster, entry }) => cluster === undefined && entry !== undefined);
   if (single !== undefined) {
     const [found, root] = await Promise.all(
@@ -262,7 +262,7 @@ async function locate(
   const existing = await locateExisting(mounts, path);
   const located = existing ?? (await inPool(resolve(path), mounts));
   if (existing !== undefined || 'mountpoint' in located) {
-    return { session: inPartitionOf(session, located), directory: `/${located.names.join('/')}` };
+    return { session: choosePartition(session, located), directory: `/${located.names.join('/')}` };
   }
 
   const inside = posix.normalize(path);
