@@ -1,3 +1,5 @@
+/** Derives the names of the pools and the mounts of a cluster from one another. */
+
 interface NamedPool {
   readonly name: string;
   readonly cluster?: { readonly name: string; readonly partition: number } | undefined;
