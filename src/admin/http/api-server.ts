@@ -103,8 +103,10 @@ export class ApiServer {
       throw new OperatingError('ENOENT', 'there is no such operation', { hint: `${API_PATH}openapi.json lists them.` });
     }
 
+    // A query cannot hold a list.
+    const reach = Object.entries(listReachFields(operation)).filter(([field]) => field !== 'only_partitions');
     const types = isRead(request)
-      ? queryTypes({ ...operation, request: { ...operation.request, ...listReachFields(operation) } })
+      ? queryTypes({ ...operation, request: { ...operation.request, ...Object.fromEntries(reach) } })
       : undefined;
     if (types === undefined && request.method !== 'POST') {
       return errorResponse(405, { code: 'EINVAL', message: `call "${name}" with POST` }, { allow: 'POST' });

@@ -45,8 +45,9 @@ export async function storedPattern(
   const parts = path.split('/').filter((name) => name !== '');
   const isDotted = /^\.\.?(\/|$)/.test(path);
   const isAbsolute = path.startsWith('/');
-  if (parts.length === 0 || (parts.length === 1 && !isDotted && !isAbsolute))
+  if (parts.length === 0 || (parts.length === 1 && !isDotted && !isAbsolute)) {
     return { pattern: typed.replace(/\/+$/, '/') };
+  }
 
   const cleaned = posix.normalize(path);
   const cleanedNames = cleaned.split('/').filter((name) => name !== '' && name !== '.');

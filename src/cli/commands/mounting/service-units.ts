@@ -81,8 +81,9 @@ export function serviceName({ pool, nodeMount }: UnitOptions): string {
 
 /** Returns all units of a pool, with the pool's service first. */
 export function buildUnits(options: UnitOptions): Unit[] {
-  if (options.nodeMount !== undefined)
+  if (options.nodeMount !== undefined) {
     return [{ name: serviceName(options), text: nodeMountText(options, options.nodeMount) }];
+  }
   const { service, scrub, timer } = unitNames(options.pool);
   return [
     { name: service, text: serviceText(options) },
