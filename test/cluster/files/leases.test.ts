@@ -4,8 +4,8 @@ import { must } from '../../../src/base/assert.js';
 import { Deferred } from '../../../src/base/async/waiting.js';
 import { LEASE_MS } from '../../../src/cluster/files/limits.js';
 import { KERNEL_VALIDITY_MS } from '../../../src/cluster/files/mount/kernel-caches.js';
-import { root, ROOT } from '../../engine/namespace/fixture.js';
-import { Partition, type TestMount } from './partition.js';
+import { O_RDWR, root, ROOT } from '../../engine/namespace/fixture.js';
+import { O_APPEND, Partition, type TestMount } from './partition.js';
 
 async function look({ namespace }: TestMount, ino: number): Promise<unknown> {
   const names: string[] = [];
@@ -28,7 +28,7 @@ void t.test('a warm cache sends nothing, and each kind of change is recalled', a
   const b = await partition.mount();
   const file = await a.create('file');
   const [ino] = file;
-  await b.open(ino);
+  await b.read(await b.open(ino));
   t.same(await look(b, ino), { names: ['file'], size: 0, value: undefined, has: false });
   const { sentBytes } = b;
   await look(b, ino);
@@ -38,7 +38,7 @@ void t.test('a warm cache sends nothing, and each kind of change is recalled', a
   b.dropped.length = 0;
   await a.write(file, 0, 'data');
   await a.namespace.flush(...file);
-  t.same(b.dropped.toSorted(), [`attributes ${ino}`, `pages ${ino}`]);
+  t.same(b.dropped, [`pages ${ino}`]);
   await a.namespace.setxattr(ino, 'user.a', Buffer.from('1'), 0, root);
   await a.namespace.mkdir(ROOT, 'other', 0o755, root);
   t.same(await look(b, ino), { names: ['file', 'other'], size: 4, value: '1', has: true });
@@ -57,6 +57,7 @@ void t.test('a change waits for the pages, but for a name only until its validit
   const file = await a.create('file');
   await a.namespace.mkdir(ROOT, 'directory', 0o755, root);
   const reader = await b.open(file[0]);
+  await b.read(reader);
   await b.namespace.lookup(ROOT, 'directory');
   const unlocked = new Deferred<boolean>();
   b.namespace.shared.attach({ dropInode: () => unlocked.promise, dropName: () => unlocked.promise });
@@ -73,6 +74,45 @@ void t.test('a change waits for the pages, but for a name only until its validit
   t.same(done, []);
   unlocked.resolve(true);
   await Promise.all([closed, checked]);
+});
+
+void t.test('no notification makes the kernel ignore the size that a read depends on', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const file = await a.create('file');
+  const reader = await b.open(file[0]);
+  const change = async (text: string): Promise<void> => {
+    await a.write(file, 0, text);
+    await a.namespace.flush(...file);
+  };
+  b.dropped.length = 0;
+  t.match(await b.namespace.getattr(...reader), { provisional: true });
+  await change('one');
+  t.same(b.dropped, [], 'a kernel that has nothing of the file gets none');
+
+  const answered = new Deferred();
+  const { direct } = b.namespace.partitions;
+  const read = direct.read.bind(direct);
+  direct.read = (...args) => answered.promise.then(() => read(...args));
+  const reading = b.read(reader);
+  const changed = change('two');
+  await partition.advance(500);
+  t.same(b.dropped, [], 'it waits for a read in flight');
+  answered.resolve();
+  await Promise.all([reading, changed]);
+  t.same(b.dropped, [`pages ${file[0]}`]);
+});
+
+void t.test('an append drops the pages that it has bypassed before it returns', async (t) => {
+  const partition = await Partition.create(t);
+  const mount = await partition.mount();
+  const file = await mount.create('file');
+  const appender = await mount.open(file[0], O_RDWR | O_APPEND);
+  await mount.write(file, 0, 'head');
+  await mount.write(appender, 'end', 'one');
+  await mount.write(appender, 'end', 'two');
+  t.same(mount.dropped, [`pages ${file[0]}`]);
 });
 
 void t.test('a host that is cut off delays a change for one lease, and then stops using its cache', async (t) => {

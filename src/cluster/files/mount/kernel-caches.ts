@@ -2,10 +2,15 @@
  * Knows what the kernel has cached of one partition, and makes it drop that. Attributes and names are gone when the
  * kernel has confirmed a notification, or else when their validity has passed. That covers a reply that the kernel has
  * not applied yet, and a directory that stays locked.
+ *
+ * A notification makes the kernel ignore the file size in every reply that is under way. A read would then end too
+ * early, or be padded with zeros. An open file therefore gets a notification only if the kernel has something of it,
+ * and only after the reads in flight.
  */
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
+import { allSettled } from '../../../base/errors.js';
 import type { EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
 import { SHARED_VALIDITY_SECONDS, type KernelNotifier } from '../../../frontend/api/shared-files.js';
 import { CACHED_ITEMS_MAX, KERNEL_DELAY_MS, NAME_NOTIFICATIONS_MAX } from '../limits.js';
@@ -26,8 +31,10 @@ export interface KernelCachesOptions {
 export class KernelCaches {
   /** The time until which the kernel may use each inode's attributes and each name, the earliest first. */
   readonly #validUntil = new Map<Ino | string, number>();
-  /** The files whose cached pages are all current. */
-  readonly #currentPages = new LRUCache<Ino, true>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
+  /** The cached pages of each file. Those of a file that is not listed may be outdated. */
+  readonly #pages = new LRUCache<Ino, 'none' | 'current'>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
+  /** The reads in flight, which the front end bounds. */
+  readonly #reads = new Map<Ino, Set<Promise<unknown>>>();
   /** The files whose pages are being dropped. */
   readonly #dropping = new Map<Ino, Promise<unknown>>();
   readonly #nameThreads = new Semaphore(NAME_NOTIFICATIONS_MAX);
@@ -54,29 +61,48 @@ export class KernelCaches {
     for (const name of names) this.grant(name);
   }
 
-  /** Returns true if a read through an open file could find outdated pages. It must ask for attributes first then. */
-  hasDoubtfulPages(ino: Ino): boolean {
-    return this.#dropping.has(ino) || (this.options.isOpen(ino) && !this.#currentPages.has(ino));
+  /**
+   * Returns true if the kernel must ask for attributes before its next read through an open file. Its pages may be
+   * outdated, or it has none, so that it needs no notification while it has no attributes either.
+   */
+  mustCheckBeforeRead(ino: Ino): boolean {
+    return this.#dropping.has(ino) || (this.options.isOpen(ino) && this.#pages.peek(ino) !== 'current');
   }
 
   /** Records that the kernel has no page of a new file. */
   created(ino: Ino): void {
-    this.#currentPages.set(ino, true);
+    this.#pages.set(ino, 'none');
+  }
+
+  /** Records that a read or a write leaves pages in the kernel. */
+  addPages(ino: Ino): void {
+    if (this.#pages.has(ino)) this.#pages.set(ino, 'current');
+  }
+
+  /** Runs a read, which no notification overtakes. */
+  async reading<T>(ino: Ino, read: () => Promise<T>): Promise<T> {
+    this.addPages(ino);
+    const reads = this.#reads.get(ino) ?? new Set();
+    const running = read();
+    this.#reads.set(ino, reads.add(running));
+    try {
+      return await running;
+    } finally {
+      reads.delete(running);
+      if (reads.size === 0) this.#reads.delete(ino);
+    }
   }
 
   /** Records that the kernel's pages of a file may be wrong. They are dropped before they are next used. */
   doubtPages(ino: Ino): void {
-    this.#currentPages.delete(ino);
+    if (this.#pages.peek(ino) === 'current') this.#pages.delete(ino);
   }
 
   /** Resolves when the kernel has only current pages of an open file. */
   renewPages(ino: Ino): Promise<unknown> | undefined {
-    if (this.#currentPages.get(ino) === true) return this.#dropping.get(ino);
-    this.#currentPages.set(ino, true);
-    // A notification in progress may have passed a page before that became outdated.
-    const earlier = this.#dropping.get(ino);
-    const drop = (): Promise<boolean> => this.options.kernel.dropInode(ino, true);
-    const dropped = (earlier?.then(drop) ?? drop()).then(() => {
+    if (this.#pages.get(ino) !== undefined) return this.#dropping.get(ino);
+    this.#pages.set(ino, 'none');
+    const dropped = this.#dropPages(ino, this.#dropping.get(ino)).then(() => {
       if (this.#dropping.get(ino) === dropped) this.#dropping.delete(ino);
     });
     this.#dropping.set(ino, dropped);
@@ -87,8 +113,10 @@ export class KernelCaches {
   async recallInode(ino: Ino): Promise<void> {
     const { kernel, isOpen } = this.options;
     this.doubtPages(ino);
-    const pages = isOpen(ino) ? this.renewPages(ino) : undefined;
-    await Promise.all([pages, this.#recall(ino, () => kernel.dropInode(ino, false))]);
+    if (!isOpen(ino) && !this.#dropping.has(ino)) return this.#recall(ino, () => kernel.dropInode(ino, false));
+    // The attributes go with the pages.
+    if (this.#leftMs(ino) > 0) this.#pages.delete(ino);
+    await this.renewPages(ino);
   }
 
   recallName(entry: EntryName): Promise<void> {
@@ -102,11 +130,27 @@ export class KernelCaches {
    */
   async evict(inodes?: readonly Ino[]): Promise<void> {
     const { clock, isOpen, openInodes } = this.options;
-    if (inodes === undefined) this.#currentPages.clear();
-    for (const ino of inodes ?? []) this.doubtPages(ino);
+    for (const ino of inodes ?? [...this.#pages.keys()]) this.doubtPages(ino);
     const open = inodes?.filter(isOpen) ?? [...openInodes()];
     const leftMs = this.#latestMs - clock.monotonicMs();
     await Promise.all([leftMs > 0 && clock.sleep(leftMs), ...open.map(async (ino) => this.renewPages(ino))]);
+  }
+
+  /** @param earlier a notification in progress, which may have passed a page before that became outdated */
+  async #dropPages(ino: Ino, earlier: Promise<unknown> | undefined): Promise<void> {
+    const { clock, kernel } = this.options;
+    const validUntilMs = this.#validUntil.get(ino) ?? -Infinity;
+    this.#validUntil.delete(ino);
+    if (earlier !== undefined) await earlier;
+    const reads = this.#reads.get(ino);
+    if (reads !== undefined) {
+      await allSettled(reads);
+      // The front end sends the replies meanwhile.
+      await clock.yield();
+    }
+    const wasCached = await kernel.dropInode(ino, true);
+    const leftMs = validUntilMs - clock.monotonicMs();
+    if (!wasCached && leftMs > 0) await clock.sleep(leftMs);
   }
 
   #leftMs(key: Ino | string): number {

@@ -150,14 +150,18 @@ export class RemoteFiles {
 
   async read({ handle, inode, lost, flags }: OpenFile, offset: number, bytes: number): Promise<Buffer> {
     if (lost !== undefined && !opensForWrite(flags ?? 0)) throw lost;
-    if (inode.writer.isDirty) await inode.writer.save();
-    return this.partitions.direct.read(inode.partition.link, handle, offset, bytes);
+    return inode.partition.kernel.reading(inode.ino, async () => {
+      if (inode.writer.isDirty) await inode.writer.save();
+      return this.partitions.direct.read(inode.partition.link, handle, offset, bytes);
+    });
   }
 
   /** Copies `data` before it first waits. */
   async write(file: OpenFile, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
     const { ino, partition, writer, setGroup, hasLocks } = file.inode;
     if (offset + data.length > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
+    const bypassesPages = appends(file.flags ?? 0) && caller.writesFromCache !== true;
+    if (!bypassesPages) partition.kernel.addPages(ino);
     const mustConfirm = hasLocks && !partition.link.isSessionCertain;
     const bytes = mustConfirm ? Buffer.from(data) : data;
     if (mustConfirm) await this.#confirmLocks(file);
@@ -168,11 +172,15 @@ export class RemoteFiles {
     const request = caller.number?.();
     if (this.#wasAccepted(request)) return data.length;
     writer.add({ handle: file.handle, offset, data: bytes, appends: isAppend, empties: false, caller: sent, request });
-    // Such a write has bypassed the kernel's pages, or may end up at another offset.
-    if (isAppend || appends(file.flags ?? 0)) partition.kernel.doubtPages(ino);
+    // An append may end up at another offset than the kernel's.
+    if (isAppend || bypassesPages) partition.kernel.doubtPages(ino);
+    // Linux 6.1 leaves the last page alone, and a mapping would write its zeros over the new bytes.
+    const dropping = bypassesPages ? partition.kernel.renewPages(ino) : undefined;
     const { mayLackRoom } = writer;
     const { inodes, record } = this.partitions;
-    if (request !== undefined && (mayLackRoom || inodes.isFull)) record.noteRequest(request);
+    const waits = mayLackRoom || inodes.isFull || dropping !== undefined;
+    if (request !== undefined && waits) record.noteRequest(request);
+    if (dropping !== undefined) await dropping;
     if (mayLackRoom) {
       await writer.save();
       this.#reportToWriter(file);

@@ -160,7 +160,7 @@ export class RemotePartition {
     const { ino } = attributes;
     const isLeased = this.link.leaseLeftMs >= KERNEL_VALIDITY_MS;
     const isCurrent = isLeased && this.#cache.get(ino, 'attributes')?.value === attributes;
-    if (!isCurrent || this.kernel.hasDoubtfulPages(ino)) return { ...attributes, provisional: true };
+    if (!isCurrent || this.kernel.mustCheckBeforeRead(ino)) return { ...attributes, provisional: true };
     if (entry !== undefined && isDirectory(attributes.mode)) {
       if (this.#cache.getName(entry)?.ino !== ino) return { ...attributes, provisional: true };
       this.kernel.grant(entry);
