@@ -33,6 +33,8 @@ export class KernelCaches {
   readonly #validUntil = new Map<Ino | string, number>();
   /** The cached pages of each file. Those of a file that is not listed may be outdated. */
   readonly #pages = new LRUCache<Ino, 'none' | 'current'>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
+  /** The inodes whose ACLs the kernel has asked for. It keeps an ACL, or the lack of one, without a time limit. */
+  readonly #acls = new LRUCache<Ino, 'outdated' | 'current'>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
   /** The reads in flight, which the front end bounds. */
   readonly #reads = new Map<Ino, Set<Promise<unknown>>>();
   /** The files whose pages are being dropped. */
@@ -53,6 +55,21 @@ export class KernelCaches {
     this.#latestMs = nowMs + KERNEL_VALIDITY_MS;
     this.#validUntil.delete(key);
     this.#validUntil.set(key, this.#latestMs);
+  }
+
+  /** Records that the kernel has asked for an ACL. */
+  grantAcl(ino: Ino): void {
+    if (!this.#acls.has(ino)) this.#acls.set(ino, 'current');
+  }
+
+  /** Records that the kernel has dropped an inode's ACLs, as it does whenever it asks for the attributes alone. */
+  renewAcls(ino: Ino): void {
+    if (this.#acls.has(ino)) this.#acls.set(ino, 'current');
+  }
+
+  /** Returns true if a lookup must not renew the attributes, because that of a new name keeps the kernel's ACLs. */
+  hasDoubtfulAcls(ino: Ino): boolean {
+    return this.#acls.get(ino) === 'outdated';
   }
 
   /** Call this before a rename, in which the kernel moves its entries with their validity. */
@@ -113,6 +130,7 @@ export class KernelCaches {
   async recallInode(ino: Ino): Promise<void> {
     const { kernel, isOpen } = this.options;
     this.doubtPages(ino);
+    this.#doubtAcls(ino);
     if (!isOpen(ino) && !this.#dropping.has(ino)) return this.#recall(ino, () => kernel.dropInode(ino, false));
     // The attributes go with the pages.
     if (this.#leftMs(ino) > 0) this.#pages.delete(ino);
@@ -131,9 +149,14 @@ export class KernelCaches {
   async evict(inodes?: readonly Ino[]): Promise<void> {
     const { clock, isOpen, openInodes } = this.options;
     for (const ino of inodes ?? [...this.#pages.keys()]) this.doubtPages(ino);
+    for (const ino of inodes ?? [...this.#acls.keys()]) this.#doubtAcls(ino);
     const open = inodes?.filter(isOpen) ?? [...openInodes()];
     const leftMs = this.#latestMs - clock.monotonicMs();
     await Promise.all([leftMs > 0 && clock.sleep(leftMs), ...open.map(async (ino) => this.renewPages(ino))]);
+  }
+
+  #doubtAcls(ino: Ino): void {
+    if (this.#acls.has(ino)) this.#acls.set(ino, 'outdated');
   }
 
   /** @param earlier a notification in progress, which may have passed a page before that became outdated */

@@ -74,6 +74,7 @@ export class RemoteNamespace implements Namespace {
 
   /** The kernel passes a handle before it reads cached pages. */
   async getattr(ino: Ino, handle?: OpenHandle): Promise<Attributes> {
+    this.partitions.of(ino).kernel.renewAcls(ino);
     const file = this.partitions.inodes.find(handle);
     return this.#forKernel(await (file === undefined ? this.#files.attributes(ino) : this.#files.beforeRead(file)));
   }

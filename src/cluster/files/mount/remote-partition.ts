@@ -3,7 +3,7 @@
  * methods take and return the inode numbers of the mount.
  */
 import type { Buffer } from 'node:buffer';
-import { isDirectory } from '../../../engine/namespace/api/modes.js';
+import { isDirectory, isRegular, S_ISGID, S_ISUID } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, DirectoryEntry, EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import { CACHED_VALUE_BYTES_MAX } from '../limits.js';
@@ -21,6 +21,8 @@ export interface DirectoryPart<T> {
 
 const ROOT_CALLER = { uid: 0, gid: 0, pid: 0 };
 const isDots = (name: string): boolean => name === '.' || name === '..';
+/** An append clears these bits, and the kernel does not notice. */
+const runsWithSetId = ({ mode }: Attributes): boolean => isRegular(mode) && (mode & (S_ISUID | S_ISGID)) !== 0;
 
 export class RemotePartition {
   readonly #cache = new LeaseCache();
@@ -98,10 +100,12 @@ export class RemotePartition {
   }
 
   async getxattr(ino: Ino, name: string): Promise<Buffer | undefined> {
+    const isAcl = name.startsWith('system.posix_acl_');
+    if (isAcl) this.kernel.grantAcl(ino);
     const cached = this.#cached(ino, `xattr/${name}`);
     if (cached !== undefined) return cached.value;
     // The kernel and `ls` ask every file for these.
-    const isUsual = name.startsWith('security.') || name.startsWith('system.posix_acl_');
+    const isUsual = isAcl || name.startsWith('security.');
     if (isUsual && this.#cached(ino, 'attributes')?.value.hasXattrs === false) return undefined;
     const { ok } = await this.link.ask('getxattr', [localIno(ino), name], (answer) => {
       if ((answer.ok?.length ?? 0) <= CACHED_VALUE_BYTES_MAX) this.#keep(answer, ino, `xattr/${name}`, answer.ok);
@@ -161,6 +165,7 @@ export class RemotePartition {
     const isLeased = this.link.leaseLeftMs >= KERNEL_VALIDITY_MS;
     const isCurrent = isLeased && this.#cache.get(ino, 'attributes')?.value === attributes;
     if (!isCurrent || this.kernel.mustCheckBeforeRead(ino)) return { ...attributes, provisional: true };
+    if (this.kernel.hasDoubtfulAcls(ino) || runsWithSetId(attributes)) return { ...attributes, provisional: true };
     if (entry !== undefined && isDirectory(attributes.mode)) {
       if (this.#cache.getName(entry)?.ino !== ino) return { ...attributes, provisional: true };
       this.kernel.grant(entry);
