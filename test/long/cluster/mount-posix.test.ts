@@ -7,16 +7,19 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { listMountsAtPath } from '../../../src/frontend/fuse/mount-table.js';
 import { FAMILIES } from '../../posix/cases/index.js';
-import { nodeExceptions } from '../../posix/node-exceptions.js';
+import { ENDLESS_ON_A_NODE, nodeExceptions } from '../../posix/node-exceptions.js';
 import { runSuite } from '../../posix/suite.js';
 import { buildAgent, cannotRun } from '../../posix/targets.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
-/** The families that depend most on the kernel's caches. */
+/** The families that depend most on the kernel's caches, and those of locks, which the leader keeps. */
 const CHOSEN =
-  /^(unlink|mkdir and rmdir|times that a call|access times|open O_TMPFILE|read and write|O_APPEND|holes|fallocate|long files|copy_file_range|mmap|statfs)/;
-const families = FAMILIES.filter(({ name }) => CHOSEN.test(name));
+  /^(unlink|mkdir and rmdir|times that a call|access times|open O_TMPFILE|read and write|O_APPEND|holes|fallocate|long files|copy_file_range|mmap|statfs|set-id bits)|lock/;
+const families = FAMILIES.filter(({ name }) => CHOSEN.test(name)).map(({ name, cases }) => ({
+  name,
+  cases: cases.filter((each) => !ENDLESS_ON_A_NODE.test(each.name)),
+}));
 const program = fileURLToPath(new URL('../../cluster/files/forwarding-mount.js', import.meta.url));
 
 void t.test('a forwarding mount', { skip: await cannotRun() }, async (t) => {
