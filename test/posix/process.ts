@@ -2,8 +2,9 @@
  * Controls one process (agent.cc) that executes system calls with a given uid, gid and groups. A caller may start calls
  * without waiting for earlier ones, and they run in that order.
  */
-import { spawn, type ChildProcess } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
+import type { Readable, Writable } from 'node:stream';
 
 /** What one system call came to. */
 export interface Answer {
@@ -46,41 +47,57 @@ interface Waiting {
   readonly reject: (error: Error) => void;
 }
 
+/** A running agent, on this machine or on another. */
+export interface Agent {
+  readonly pid: number;
+  readonly commands: Writable;
+  readonly answers: Readable;
+  /** Resolves with the reason when the agent has ended. */
+  readonly ended: Promise<string>;
+  kill(): void;
+}
+
+function startAgent(program: string, { uid, gid, groups }: Who): Agent {
+  const child = spawn(program, [String(uid), String(gid), groups.join(',')], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+    cwd: '/',
+  });
+  const ended = new Promise<string>((resolve) => {
+    child.on('error', (error) => resolve(error.message));
+    child.on('exit', (code, signal) => resolve(`exit ${code ?? signal ?? ''}`));
+  });
+  const kill = (): void => void child.kill('SIGKILL');
+  return { pid: child.pid ?? 0, commands: child.stdin, answers: child.stdout, ended, kill };
+}
+
 export class Process {
   readonly who: Who;
-  readonly #child: ChildProcess;
+  readonly #agent: Agent;
   readonly #waiting: Waiting[] = [];
   #ended: string | undefined;
 
-  constructor(program: string, who: Who) {
+  /** @param agent the program to start, or an agent that runs as `who` */
+  constructor(agent: string | Agent, who: Who) {
     this.who = who;
-    this.#child = spawn(program, [String(who.uid), String(who.gid), who.groups.join(',')], {
-      stdio: ['pipe', 'pipe', 'inherit'],
-      cwd: '/',
-    });
+    this.#agent = typeof agent === 'string' ? startAgent(agent, who) : agent;
     const end = (why: string): void => {
       this.#ended = why;
       for (const { call, reject } of this.#waiting.splice(0)) {
         reject(new Error(`${who.name}'s process ended (${why}) in ${call}`));
       }
     };
-    this.#child.on('error', (error) => {
-      end(error.message);
+    void this.#agent.ended.then(end);
+    this.#agent.commands.on('error', () => undefined);
+    const lines = createInterface({ input: this.#agent.answers, crlfDelay: Infinity });
+    lines.on('error', () => undefined);
+    lines.on('line', (line) => {
+      const waiting = this.#waiting.shift();
+      waiting?.resolve(parse(line, waiting.call));
     });
-    this.#child.on('exit', (code, signal) => {
-      end(`exit ${code ?? signal ?? ''}`);
-    });
-    this.#child.stdin?.on('error', () => undefined);
-    if (this.#child.stdout !== null) {
-      createInterface({ input: this.#child.stdout, crlfDelay: Infinity }).on('line', (line) => {
-        const waiting = this.#waiting.shift();
-        waiting?.resolve(parse(line, waiting.call));
-      });
-    }
   }
 
   get pid(): number {
-    return this.#child.pid ?? 0;
+    return this.#agent.pid;
   }
 
   get alive(): boolean {
@@ -104,20 +121,19 @@ export class Process {
           then(value);
         };
       this.#waiting.push({ call: `${this.who.name}: ${call}`, resolve: settle(resolve), reject: settle(reject) });
-      this.#child.stdin?.write(`${command}\n`);
+      this.#agent.commands.write(`${command}\n`);
     });
   }
 
   kill(): void {
-    this.#child.kill('SIGKILL');
+    this.#agent.kill();
   }
 
   /** Ends it and waits until it is gone. */
   async end(): Promise<void> {
     if (this.#ended !== undefined) return;
-    const gone = new Promise((resolve) => this.#child.once('exit', resolve));
     this.kill();
-    await gone;
+    await this.#agent.ended;
   }
 }
 

@@ -5,12 +5,14 @@
  * Where space is short, any call may fail, and a read may show an earlier version. That is correct only if the
  * auditor's next fsync fails too. After a failure some more writes follow, and those that were synced must be in the
  * file once it has been closed everywhere.
+ *
+ * Several hosts can take turns at one file, each with descriptors and mappings that stay open during the others' turns.
  */
 import type { Random } from '../../src/base/async/clock.js';
 import { until } from '../support/pool.js';
 import * as c from './constants.js';
 import { FileModel } from './file-model.js';
-import { Process, ROOT, type Answer } from './process.js';
+import { Process, ROOT, type Agent, type Answer } from './process.js';
 import { decodeStat, User } from './user.js';
 
 export const SHARED_FILE_BYTES_MAX = 64 * c.PAGE;
@@ -33,7 +35,8 @@ const OPEN_MODES = {
 };
 
 export interface SharedFileTarget {
-  readonly agent: string;
+  /** The agent's program, or a function that returns a running agent. */
+  readonly agent: string | (() => Agent);
   /** Has SHARED_FILE_BYTES_MAX bytes, never changes, and is on the same file system. */
   readonly original: { readonly path: string; readonly content: Buffer };
   /** Calls may fail for lack of space. */
@@ -73,7 +76,7 @@ export class SharedFile {
   readonly #target: SharedFileTarget;
   readonly #path: string;
   readonly #random: Random;
-  readonly #model = new FileModel();
+  readonly #model: FileModel;
   readonly #user: User;
   /** Reads while `#user` writes. */
   readonly #rival: User;
@@ -81,15 +84,22 @@ export class SharedFile {
   #auditor = -1;
   #rivalFd = -1;
   #originalFd = -1;
+  #sizeAfterTurn = 0;
   readonly #history: string[] = [];
 
-  /** @param path an empty file */
-  constructor(target: SharedFileTarget, path: string, random: Random) {
+  /**
+   * @param path an empty file
+   * @param model is the same for all hosts that change the file
+   */
+  constructor(target: SharedFileTarget, path: string, random: Random, model = new FileModel()) {
+    const { agent } = target;
+    const start = (): User => new User(new Process(typeof agent === 'string' ? agent : agent(), ROOT));
+    this.#model = model;
     this.#target = target;
     this.#path = path;
     this.#random = random;
-    this.#user = new User(new Process(target.agent, ROOT));
-    this.#rival = new User(new Process(target.agent, ROOT));
+    this.#user = start();
+    this.#rival = start();
   }
 
   /**
@@ -98,18 +108,53 @@ export class SharedFile {
    */
   async run(steps: number): Promise<Buffer> {
     try {
-      this.#originalFd = (await this.#call(this.#user.open(this.#target.original.path, c.O_RDONLY))).value;
-      await this.#openReaders();
-      for (let step = 0; step < steps; step++) await this.#attempt(() => this.#step());
-      await this.#attempt(() => this.#sync());
+      await this.begin();
+      await this.takeTurn(steps);
       await this.#closeAll();
       return this.#model.latest;
+    } finally {
+      await this.end();
+    }
+  }
+
+  async begin(): Promise<void> {
+    this.#originalFd = (await this.#call(this.#user.open(this.#target.original.path, c.O_RDONLY))).value;
+    await this.#openReaders();
+  }
+
+  /**
+   * Takes some steps, and syncs the file.
+   * @param other the same file on another host, which reads during some of the steps
+   * @throws Error with the last calls, if the file differs from the model
+   */
+  async takeTurn(steps: number, other?: SharedFile): Promise<void> {
+    try {
+      this.#history.push('# a turn begins');
+      // The kernel learns only through a call such as fstat that another host has changed the size.
+      if (other !== undefined && this.#model.size !== this.#sizeAfterTurn) await this.#checkSize();
+      for (let step = 0; step <= steps; step++) {
+        const change = this.#attempt(() => (step < steps ? this.#step() : this.#sync()));
+        await Promise.all([change, other?.readAnywhere()]);
+      }
+      this.#sizeAfterTurn = this.#model.size;
     } catch (error) {
       const history = this.#history.slice(-HISTORY_SHOWN).join('\n');
       throw new Error(`${error instanceof Error ? error.message : String(error)}\nThe last calls:\n${history}`);
-    } finally {
-      await Promise.all([this.#user.process.end(), this.#rival.process.end()]);
     }
+  }
+
+  /** Now and then fills this host's cache with a page, which may happen at any moment of another host's change. */
+  async readAnywhere(): Promise<void> {
+    if (this.#random.below(3) > 0) return;
+    const offset = this.#random.below(SHARED_FILE_BYTES_MAX);
+    // The read may also tell the kernel a size that does not last.
+    this.#sizeAfterTurn = -1;
+    const { error, call } = await this.#rival.pread(this.#rivalFd, 1, offset);
+    if (error !== undefined) throw new Error(`${call}: got ${error}`);
+  }
+
+  async end(): Promise<void> {
+    await Promise.all([this.#user.process.end(), this.#rival.process.end()]);
   }
 
   async #attempt(action: () => Promise<void>): Promise<void> {

@@ -27,6 +27,11 @@ function acl(...entries: readonly AclEntry[]): Buffer {
   return buffer;
 }
 
+/** Returns the name and value of an ACL that lets the owner and one other user read. */
+export function aclForReader({ uid }: Who): [name: string, value: Buffer] {
+  return [ACCESS, acl([USER_OBJ, 6], [USER, 4, uid], [GROUP_OBJ, 0], [MASK, 4], [OTHER, 0])];
+}
+
 async function aclOf(s: Sandbox, path: string, name = ACCESS): Promise<AclEntry[]> {
   const value = (await s.expect(s.root.getxattr(path, name), 'ok')).out[0] ?? Buffer.alloc(0);
   const entries: AclEntry[] = [];

@@ -1,6 +1,6 @@
 /**
- * Boots one of Debian's kernels in QEMU's software emulation, and runs commands there as root. The guest has no network
- * besides its loopback interface. It sees the host's files at their usual paths. Its changes go to a system disk of its
+ * Boots one of Debian's kernels in QEMU's software emulation, and runs commands there as root. The guest reaches no
+ * other machine. It sees the host's files at their usual paths. Its changes go to a system disk of its
  * own, which survives a power cut, and so does its temporary directory. The guest is always removed after the test.
  *
  * The SCSI disks have a volatile cache of one kind. Their images are qcow2 files, and QEMU keeps the map of their
@@ -37,6 +37,10 @@ const LOG_LINES_SHOWN = 60;
  */
 const KERNEL_OPTIONS = 'console=ttyS0 loglevel=5 panic=-1 mitigations=off nosoftlockup norandmaps tsc=reliable';
 
+/** The address of the host in QEMU's private network. */
+export const HOST_ADDRESS = '10.0.2.2';
+const JOIN_NETWORK = 'modprobe virtio_net; busybox ip address add 10.0.2.15/24 dev eth0; busybox ip link set eth0 up';
+
 export interface GuestOptions {
   /** Such as "6.1". */
   readonly kernel: string;
@@ -47,6 +51,8 @@ export interface GuestOptions {
    * guest's clock then counts its instructions, so that no time limit in it expires because the host is busy.
    */
   readonly processors?: number;
+  /** The guest reaches the ports of the host's loopback interface at HOST_ADDRESS. It gets no other route. */
+  readonly reachesHost?: boolean;
 }
 
 /** Returns why this kernel cannot be booted here, or false if it can. */
@@ -61,6 +67,7 @@ export class Guest {
   readonly #root: string;
   readonly #kernel: InstalledKernel;
   readonly #processors: number;
+  readonly #reachesHost: boolean;
   readonly #plugged: Set<number>;
   #qemu: ChildProcess | undefined;
   /** Resolves when QEMU has ended. */
@@ -69,20 +76,26 @@ export class Guest {
   readonly #waiting = new Map<string, (rest: string) => void>();
   #jobs = 0;
 
-  private constructor(root: string, kernel: InstalledKernel, disks: number, processors: number) {
+  private constructor(
+    root: string,
+    kernel: InstalledKernel,
+    { diskBytes = [], processors = 2, reachesHost = false }: GuestOptions,
+  ) {
     this.#root = root;
     this.#kernel = kernel;
     this.#processors = processors;
-    this.#plugged = new Set(Array.from({ length: disks }, (_, disk) => disk));
+    this.#reachesHost = reachesHost;
+    this.#plugged = new Set(diskBytes.keys());
   }
 
   /** Creates the disks and boots the guest. */
-  static async start(t: Teardown, { kernel, diskBytes = [], processors = 2 }: GuestOptions): Promise<Guest> {
+  static async start(t: Teardown, options: GuestOptions): Promise<Guest> {
+    const { kernel, diskBytes = [] } = options;
     const installed = await findKernel(kernel);
     if (installed === undefined) throw new Error(`Linux ${kernel} is not installed`);
     const root = await mkdtemp(join(tmpdir(), 'ostraka-guest-'));
     leaveNothing(root);
-    const guest = new Guest(root, installed, diskBytes.length, processors);
+    const guest = new Guest(root, installed, options);
     t.teardown(() => guest.destroy());
 
     await mkdir(guest.#at('jobs'));
@@ -114,7 +127,8 @@ export class Guest {
     return [
       ['-accel', 'tcg', '-cpu', 'Westmere', '-smp', String(this.#processors), '-m', String(MEMORY_MIB)],
       this.#processors === 1 ? ['-icount', 'shift=0'] : [],
-      ['-nodefaults', '-nic', 'none', '-display', 'none', '-no-reboot'],
+      ['-nic', this.#reachesHost ? 'user,model=virtio-net-pci,ipv6=off' : 'none'],
+      ['-nodefaults', '-display', 'none', '-no-reboot'],
       ['-kernel', this.#kernel.image, '-initrd', this.#at('initramfs'), '-append', KERNEL_OPTIONS],
       ['-virtfs', `${share('host', '/')},readonly=on,multidevs=remap`, '-virtfs', share('jobs', this.#at('jobs'))],
       ['-drive', `if=virtio,format=raw,cache=unsafe,file=${this.#at('system.img')}`, '-device', 'virtio-scsi-pci'],
@@ -142,6 +156,7 @@ export class Guest {
       this.#waiting.get(word)?.(rest);
     });
     await this.#awaitLine('ready', 'the boot', LIMIT_MS);
+    if (this.#reachesHost) await this.shell(JOIN_NETWORK);
   }
 
   /** Returns the second word of the guest's next line that begins with `word`. */
