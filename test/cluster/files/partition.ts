@@ -78,7 +78,11 @@ export class TestMount {
 
   write(file: File, offset: number | 'end', text: string): Promise<number> {
     const appends = offset === 'end';
-    return this.namespace.write(...file, appends ? 0 : offset, Buffer.from(text), { ...root, appends });
+    return this.namespace.write(...file, appends ? 0 : offset, Buffer.from(text), {
+      ...root,
+      appends,
+      writesDirectly: appends,
+    });
   }
 
   async read(file: File): Promise<string> {

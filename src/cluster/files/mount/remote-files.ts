@@ -160,7 +160,7 @@ export class RemoteFiles {
   async write(file: OpenFile, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
     const { ino, partition, writer, setGroup, hasLocks } = file.inode;
     if (offset + data.length > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
-    const bypassesPages = appends(file.flags ?? 0) && caller.writesFromCache !== true;
+    const bypassesPages = caller.writesDirectly === true && appends(file.flags ?? 0);
     if (!bypassesPages) partition.kernel.addPages(ino);
     const mustConfirm = hasLocks && !partition.link.isSessionCertain;
     const bytes = mustConfirm ? Buffer.from(data) : data;

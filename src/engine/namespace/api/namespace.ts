@@ -48,6 +48,8 @@ export interface FileCaller {
   readonly contexts?: readonly SecurityContext[];
   /** True if a write goes through a descriptor with O_APPEND. */
   readonly appends?: boolean;
+  /** True if a write bypasses the kernel's pages, and so keeps none of them locked. */
+  readonly writesDirectly?: boolean;
   /** Returns a number that identifies the request, also if the kernel sends it again to another process. */
   number?(): number;
   /** Is called inside the transaction that completes the change, unless the request changes nothing. */

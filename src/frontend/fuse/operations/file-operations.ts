@@ -247,6 +247,8 @@ export function fileOperations(context: FuseContext): Map<number, FuseOperation>
   function writeNow(request: FuseRequest, { handle, offset, flags, fileFlags, data }: WriteIn): Awaitable<void> {
     let written: Awaitable<number>;
     request.writesFromCache = (flags & WriteFlag.CACHE) !== 0;
+    // The kernel names a lock owner only in a write that bypasses its pages.
+    request.writesDirectly = (flags & WriteFlag.LOCK_OWNER) !== 0;
     request.appends = !request.writesFromCache && appends(fileFlags);
     request.writesThrough =
       !request.writesFromCache && ((fileFlags & constants.O_DIRECT) === 0 || !request.datesContent);

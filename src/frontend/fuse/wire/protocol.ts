@@ -141,7 +141,7 @@ export const OPEN_KILL_SUIDGID = 1 << 0;
  */
 export const GetattrFlag = { HANDLE: 1 << 0 } as const;
 /** Flags of a WRITE. CACHE: a write-back from the page cache, which may use any of the file's open handles. */
-export const WriteFlag = { CACHE: 1 << 0, KILL_SUIDGID: 1 << 2 } as const;
+export const WriteFlag = { CACHE: 1 << 0, LOCK_OWNER: 1 << 1, KILL_SUIDGID: 1 << 2 } as const;
 /** In `setxattr_flags`: setting the ACL must clear the set-group-id bit. */
 export const SETXATTR_ACL_KILL_SGID = 1 << 0;
 export const FSYNC_DATA_ONLY = 1 << 0;

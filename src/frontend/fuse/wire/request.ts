@@ -41,6 +41,7 @@ export class FuseRequest implements FileCaller {
   writesThrough = false;
   writesFromCache = false;
   appends = false;
+  writesDirectly = false;
   /** The labels that security modules assign to a new inode. */
   contexts: readonly SecurityContext[] = NONE;
   /** The length of the extensions that follow the body. */
