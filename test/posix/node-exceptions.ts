@@ -21,13 +21,6 @@ export const nodeExceptions: readonly Exception[] = [
     does: 'Does not change ctime.',
     reason: 'The request carries no change.',
   },
-  {
-    cases: /^locks of open file descriptions: ranges: .*EAGAIN$/,
-    says: /the owner that it tells: got \d+, want -1/,
-    operation: '`F_OFD_GETLK`',
-    does: 'Reports a process id for the lock of an open file description, instead of -1.',
-    reason: 'The kernel does not tell a FUSE server which kind of lock it sets.',
-  },
 ];
 
 /** This case would never end, because the leader does not look for processes that wait for each other's locks. */
