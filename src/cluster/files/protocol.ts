@@ -17,7 +17,7 @@ import type {
   OpenHandle,
   RenameFlags,
 } from '../../engine/namespace/api/namespace.js';
-import type { LocatedBytes } from '../../engine/namespace/files/remote-files.js';
+import type { LocatedBytes, WriteBatch } from '../../engine/namespace/files/remote-files.js';
 import type { LockRequest } from '../../frontend/api/shared-files.js';
 import type { FileLock } from '../../metadata/index/schema/mount-rows.js';
 
@@ -66,6 +66,7 @@ export interface ReopenedFile {
 export interface SentBatch {
   readonly empties: boolean;
   readonly appends: boolean;
+  readonly time: WriteBatch['time'];
   readonly ranges: readonly {
     readonly offset: number;
     readonly bytes: number;

@@ -74,6 +74,8 @@ export const COMMITS_IN_FLIGHT_MAX = 4;
 export const FILE_BYTES_MAX = 2 ** 52;
 /** The kernel's file clock is at most one tick ahead of ours. A larger lead means that the clock was set back. */
 export const FILE_CLOCK_AHEAD_SECONDS = 1;
+/** A batch of writes that is dated further from our clock gets our time, so that a wrong clock misdates no file. */
+export const BATCH_SKEW_SECONDS = 30;
 /** The files for which the last ctime from the kernel is remembered. An overtaken ctime is only milliseconds late. */
 export const KERNEL_CTIMES_MAX = 1024;
 /**

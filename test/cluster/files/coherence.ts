@@ -18,6 +18,7 @@ import { decodeStat, type User } from '../../posix/user.js';
 import type { MountedHost, TwoHosts } from './two-hosts.js';
 
 const STATX_MODE = 2;
+const SEVERAL_TICKS_MS = 50;
 const TURNS = 60;
 const TURN_STEPS_MAX = 12;
 const RECORDS = 40;
@@ -108,6 +109,21 @@ async function testSetId(t: Test, { host, user }: Side, _other: Side, name: stri
     alice.user.call('statx', `i${fd}`, 's', `i${c.AT_EMPTY_PATH}`, `i${STATX_MODE}`, 'o256'),
   );
   t.equal(decodeStat(Buffer.concat(out)).mode, c.S_IFREG | 0o777);
+}
+
+async function testTimes(t: Test, side: Side): Promise<void> {
+  const { user } = side;
+  const fd = await open(side, 'dated', c.O_WRONLY);
+  const times = async (): Promise<bigint[]> => {
+    const { out } = await succeed(user.statx('', c.AT_EMPTY_PATH, fd));
+    const { mtime, ctime } = decodeStat(Buffer.concat(out));
+    return [mtime, ctime];
+  };
+  await succeed(user.write(fd, 'data'));
+  const unsaved = await times();
+  await sleep(SEVERAL_TICKS_MS);
+  await succeed(user.fsync(fd));
+  t.same(await times(), unsaved);
 }
 
 async function testAppends(t: Test, sides: readonly Side[]): Promise<void> {
@@ -203,6 +219,8 @@ export async function testCoherence(t: Test, hosts: TwoHosts, files: number): Pr
     await test('an append clears a set-id bit', testSetId);
     for (const [kind, lock] of Object.entries(LOCKS)) await test(`${kind} locks`, (...args) => testLock(...args, lock));
   }
+  // A guest's clock falls behind, so the leader would not accept its times.
+  await t.test('a write keeps its time when it is saved', (t) => testTimes(t, first));
   await t.test('both hosts append at once', (t) => testAppends(t, [first, second]));
 
   // No byte is zero, so that a hole cannot pass for data.

@@ -21,7 +21,7 @@ export interface FileWrite {
   readonly caller: SentCaller;
   /** The number of the kernel's request. */
   readonly request: number | undefined;
-  /** The file shows this as its mtime and ctime until the leader has set them. */
+  /** This becomes the file's mtime and ctime. */
   readonly time: Time;
 }
 

@@ -8,7 +8,7 @@ import { Mutex } from '../../../base/async/mutex.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { asOperatingError, isErrno, type OperatingError } from '../../../base/errors.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
-import { later } from '../../../engine/namespace/api/file-clock.js';
+import { laterThan } from '../../../engine/namespace/api/file-clock.js';
 import { privilegesLost } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, Ino } from '../../../engine/namespace/api/namespace.js';
 import { BATCH_MS } from '../limits.js';
@@ -19,7 +19,6 @@ import type { RemotePartition } from './remote-partition.js';
 import type { JournaledBatch, WriteJournal } from './write-journal.js';
 
 const SECTOR_BYTES = 512;
-const NANOSECONDS = 1e9;
 
 /** What all writers of a mount share. */
 export interface WriterResources {
@@ -30,13 +29,6 @@ export interface WriterResources {
   newChangeId(): string;
   /** Is called with a positive number for bytes that are written, and with a negative one when they have left. */
   countUnsaved(bytes: number): void;
-}
-
-function nextTime({ seconds, nanoseconds }: Time): Time {
-  return {
-    seconds: seconds + Math.floor((nanoseconds + 1) / NANOSECONDS),
-    nanoseconds: (nanoseconds + 1) % NANOSECONDS,
-  };
 }
 
 export class FileWriter {
@@ -75,7 +67,7 @@ export class FileWriter {
     const { clock, buffers } = this.resources;
     const { batchBytes } = this.partition.link;
     // The kernel takes a new mtime as the sign that its pages may be outdated.
-    this.#lastTime = later(clock.now(), nextTime(this.#lastTime));
+    this.#lastTime = laterThan(this.#lastTime, clock.now());
     const write = { ...given, time: this.#lastTime };
     if (this.#open?.batch.takes(write, batchBytes) === false) this.send();
     if (this.#open === undefined) {
@@ -159,9 +151,9 @@ export class FileWriter {
   }
 
   async #commit(batch: Batch, ranges: SentBatch['ranges']): Promise<void> {
-    const { handle, appends, caller } = batch.last;
+    const { handle, appends, caller, time } = batch.last;
     const commit = async (sent: SentBatch['ranges']): Promise<void> => {
-      const given = { empties: batch.empties, appends, ranges: sent };
+      const given = { empties: batch.empties, appends, time, ranges: sent };
       const { roomBytes = this.roomBytes } = await this.partition.change(batch.id, 'commit', [handle, given, caller]);
       this.roomBytes = roomBytes;
     };
@@ -181,7 +173,8 @@ export class FileWriter {
 }
 
 function withBatch(attributes: Attributes, batch: Batch): Attributes {
-  const { caller, time } = batch.last;
+  const { caller } = batch.last;
+  const time = laterThan(attributes.ctime, batch.last.time);
   const inGroup = (gid: number): boolean => caller.groups?.includes(gid) === true;
   const lostBits = caller.uid === 0 ? 0 : privilegesLost(attributes, { ...caller, inGroup });
   const keptBlocks = batch.empties ? 0 : attributes.blocks;

@@ -2,6 +2,7 @@
  * Serves open files whose unsaved writes are in another process, as those of a mount on a node of a cluster are. That
  * process sends them in batches, and may read and write large blobs by itself.
  */
+import type { Clock, Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 import { KiB, MiB } from '../../../base/limits.js';
@@ -11,11 +12,12 @@ import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js'
 import { sliceExtent, type Extent } from '../../../metadata/index/schema/extent-row.js';
 import { extentRange } from '../../../metadata/index/schema/tables.js';
 import type { Activity } from '../api/activity.js';
+import { laterThan } from '../api/file-clock.js';
 import type { FileCaller, Ino, OpenHandle } from '../api/namespace.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import { extentOfRow } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
-import { FILE_BYTES_MAX, LOCATED_BYTES_MIN } from '../limits.js';
+import { BATCH_SKEW_SECONDS, FILE_BYTES_MAX, LOCATED_BYTES_MIN } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { WriteBack, WrittenRange } from '../write/write-back.js';
 import type { Files } from './files.js';
@@ -32,6 +34,8 @@ export interface WriteBatch {
   readonly empties: boolean;
   /** The ranges go to the end of the file, whatever their offsets are. */
   readonly appends: boolean;
+  /** The time of the last write, which the other process already shows as the file's mtime and ctime. */
+  readonly time?: Time | undefined;
   readonly ranges: readonly WrittenRange[];
 }
 
@@ -45,6 +49,7 @@ export interface LocatedBytes {
 export interface RemoteFilesOptions {
   readonly metadataStore: MetadataStore;
   readonly storage: Storage;
+  readonly clock: Clock;
   readonly writer: BlobWriter;
   readonly writeBack: WriteBack;
   readonly files: Files;
@@ -124,7 +129,7 @@ export class RemoteFiles {
   }
 
   /** Puts the whole batch into one write buffer, without a pause in which that could be committed. */
-  #fill(active: ActiveInode, { empties, appends, ranges }: WriteBatch, caller: FileCaller): void {
+  #fill(active: ActiveInode, { empties, appends, time, ranges }: WriteBatch, caller: FileCaller): void {
     const { files, writeBack, lockedFiles } = this.options;
     lockedFiles.checkBatch(active, appends && !empties);
     const startSize = empties ? 0 : active.size;
@@ -133,6 +138,16 @@ export class RemoteFiles {
     if (end > FILE_BYTES_MAX) refuse('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
     if (empties) files.empty(active, caller);
     for (const range of ranges) writeBack.put(active, appends ? active.size : range.offset, range, caller);
+    if (time !== undefined) this.#date(active, laterThan(active.row.ctime, time));
+  }
+
+  /** Keeps the times that programs have seen. git, for one, records them before it closes a file. */
+  #date(active: ActiveInode, time: Time): void {
+    const { writeBack, clock } = this.options;
+    if (Math.abs(time.seconds - clock.now().seconds) > BATCH_SKEW_SECONDS) return;
+    const { times } = writeBack.open(active);
+    times.mtime = time;
+    times.ctime = time;
   }
 
   /**
