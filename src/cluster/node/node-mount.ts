@@ -160,7 +160,7 @@ export class NodeMount {
     this.#closers.push(() => view.close());
     const peers = this.#peersOf(view);
     // A core dump would hold content and the keys of blobs (I13).
-    nativeIo().forbidCoreDumps();
+    if (this.#options.isEncrypted) nativeIo().forbidCoreDumps();
     const stores = new DirectStores({ connect: connectWithPoolTimeout, clock: systemClock, random: systemRandom, log });
     const namespace = new RemoteNamespace({
       peers,

@@ -95,6 +95,7 @@ void t.test('locks survive a change of leader and a short cut, but not a long on
   a.heal();
   t.same(await partition.pass(Promise.all([written, unlinked])), ['EIO', 'EIO']);
   for (const each of [file, data]) t.equal(await codeOf(() => a.namespace.flush(...each)), 'EIO');
+  t.equal(await codeOf(() => a.read(file)), 'EIO');
   t.equal(await b.read(other), 'two');
   t.equal(await b.read(await b.open(data[0])), '');
   t.equal(await codeOf(async () => a.write(await a.open(data[0], O_RDWR), 0, 'again')), 'none');

@@ -63,6 +63,8 @@ export function sessionCalls(
     release: async (chosen) => {
       const ino = files.inoOf(chosen);
       if (ino !== undefined) await locks.free(session.id, ino, ({ handle }) => handle === chosen);
+      // The kernel keeps the pages.
+      if (ino !== undefined) session.lease.show(ino);
       await files.release(chosen);
       return ino !== undefined && locks.hasLocks(session.id, ino);
     },

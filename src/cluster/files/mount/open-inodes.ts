@@ -1,8 +1,7 @@
 /** The files that programs have open through a mount, with their unsaved writes and the errors that they are owed. */
-import { must } from '../../../base/assert.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { ConditionVariable } from '../../../base/async/waiting.js';
-import { OperatingError } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
@@ -23,6 +22,8 @@ export interface OpenFile extends Omit<ReopenedFile, 'ino'> {
   saveError: OperatingError | undefined;
   /** Every further write fails with this. */
   lost: OperatingError | undefined;
+  /** Every further read fails with this, because a lock on the file is lost. */
+  unlocked: OperatingError | undefined;
 }
 
 export interface OpenInode {
@@ -79,8 +80,9 @@ export class OpenInodes {
     return handle === undefined ? undefined : this.#files.get(handle);
   }
 
+  /** @throws OperatingError EBADF for a file of `/.ostraka` that an earlier process has opened */
   file(handle: OpenHandle): OpenFile {
-    return must(this.#files.get(handle), () => `handle ${handle} is not open`);
+    return this.#files.get(handle) ?? refuse('EBADF', `handle ${handle} is not open`);
   }
 
   /** Returns what a new leader of a partition must open. */
@@ -91,7 +93,8 @@ export class OpenInodes {
 
   add(partition: RemotePartition, { ino, ...opened }: ReopenedFile, pid: number): OpenFile {
     const inode = this.#inodes.get(ino) ?? this.#newInode(partition, ino);
-    const file = { ...opened, inode, pid, writeError: undefined, saveError: undefined, lost: undefined };
+    const errors = { writeError: undefined, saveError: undefined, lost: undefined, unlocked: undefined };
+    const file = { ...opened, inode, pid, ...errors };
     inode.files.add(file);
     this.#files.set(file.handle, file);
     return file;
@@ -131,6 +134,7 @@ export class OpenInodes {
       inode.writer.drop();
       for (const file of inode.files) {
         if (hadLocks || isWriter(file)) file.lost = error;
+        if (hadLocks) file.unlocked = error;
       }
       if (hadLocks) inode.hasLocks = false;
     }

@@ -43,7 +43,7 @@ export class RemoteFiles {
   async beforeRead(file: OpenFile): Promise<Attributes> {
     const { ino, partition } = file.inode;
     const attributes = await this.attributes(ino);
-    if (file.lost !== undefined && !isWriter(file)) throw file.lost;
+    if (file.unlocked !== undefined) throw file.unlocked;
     // The answer has followed all recalls that the leader had sent.
     await partition.kernel.renewPages(ino);
     return attributes;
@@ -148,12 +148,14 @@ export class RemoteFiles {
     });
   }
 
-  async read({ handle, inode, lost, flags }: OpenFile, offset: number, bytes: number): Promise<Buffer> {
-    if (lost !== undefined && !opensForWrite(flags ?? 0)) throw lost;
-    return inode.partition.kernel.reading(inode.ino, async () => {
-      if (inode.writer.isDirty) await inode.writer.save();
-      return this.partitions.direct.read(inode.partition.link, handle, offset, bytes);
+  async read(file: OpenFile, offset: number, bytes: number): Promise<Buffer> {
+    const { ino, writer, partition } = file.inode;
+    const content = await partition.kernel.reading(ino, async () => {
+      if (writer.isDirty) await writer.save();
+      return this.partitions.direct.read(partition.link, file.handle, offset, bytes);
     });
+    if (file.unlocked !== undefined) throw file.unlocked;
+    return content;
   }
 
   /** Copies `data` before it first waits. */

@@ -306,7 +306,7 @@ export class RemoteNamespace implements Namespace {
   }
 
   #file(handle: OpenHandle): OpenFile {
-    return this.partitions.inodes.find(handle) ?? refuse('EBADF', `handle ${handle} is not open`);
+    return this.partitions.inodes.file(handle);
   }
 
   /** The front end keeps no record of the open files of snapshots, so after a crash they are opened at their next use. */
