@@ -32,7 +32,7 @@ import { MountTakeover } from '../files/mount/takeover.js';
 import { continueMount, openMountMemory, removeMountMemory, type MountMemory } from './mount-memory.js';
 import { ensureFolder, type PoolIdentity } from '../../pool/config/folders.js';
 import type { MountOptions } from '../../pool/config/mount-options.js';
-import { mountSource } from '../../pool/config/partition-name.js';
+import { mountSource, partitionName } from '../../pool/config/partition-name.js';
 import type { Mount } from '../../frontend/api/mount.js';
 import { mountWithBinding } from '../../frontend/bindings.js';
 import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
@@ -274,14 +274,15 @@ export class NodeMount {
 
   /** A mount on a machine that has left the cluster does not adopt the cluster's next secret. */
   #peersOf(view: WatchedCluster): Peers {
-    const { folders, pool, cluster } = this.#options;
+    const { folders, cluster } = this.#options;
     const isMember = (): boolean => view.registry.nodes.get(cluster.node.name)?.id === cluster.node.id;
     if (!isMember()) throw new OperatingError('EPERM', `this machine is no longer a node of cluster "${cluster.name}"`);
     let secret = view.secret;
     return new Peers({
       view,
       self: cluster.node.name,
-      socketOf: (_, service) => serviceSocket(partitionFolders(folders), pool, service),
+      socketOf: (partition, service) =>
+        serviceSocket(partitionFolders(folders), partitionName(cluster.name, partition), service),
       get secret() {
         if (isMember()) secret = view.secret;
         return secret;
