@@ -21,7 +21,8 @@ const SERVING: RunOptions = { limitMs: 3_000_000, mayFail: true };
 /** The arguments are a program, the device of the TCP port that it talks to, a uid and a gid. */
 const CONNECT_AGENT = 'exec "$1" "$3" "$4" <>"$2" >&0';
 
-const program = (name: string): string => fileURLToPath(new URL(`./${name}.js`, import.meta.url));
+const FIRST_PROGRAM = fileURLToPath(new URL('./forwarding-mount.js', import.meta.url));
+const SECOND_PROGRAM = fileURLToPath(new URL('./second-mount.js', import.meta.url));
 
 /** A machine on which the test runs programs. */
 interface Machine {
@@ -68,12 +69,12 @@ export class MountedHost {
     const { machine, mountpoint } = this;
     await machine.run('mkdir', ['-p', mountpoint]);
     this.#serving = machine.run(process.execPath, args, { ...options, ...SERVING });
+    let hasEnded = false;
+    this.#serving.finally(() => (hasEnded = true)).catch(() => undefined);
     const isMounted = async (): Promise<boolean> => {
       const { code } = await machine.run('grep', ['-qF', ` ${mountpoint} `, '/proc/mounts'], { mayFail: true });
       return code === 0 || hasEnded;
     };
-    let hasEnded = false;
-    this.#serving.finally(() => (hasEnded = true)).catch(() => undefined);
     await until('it is mounted', isMounted, MOUNT_LIMIT_MS, MOUNT_POLL_MS);
     const ended = await Promise.race([this.#serving, Promise.resolve(undefined)]);
     if (ended !== undefined) throw new Error(`the mount has ended: ${ended.stderr}`);
@@ -125,16 +126,13 @@ export async function withTwoHosts(
   const [agent, pool] = await Promise.all([buildAgent(t), TestPool.create(t)]);
   await chmod(pool.root, 0o755);
   const first = new MountedHost(t, { run }, LOOPBACK, agent, pool.mountpoint);
-  await first.mount([program('forwarding-mount'), pool.name, pool.mountpoint], { env: pool.env });
+  await first.mount([FIRST_PROGRAM, pool.name, pool.mountpoint], { env: pool.env });
 
   const port = await forward(t, join(must(pool.env.OSTRAKA_RUN_DIR, 'the pool has a run folder'), 'files'));
   const address = guest === undefined ? LOOPBACK : HOST_ADDRESS;
   const mountpoint = guest === undefined ? join(pool.root, 'second') : '/run/second';
   const second = new MountedHost(t, guest ?? { run }, address, agent, mountpoint);
-  await second.mount(
-    [program('second-mount'), mountpoint, address, port],
-    guest === undefined ? { env: pool.env } : {},
-  );
+  await second.mount([SECOND_PROGRAM, mountpoint, address, port], guest === undefined ? { env: pool.env } : {});
   try {
     await body([first, second]);
   } finally {
