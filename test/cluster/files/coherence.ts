@@ -9,6 +9,7 @@ import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { KERNEL_VALIDITY_MS } from '../../../src/cluster/files/mount/kernel-caches.js';
+import { CAPABILITY } from '../../../src/engine/namespace/api/acl.js';
 import { aclForReader } from '../../posix/cases/acls.js';
 import * as c from '../../posix/constants.js';
 import { FileModel } from '../../posix/file-model.js';
@@ -19,6 +20,8 @@ import type { MountedHost, TwoHosts } from './two-hosts.js';
 
 const STATX_MODE = 2;
 const SEVERAL_TICKS_MS = 50;
+/** The value that `setcap cap_net_raw=ep` stores. */
+const RAW_SOCKETS = Buffer.from('0100000200200000000000000000000000000000', 'hex');
 const TURNS = 60;
 const TURN_STEPS_MAX = 12;
 const RECORDS = 40;
@@ -109,6 +112,16 @@ async function testSetId(t: Test, { host, user }: Side, _other: Side, name: stri
     alice.user.call('statx', `i${fd}`, 's', `i${c.AT_EMPTY_PATH}`, `i${STATX_MODE}`, 'o256'),
   );
   t.equal(decodeStat(Buffer.concat(out)).mode, c.S_IFREG | 0o777);
+}
+
+async function testCapabilities(t: Test, side: Side, other: Side, name: string): Promise<void> {
+  const { host, user } = side;
+  const fd = await open(side, name, c.O_WRONLY | c.O_APPEND);
+  await succeed(user.setxattr(host.at(name), CAPABILITY, RAW_SOCKETS));
+  await succeed(user.write(fd, 'more'));
+  await succeed(user.close(fd));
+  for (const each of [side, other])
+    t.equal(outcome(await each.user.getxattr(each.host.at(name), CAPABILITY)), 'ENODATA');
 }
 
 async function testTimes(t: Test, side: Side): Promise<void> {
@@ -217,6 +230,7 @@ export async function testCoherence(t: Test, hosts: TwoHosts, files: number): Pr
     await test('an append to a mapped page', testAppendToMapped);
     await test('a new ACL under a new name', testAcl);
     await test('an append clears a set-id bit', testSetId);
+    await test('an append removes capabilities', testCapabilities);
     for (const [kind, lock] of Object.entries(LOCKS)) await test(`${kind} locks`, (...args) => testLock(...args, lock));
   }
   // A guest's clock falls behind, so the leader would not accept its times.

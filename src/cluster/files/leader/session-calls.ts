@@ -1,7 +1,8 @@
 /** Carries out the calls that need a session: those about leases, locks, batches and blobs. */
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { opensForWrite } from '../../../engine/namespace/api/modes.js';
-import type { OpenHandle } from '../../../engine/namespace/api/namespace.js';
+import { CAPABILITY } from '../../../engine/namespace/api/acl.js';
+import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import type { ChangingCalls, ReopenedFile, RepeatableCalls, Served, SessionCalls } from '../protocol.js';
 import { receivedCaller, type CallContext } from './call-context.js';
@@ -94,9 +95,10 @@ export function sessionChanges(
       const file = files.file(chosen);
       try {
         const batch = staged.resolve(sent);
-        await context.alone(file[0], () =>
-          pool.remoteFiles.write(...file, batch, { ...receivedCaller(caller), recordChange }),
-        );
+        await context.alone(file[0], async () => {
+          await removeCapabilities(context, file[0]);
+          await pool.remoteFiles.write(...file, batch, { ...receivedCaller(caller), recordChange });
+        });
         notes.roomBytes = pool.remoteFiles.roomBytes(...file);
       } finally {
         await staged.discard(sent.ranges.map(({ content }) => content).filter((each) => typeof each === 'number'));
@@ -109,4 +111,9 @@ export function sessionChanges(
       return { isGranted, hasLocks: locks.hasLocks(session.id, ino) };
     },
   };
+}
+
+/** A write ends a file's capabilities. The kernel does not remove them for a direct write, such as an append. */
+async function removeCapabilities({ pool }: ChangeContext, ino: Ino): Promise<void> {
+  if ((await pool.getxattr(ino, CAPABILITY)) !== undefined) await pool.removexattr(ino, CAPABILITY);
 }
