@@ -8,13 +8,6 @@ const OF_THE_CACHE = /^(`st_blocks`|Writing beyond)/;
 export const nodeExceptions: readonly Exception[] = [
   ...ostrakaExceptions.filter(({ operation }) => !OF_THE_CACHE.test(operation)),
   {
-    cases: /^(unlink: an open directory that was removed|mkdir and rmdir: rmdir of a working directory)/,
-    says: /got ESTALE/,
-    operation: 'Using a directory that was removed',
-    does: 'Fails with ESTALE.',
-    reason: 'The leader keeps nothing for a mount except its open files.',
-  },
-  {
     cases: /^times that a call moves: chown to nobody new/,
     says: /got "-", want "c"/,
     operation: '`chown(-1, -1)`',

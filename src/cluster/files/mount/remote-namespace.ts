@@ -32,6 +32,8 @@ type Created = { attributes: Attributes; handle: OpenHandle };
 
 /** The threads whose last CREATE has met a name of another host. */
 const RACING_THREADS_MAX = 1024;
+/** The removed directories that a program may still have open, or be working in. */
+const REMOVED_DIRECTORIES_MAX = 1024;
 const OWNER_READS_AND_WRITES = 0o600;
 const ALL_READ_AND_WRITE = 0o666;
 
@@ -52,6 +54,8 @@ export class RemoteNamespace implements Namespace {
   readonly #tree: ClusterTree;
   readonly #files: RemoteFiles;
   readonly #racing = new LRUCache<number, string>({ max: RACING_THREADS_MAX });
+  /** The last attributes of the directories that this mount has removed. The leader has forgotten them. */
+  readonly #removed = new LRUCache<Ino, Attributes>({ max: REMOVED_DIRECTORIES_MAX });
 
   constructor(options: PartitionsOptions) {
     this.partitions = new Partitions(options);
@@ -76,7 +80,11 @@ export class RemoteNamespace implements Namespace {
   async getattr(ino: Ino, handle?: OpenHandle): Promise<Attributes> {
     this.partitions.of(ino).kernel.renewAcls(ino);
     const file = this.partitions.inodes.find(handle);
-    return this.#forKernel(await (file === undefined ? this.#files.attributes(ino) : this.#files.beforeRead(file)));
+    try {
+      return this.#forKernel(await (file === undefined ? this.#files.attributes(ino) : this.#files.beforeRead(file)));
+    } catch (thrown) {
+      return this.#findRemoved(ino, thrown);
+    }
   }
 
   async setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Promise<Attributes> {
@@ -128,7 +136,9 @@ export class RemoteNamespace implements Namespace {
 
   async rmdir(parent: Ino, name: string, caller: FileCaller): Promise<void> {
     await this.#refuseBucket({ parent, name });
+    const { found } = await this.partitions.of(parent).lookup(parent, name);
     await this.#change(parent, caller, 'rmdir', localIno(parent), name, sentCaller(caller));
+    if (found !== undefined) this.#removed.set(found.ino, uncached({ ...found, links: 0 }));
   }
 
   /** The kernel caches no listings, so it need not learn which directories have moved. */
@@ -274,8 +284,13 @@ export class RemoteNamespace implements Namespace {
     await this.#change(ino, caller, 'setxattr', localIno(ino), name, copy, flags, sentCaller(caller));
   }
 
-  getxattr(ino: Ino, name: string): Promise<Buffer | undefined> {
-    return this.partitions.of(ino).getxattr(ino, name);
+  async getxattr(ino: Ino, name: string): Promise<Buffer | undefined> {
+    try {
+      return await this.partitions.of(ino).getxattr(ino, name);
+    } catch (thrown) {
+      this.#findRemoved(ino, thrown);
+      return undefined;
+    }
   }
 
   listxattr(ino: Ino): Promise<string[]> {
@@ -314,6 +329,13 @@ export class RemoteNamespace implements Namespace {
     const isForgotten = isSnapshotInode(ino) && this.partitions.inodes.find(handle) === undefined;
     if (isForgotten) await this.#files.open(ino, 0, { uid: 0, gid: 0, pid: 0 }, handle);
     return this.#file(handle);
+  }
+
+  /** @throws the error of a call about the inode, unless its cause is that this mount has removed the directory */
+  #findRemoved(ino: Ino, thrown: unknown): Attributes {
+    const removed = isErrno(thrown, 'ESTALE') ? this.#removed.get(ino) : undefined;
+    if (removed === undefined) throw thrown;
+    return removed;
   }
 
   #forKernel(attributes: Attributes, entry?: EntryName): Attributes {
