@@ -66,7 +66,7 @@ void t.test('a change waits for the pages, but for a name only until its validit
 
   await a.write(file, 0, 'data');
   const done: string[] = [];
-  const closed = a.namespace.flush(...file).then(() => done.push('close'));
+  const closed = Promise.resolve(a.namespace.flush(...file)).then(() => done.push('close'));
   await partition.advance(500);
   const checked = b.namespace.getattr(...reader).then(() => done.push('the check before a read'));
   t.equal(await b.read(reader), 'data', 'a read, which has its pages locked, waits for no recall');

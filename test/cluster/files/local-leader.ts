@@ -10,13 +10,9 @@ import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespac
 
 const nothing = async (): Promise<undefined> => undefined;
 
-export async function leadLocally(
-  namespace: PoolNamespace,
-  path: string,
-  options: Partial<FileServerOptions> = {},
-): Promise<FileServer> {
-  const server = await FileServer.open({
-    path,
+export function openFileServer(namespace: PoolNamespace, options: Partial<FileServerOptions>): Promise<FileServer> {
+  return FileServer.open({
+    path: '',
     self: 'a',
     namespace,
     namespaceFor: () => namespace,
@@ -29,6 +25,14 @@ export async function leadLocally(
     log: () => undefined,
     ...options,
   });
+}
+
+export async function leadLocally(
+  namespace: PoolNamespace,
+  path: string,
+  options: Partial<FileServerOptions> = {},
+): Promise<FileServer> {
+  const server = await openFileServer(namespace, { ...options, path });
   await server.listen();
   return server;
 }

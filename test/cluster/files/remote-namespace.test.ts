@@ -153,7 +153,7 @@ void t.test('open files and unsaved writes survive a change of leader', async (t
   await partition.replaceLeader();
   await partition.pass(b.namespace.unlink(ROOT, 'replaced', root));
   a.heal();
-  await partition.pass(a.namespace.fsync(...unsaved));
+  await partition.pass(Promise.resolve(a.namespace.fsync(...unsaved)));
   t.equal(await b.read(await b.open(unsaved[0])), 'unsaved');
   for (const file of [unlinked, replaced]) t.equal(await a.read(file), 'kept');
   for (const file of [unlinked, replaced]) await a.namespace.release(...file);

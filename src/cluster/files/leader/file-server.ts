@@ -92,11 +92,7 @@ class Connection {
 
 export class FileServer {
   readonly #connections = new Set<Connection>();
-  readonly #server = createServer((socket) => {
-    const connection = new Connection(socket, this.services);
-    this.#connections.add(connection);
-    void connection.ended.then(() => this.#connections.delete(connection));
-  });
+  readonly #server = createServer((socket) => this.accept(socket));
 
   private constructor(private readonly services: FileServices) {}
 
@@ -113,6 +109,13 @@ export class FileServer {
   /** @throws OperatingError if the socket cannot be created */
   listen(): Promise<void> {
     return listenLocally(this.#server, this.services.path);
+  }
+
+  /** Serves a mount's connection. */
+  accept(socket: Socket): void {
+    const connection = new Connection(socket, this.services);
+    this.#connections.add(connection);
+    void connection.ended.then(() => this.#connections.delete(connection));
   }
 
   /** Finishes the calls in progress. The mounts hold further calls for the next leader. */
