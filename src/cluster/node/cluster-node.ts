@@ -570,10 +570,12 @@ export class ClusterNode {
           cluster: this.#placeOf(asked, view),
         };
       },
-      writers: async () => ({
-        mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'),
-        paths: [],
-      }),
+      writers: async () => {
+        // The mount of the whole cluster has the socket of partition 0.
+        const pools = new Set([this.#poolOf(asked), this.#poolOf(0)]);
+        for (const pool of pools) await nodeMountpoint(this.#options.folders, pool, 'writers');
+        return { mountpoint: null, paths: [] };
+      },
       release: () => true,
       restart: (command) => {
         this.nextCommand = command;
