@@ -1,8 +1,10 @@
 /** Upgrades clusters with an ordinary and a split bucket: one of the previous release, and one of release 0.3.0. */
+import { open, readdir, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { mainProgram } from '../../support/pool.js';
 import { previousRelease, releasedProgram } from './release.js';
@@ -40,16 +42,62 @@ t.test(
   async (t) => {
     const cluster = await createCluster(t, previous.program);
     const { nodes, first, second, writer } = cluster;
+    const at = ({ mountpoint }: LoopbackNode, path = 'file'): string => join(mountpoint, path);
+    const read = (node: LoopbackNode): Promise<string> => readFile(at(node), 'utf8');
+    const mount = (node: LoopbackNode): Promise<unknown> => node.json('mount', CLUSTER, node.mountpoint);
+    const upgrade = async (node: LoopbackNode): Promise<void> => {
+      await writer.progress(20);
+      node.program = mainProgram;
+      await node.ostraka(['restart', CLUSTER]);
+      await node.lead(nodes.indexOf(node));
+      await writer.progress(20);
+    };
+    for (const node of nodes) await mount(node);
+    await writeFile(at(first), 'one');
+
     // The client's own node goes away too, so some requests fail.
     await writer.during(async () => {
-      for (const node of [second, first]) {
-        await writer.progress(20);
-        node.program = mainProgram;
-        await node.ostraka(['restart', CLUSTER]);
-        await node.lead(nodes.indexOf(node));
-        await writer.progress(20);
-      }
+      await upgrade(second);
+      await first.lead(0);
+      t.equal(await read(second), 'one', 'an old mount outlives the upgrade of its node');
+      await second.ostraka(['unmount', CLUSTER]);
+      t.match(await mount(second), { read_only_reason: /node "node1" leads it, and runs an earlier release/ });
+      await t.test('a new mount under an old leader only reads', async (t) => {
+        t.equal(await read(second), 'one');
+        await writeFile(at(first), 'two', { flag: 'r+' });
+        t.equal(await read(second), 'two');
+        t.same((await readdir(second.mountpoint)).sort(), ['file', 'split', 'whole']);
+        await t.rejects(writeFile(at(second), 'no'), { code: 'EROFS' });
+        await t.rejects(writeFile(at(second, 'new'), 'no'), { code: 'EROFS' });
+      });
+
+      await t.test('under a new leader, the new mount writes, and an old one on another node reads', async (t) => {
+        const file = await open(at(second));
+        t.teardown(() => file.close());
+        await second.lead(0);
+        await writeFile(at(second), 'six', { flag: 'r+' });
+        t.equal(await read(first), 'six');
+        t.equal(await file.readFile('utf8'), 'six');
+        await t.rejects(writeFile(at(first), 'no'), { code: 'EROFS' });
+      });
+
+      await upgrade(first);
+      await t.test("an old mount on the new leader's node writes, and the new mount sees it", async (t) => {
+        for (const text of ['ten', 'new', 'old']) {
+          await writeFile(at(first), text, { flag: 'r+' });
+          t.equal(await read(second), text);
+        }
+        await writeFile(at(second), 'end', { flag: 'r+' });
+        t.equal(await read(first), 'end');
+      });
     });
+
+    await first.ostraka(['unmount', CLUSTER]);
+    t.match(await mount(first), { read_only: false });
+    await writeFile(at(first), 'upgraded');
+    t.equal(await read(second), 'upgraded');
+    t.same((await readdir(at(second, 'split'))).sort(), (await readdir(at(first, 'split'))).sort());
+    for (const node of nodes) await node.ostraka(['unmount', CLUSTER]);
     await expectWhole(t, cluster);
   },
 );
