@@ -1,4 +1,5 @@
 /** Tests mounts on the nodes of a cluster, with real etcd and stores. */
+import { constants } from 'node:fs';
 import { mkdir, open, readdir, readFile, rename, rm, stat, utimes, writeFile, type FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
@@ -6,6 +7,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { FileProcess, lacksFileProcess } from '../../support/cluster/files/file-process.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { pattern } from '../../engine/namespace/fixture.js';
@@ -17,7 +19,8 @@ import { until } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
-const skip = lacksEtcd() || (await cannotRun());
+const skip = lacksEtcd() || (await cannotRun()) || (await lacksFileProcess());
+const CREATE = constants.O_WRONLY | constants.O_CREAT;
 const at = ({ mountpoint }: LoopbackNode, path: string): string => join(mountpoint, path);
 const mount = (node: LoopbackNode, ...more: string[]): Promise<unknown> =>
   node.json('mount', CLUSTER, node.mountpoint, ...more);
@@ -30,11 +33,12 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
   const { etcd, nodes } = await loopbackCluster(t, 2);
   const [a, b] = nodes as [LoopbackNode, LoopbackNode];
   await a.lead();
-  t.match(await mount(a), { read_only: false });
-  t.match(await mount(b), { read_only: true, read_only_reason: /node "node1" leads it/ });
+  for (const node of nodes) t.match(await mount(node), { read_only: false });
+  const writer = new FileProcess(a.mountpoint);
+  t.teardown(() => writer.kill());
   const large = pattern(20 * MiB, 1);
 
-  await t.test('the leader writes, and the other node sees each change at once (I11)', async (t) => {
+  await t.test('each node sees the changes of the other at once (I11)', async (t) => {
     await t.rejects(stat(at(b, 'file')), { code: 'ENOENT' });
     t.same(await readdir(b.mountpoint), []);
     await writeFile(at(a, 'file'), 'one');
@@ -52,13 +56,12 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     await reader.close();
     await writeFile(at(a, 'large'), large);
     t.ok((await readFile(at(b, 'large'))).equals(large));
-    const changes = [
-      () => writeFile(at(b, 'new'), ''),
-      () => mkdir(at(b, 'new')),
-      () => rm(at(b, 'large')),
-      () => open(at(b, 'large'), 'r+'),
-    ];
-    for (const change of changes) await t.rejects<unknown>(change(), { code: 'EROFS' });
+    await t.rejects(stat(at(a, 'new')), { code: 'ENOENT' });
+    await mkdir(at(b, 'new'));
+    await writeFile(at(b, 'new/large'), large);
+    t.ok((await readFile(at(a, 'new/large'))).equals(large));
+    await rm(at(b, 'new'), { recursive: true });
+    t.same(await readdir(a.mountpoint), ['large']);
   });
 
   await t.test('S3, snapshots and the commands that take a path work with the mounts', async (t) => {
@@ -85,48 +88,41 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     await a.ostraka(['sync', CLUSTER]);
   });
 
-  await t.test('the right to write follows the leader, and open files stay open', async (t) => {
+  await t.test('open files stay open when the leader moves', async (t) => {
     await writeFile(at(a, 'kept'), 'kept');
     const files = await Promise.all(nodes.map((node) => open(at(node, 'kept'))));
     await b.lead();
-    await t.rejects(writeFile(at(a, 'kept'), 'no'), { code: 'EROFS' });
-    await writeFile(at(b, 'kept'), 'moved');
+    await writeFile(at(a, 'kept'), 'moved');
     for (const file of files) t.equal(await text(file).finally(() => file.close()), 'moved');
   });
 
-  await t.test(
-    'when the leader is killed, what it acknowledged is kept, and a writer learns of the rest',
-    async (t) => {
-      const synced = await open(at(b, 'synced'), 'w');
-      const unsynced = await open(at(b, 'unsynced'), 'w');
-      await synced.writeFile(large);
-      await synced.sync();
-      // Starting a command closes a copy of each descriptor, which would save the write.
-      const pid = must((await b.report()).partitions[0]?.pid, 'it leads');
-      await unsynced.write('in doubt');
+  await t.test('when the leader is killed, the next one gets the unsaved writes', async (t) => {
+    await writeFile(at(b, 'saved'), large);
+    const pid = must((await b.report()).partitions[0]?.pid, 'it leads');
+    await writer.withFile(at(b, 'unsaved'), CREATE, async (fd) => {
+      await writer.call('write', fd, 'unsaved');
       kill(pid, 'SIGKILL');
-      t.ok((await readFile(at(a, 'synced'))).equals(large));
-      await t.rejects(unsynced.sync(), { code: 'EIO' });
-      await t.rejects(unsynced.close(), { code: 'EIO' });
-      await synced.close();
-    },
-  );
+    });
+    t.ok((await readFile(at(a, 'saved'))).equals(large));
+    t.equal(await readFile(at(a, 'unsaved'), 'utf8'), 'unsaved');
+  });
 
-  await t.test('without etcd, fsync fails', async (t) => {
+  await t.test('without etcd, fsync waits', async (t) => {
     await a.lead();
-    const file = await open(at(a, 'no majority'), 'w');
-    await file.write('data');
+    const fd = await writer.call('open', at(a, 'no majority'), CREATE);
     const member = must(etcd.members[0], 'a member');
     const log = (): Promise<string> => readFile(join(a.folder, 'state', `${CLUSTER}.log`), 'utf8');
     const logged = (await log()).length;
     await member.kill();
-    const synced = t.rejects(file.sync(), { code: /^(EIO|EROFS)$/ });
+    await writer.call('write', fd, 'data');
+    const synced = writer.call('fsync', fd).then(() => 'synced', String);
     await until('the leader has given up', async () => /no longer leads/.test((await log()).slice(logged)), 200_000);
+    t.equal(await Promise.race([synced, Promise.resolve('waiting')]), 'waiting');
     member.start();
     await etcd.ready();
-    await synced;
-    await t.rejects(file.close(), { code: 'EIO' });
-    await until('the mounts work again', async () => (await readFile(at(b, 'kept'), 'utf8')) === 'moved', 200_000);
+    t.equal(await synced, 'synced');
+    await writer.call('close', fd);
+    t.equal(await readFile(at(b, 'no majority'), 'utf8'), 'data');
   });
 
   await t.test('a mount returns after its process is killed, and outlives its node', async (t) => {
