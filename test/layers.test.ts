@@ -65,8 +65,8 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   'better-sqlite3-multiple-ciphers': ['metadata/index'],
   // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds
   // the package, index/ keeps the working replica, frontend/ reads the mount table, and the layers from config/ up keep
-  // this machine's files. packaging/ runs only at build time.
-  'node:fs': ['base', 'metadata/index', ...LOCAL],
+  // this machine's files. packaging/ runs only at build time. A cluster's mount has a journal in shared memory.
+  'node:fs': ['base', 'metadata/index', 'cluster/files/mount', ...LOCAL],
   'node:fs/promises': ['base', 'metadata/index', 'frontend', 'cluster', ...LOCAL],
   'node:child_process': ['pool/process', 'copies/backup', 'cluster/node', 'cluster/hosts', 'cli', 'packaging'],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/. hosts/ makes keys, and signs

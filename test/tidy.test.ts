@@ -99,10 +99,11 @@ const bans: readonly Ban[] = [
     // The calls in src/metadata/index run on the replicas' thread, like SQLite, so a hung disk blocks neither the event
     // loop nor Node's thread pool. The logger writes synchronously and rotates its file between two lines. The service
     // manager reads only /proc.
-    // The system's certificate authorities are read once, as OpenSSL does it.
+    // The system's certificate authorities are read once, as OpenSSL does it. A mount's journal is in shared memory.
     allowed: [
       'src/base/net/trust.ts',
       'src/cli/',
+      'src/cluster/files/mount/write-journal.ts',
       'src/metadata/index/sqlite/log-entries.ts',
       'src/metadata/index/sqlite/replica-worker.ts',
       'src/metadata/index/sqlite/sqlite-shortage.ts',

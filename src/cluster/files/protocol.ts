@@ -27,7 +27,7 @@ export const FILES_VERSION = 1;
 
 /** What a mount tells the leader about the process that has made a call. */
 export interface SentCaller extends Pick<FileCaller, 'uid' | 'gid' | 'pid' | 'umask' | 'contexts' | 'writesFromCache'> {
-  /** Those of its supplementary groups that decide whether a set-group-id bit stays. */
+  /** The supplementary groups that decide whether a set-group-id bit stays. */
   readonly groups?: readonly number[];
 }
 
@@ -111,7 +111,7 @@ export interface ChangingCalls {
     flags: number,
     caller: SentCaller,
   ): Attributes;
-  /** It fails with ECANCELED, and changes nothing, if the connection lacks a staged blob. */
+  /** Fails with ECANCELED, and changes nothing, if the connection lacks a staged blob. */
   commit(handle: OpenHandle, batch: SentBatch, caller: SentCaller): undefined;
   allocate(handle: OpenHandle, offset: number, bytes: number, mode: AllocateMode, caller: SentCaller): undefined;
   copyRange(source: OpenFileOffset, target: OpenFileOffset, bytes: number, caller: SentCaller): number;
@@ -174,7 +174,7 @@ export interface Recall {
 }
 
 /** The calls from a leader to a mount. */
-export interface LeaderCalls {
+export interface CallsToMount {
   recall(recall: Recall): undefined;
   /** Sends the unsaved writes of a file. */
   save(ino: Ino): undefined;

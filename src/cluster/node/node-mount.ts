@@ -4,7 +4,6 @@
  * key.
  */
 import { closeSync } from 'node:fs';
-import { performance } from 'node:perf_hooks';
 import * as v from 'valibot';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { declaring, type OperationOn } from '../../admin/api/operation.js';
@@ -175,7 +174,7 @@ export class NodeMount {
     this.#closers.push(() => peers.close());
     this.#closers.push(() => namespace.close());
     const takeover = new MountTakeover(namespace.partitions, record);
-    if (record.isInherited) await takeover.reopen(memory?.state.inherited().files ?? [], performance.now());
+    if (record.isInherited) await takeover.reopen(memory?.state.inherited().files ?? [], 1000 * process.uptime());
     // A trial connection fails sooner than a call of the mount would, and says why.
     await this.#retryIfUnattended(async () => {
       const socket = await peers.connect(cluster.partition, FILES_SERVICE);
@@ -255,8 +254,9 @@ export class NodeMount {
       });
     if (takeover !== undefined) {
       const memory = await open(true);
-      if (memory?.state.complete === true && memory.record.isInherited)
+      if (memory?.state.complete === true && memory.record.isInherited) {
         return { memory, connection: takeover.connection };
+      }
       log('error', 'the mount of the previous process cannot be taken over, so it is mounted again');
       closeSync(takeover.connection);
       mountLost?.();

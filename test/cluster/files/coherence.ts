@@ -120,8 +120,9 @@ async function testCapabilities(t: Test, side: Side, other: Side, name: string):
   await succeed(user.setxattr(host.at(name), CAPABILITY, RAW_SOCKETS));
   await succeed(user.write(fd, 'more'));
   await succeed(user.close(fd));
-  for (const each of [side, other])
+  for (const each of [side, other]) {
     t.equal(outcome(await each.user.getxattr(each.host.at(name), CAPABILITY)), 'ENODATA');
+  }
 }
 
 async function testTimes(t: Test, side: Side): Promise<void> {
@@ -198,7 +199,10 @@ async function takeTurns(hosts: TwoHosts, original: Buffer, seed: number): Promi
   const join = async (host: MountedHost, index: number): Promise<SharedFile> => {
     const agents = [await host.startAgent(), await host.startAgent()];
     const target = {
-      agent: () => must(agents.pop(), 'two agents suffice'),
+      agent() {
+        const agent = agents.pop();
+        return must(agent, 'two agents suffice');
+      },
       original: { path: host.at('original'), content: original },
     };
     return new SharedFile(target, host.at(`file${seed}`), seededRandom(2 * seed + index), model);

@@ -85,8 +85,9 @@ void t.test('a change that was not answered happens exactly once', async (t) => 
   const log = await mount.create('log', O_RDWR | O_APPEND);
   const cut = await mount.create('cut');
   const copy = await mount.create('copy');
-  for (const name of ['unlinked', 'renamed', 'linked'])
+  for (const name of ['unlinked', 'renamed', 'linked']) {
     await writeFile(partition.pool.namespace, ROOT, name, pattern(9, 1));
+  }
   const linked = await mount.open(must(await namespace.lookup(ROOT, 'linked'), 'it was made').ino);
   await namespace.lookup(ROOT, 'renamed');
   await namespace.mkdir(ROOT, 'removed', 0o755, root);
@@ -200,7 +201,7 @@ void t.test('I8: a refused batch is reported, and the file keeps its old content
   await namespace.setattr(ino, { size: 0 }, root, replacer[1]);
   await mount.write(replacer, 0, large);
   t.equal(await codeOf(() => namespace.flush(...replacer)), 'EDQUOT');
-  for (const _attempt of [1, 2]) t.equal(await codeOf(() => mount.write(replacer, 0, 'mixed')), 'EDQUOT');
+  for (const text of ['mixed', 'again']) t.equal(await codeOf(() => mount.write(replacer, 0, text)), 'EDQUOT');
   t.equal(await mount.read(replacer), 'older');
 });
 

@@ -3,13 +3,13 @@ import { nativeIo } from '../../../base/native/native-io.js';
 import type { PoolNamespace } from '../../../engine/filesystem/pool-namespace.js';
 import type { Attributes, FileCaller, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import type { SentCaller, SplitPath } from '../protocol.js';
-import type { OpenFiles } from './open-files.js';
+import type { SessionFiles } from './open-files.js';
 
 /** A call fills these in. */
 export interface AnswerNotes {
   /** The inodes on which the result rests. */
   shown: Ino[];
-  /** Those that the mount must not cache. */
+  /** The inodes that the mount must not cache. */
   uncached: Ino[];
   roomBytes?: number;
   split?: SplitPath;
@@ -19,7 +19,7 @@ export interface CallContext {
   /** The namespace as the mount sees it, with `/.ostraka`. */
   readonly namespace: Namespace;
   readonly pool: PoolNamespace;
-  readonly files: OpenFiles;
+  readonly files: SessionFiles;
   readonly notes: AnswerNotes;
   /** @throws OperatingError EROFS */
   checkWritable(): void;

@@ -15,7 +15,7 @@ import { ConnectedMount } from './connected-mount.js';
 import { InodeQueues } from './inode-queues.js';
 import { OlderMount } from './older-mount.js';
 import type { FileServerOptions, FileServices } from './services.js';
-import { Sessions } from './sessions.js';
+import { MountSessions } from './sessions.js';
 
 const helloSchema = v.object({
   version: v.literal(FILES_VERSION),
@@ -99,7 +99,7 @@ export class FileServer {
   /** Takes over the sessions of the last leader. From then on, every change waits for the mounts that have leases. */
   static async open(options: FileServerOptions): Promise<FileServer> {
     const { namespace } = options;
-    const sessions = new Sessions(options);
+    const sessions = new MountSessions(options);
     await sessions.load();
     const watch = new ChangeWatch(namespace, sessions.leases);
     namespace.objects.changes.flushKernel = (ino) => sessions.saveWrites(ino);

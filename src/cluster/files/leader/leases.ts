@@ -16,7 +16,7 @@ export class MountLease {
   readonly #shown = new Set<Ino>();
   /** The recalls in progress, each with the function that ends it. */
   readonly #recalls = new Map<Promise<void>, () => void>();
-  /** Those of them that the mount will never answer. */
+  /** The recalls that the mount will never answer. */
   readonly #undelivered = new Set<() => void>();
   #endMs = -Infinity;
 
@@ -45,7 +45,8 @@ export class MountLease {
     const evicted: Ino[] = [];
     for (const ino of this.#shown) {
       this.#shown.delete(ino);
-      if (evicted.push(ino) === EVICTED_INODES) break;
+      evicted.push(ino);
+      if (evicted.length === EVICTED_INODES) break;
     }
     this.recall({ evicted });
   }

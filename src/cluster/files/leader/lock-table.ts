@@ -103,7 +103,8 @@ export class LockTable {
     change.onCommit(() => {
       this.load(mount, ino, locks);
       for (const [waiter, { awaited }] of this.#mounts) {
-        if (awaited.delete(ino)) this.wake(waiter, ino);
+        const wasWaiting = awaited.delete(ino);
+        if (wasWaiting) this.wake(waiter, ino);
       }
     });
   }

@@ -6,7 +6,7 @@ import type { ReceivedCall } from '../call-channel.js';
 import { findMethod, type FileCallAnswer, type MountHello } from '../protocol.js';
 import type { CallContext } from './call-context.js';
 import { bufferedCalls, changingCalls } from './changing-calls.js';
-import { OpenFiles } from './open-files.js';
+import { SessionFiles } from './open-files.js';
 import { readingCalls } from './reading-calls.js';
 import type { FileServices } from './services.js';
 
@@ -20,7 +20,7 @@ export class OlderMount {
   /** Its kernel manages locks and appends alone, so only the mount on the leader's node may write. */
   readonly isWritable: boolean;
   readonly #namespace: Namespace;
-  readonly #files = new OpenFiles();
+  readonly #files = new SessionFiles();
 
   constructor(
     hello: MountHello,

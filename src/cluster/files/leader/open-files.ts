@@ -20,7 +20,7 @@ interface Open {
 }
 
 /** Each method takes the handle that the mount has chosen. */
-export class OpenFiles {
+export class SessionFiles {
   readonly #open = new Map<OpenHandle, Open & { endUse(): void }>();
   readonly #inodes = new UseCounts<Ino>();
 

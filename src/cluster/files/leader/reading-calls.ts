@@ -63,8 +63,10 @@ export function readingCalls(context: CallContext, describe: Describe): Served<R
     statfs: (ino) => namespace.statfs(ino),
     open: async (chosen, ino, flags, caller) => {
       if (opensForWrite(flags) || truncatesOnOpen(flags)) context.checkWritable();
-      if (files.isNew(chosen))
-        await files.keep(namespace, chosen, [ino, await namespace.open(ino, flags, caller)], flags);
+      if (files.isNew(chosen)) {
+        const handle = await namespace.open(ino, flags, caller);
+        await files.keep(namespace, chosen, [ino, handle], flags);
+      }
       notes.shown.push(ino);
       if (opensForWrite(flags)) notes.roomBytes = pool.remoteFiles.roomBytes(...files.file(chosen));
     },

@@ -7,7 +7,7 @@ import type { MountHello } from '../protocol.js';
 import type { BucketLayouts } from './bucket-calls.js';
 import type { ChangeWatch } from './change-watch.js';
 import type { InodeQueues } from './inode-queues.js';
-import type { Sessions, SessionsOptions } from './sessions.js';
+import type { MountSessions, SessionsOptions } from './sessions.js';
 
 export interface FileServerOptions extends SessionsOptions {
   /** The Unix socket. */
@@ -28,7 +28,7 @@ export interface FileServerOptions extends SessionsOptions {
 }
 
 export interface FileServices extends FileServerOptions {
-  readonly sessions: Sessions;
+  readonly sessions: MountSessions;
   readonly watch: ChangeWatch;
   readonly queues: InodeQueues;
 }

@@ -2,7 +2,7 @@
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import { PendingWork } from '../../../base/async/in-flight.js';
-import { refuse } from '../../../base/errors.js';
+import { allSettled, refuse } from '../../../base/errors.js';
 import type { RecordChange } from '../../../engine/namespace/api/namespace.js';
 import {
   encodeReceiptRow,
@@ -13,10 +13,10 @@ import {
 import { RECEIPT_SLOTS, RECENT_RECEIPTS_MAX } from '../limits.js';
 import type { ChangeHeader } from '../protocol.js';
 import { MountLease } from './leases.js';
-import { OpenFiles } from './open-files.js';
+import { SessionFiles } from './open-files.js';
 
 export class Session {
-  readonly files = new OpenFiles();
+  readonly files = new SessionFiles();
   readonly lease: MountLease;
   /** By slot. */
   readonly receipts = new Map<number, ReceiptRow>();
@@ -27,7 +27,7 @@ export class Session {
   silentMs = 0;
   /** The mount has not opened its files again since this leader began. */
   isAwaited = false;
-  /** The latest results. A process that has taken over the mount may use a slot before it repeats that slot's change. */
+  /** The latest results. After a takeover, a mount may use a slot before it repeats that slot's change. */
   readonly #results = new LRUCache<string, number>({ max: RECENT_RECEIPTS_MAX });
   /** The attempts in progress, by the ids of their changes. */
   readonly #attempts = new Map<string, Promise<unknown>>();
@@ -59,7 +59,7 @@ export class Session {
   ): Promise<T> {
     if (!Number.isInteger(slot) || slot < 0 || slot >= RECEIPT_SLOTS) refuse('EPROTO', `there is no slot ${slot}`);
     // An attempt from an earlier connection may still be running.
-    while (this.#attempts.has(id)) await Promise.allSettled([this.#attempts.get(id)]);
+    while (this.#attempts.has(id)) await allSettled([Promise.resolve(this.#attempts.get(id))]);
     const receipt = [...this.receipts.values()].find(({ changeId }) => changeId === id);
     const earlier = receipt?.result ?? this.#results.get(id);
     if (earlier !== undefined) return replay(earlier);

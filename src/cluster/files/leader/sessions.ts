@@ -30,7 +30,7 @@ export interface SessionsOptions {
   readonly log: Log;
 }
 
-export class Sessions {
+export class MountSessions {
   readonly leases = new Leases();
   readonly locks: LockTable;
   readonly #sessions = new Map<number, Session>();

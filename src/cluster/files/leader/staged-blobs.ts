@@ -7,7 +7,7 @@ import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js
 import type { RemoteFiles, WriteBatch } from '../../../engine/namespace/files/remote-files.js';
 import type { CallChannel } from '../call-channel.js';
 import { STAGED_BLOBS_MAX } from '../limits.js';
-import type { LeaderCalls, SentBatch } from '../protocol.js';
+import type { CallsToMount, SentBatch } from '../protocol.js';
 
 export class StagedBlobs {
   /** By the numbers that the mount has chosen. */
@@ -52,10 +52,10 @@ export class StagedBlobs {
 
   async #ask<Name extends 'encode' | 'write'>(
     name: Name,
-    ...given: Parameters<LeaderCalls[Name]>
-  ): Promise<ReturnType<LeaderCalls[Name]>> {
+    ...given: Parameters<CallsToMount[Name]>
+  ): Promise<ReturnType<CallsToMount[Name]>> {
     const answer = await this.channel.call(name, given);
-    if ('ok' in answer) return answer.ok as ReturnType<LeaderCalls[Name]>;
+    if ('ok' in answer) return answer.ok as ReturnType<CallsToMount[Name]>;
     if ('code' in answer) throw reviveError(answer);
     return refuse('ECONNRESET', answer.again);
   }

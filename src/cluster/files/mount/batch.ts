@@ -68,8 +68,8 @@ export class Batch {
     this.#buffer.set(data, this.bytes);
     this.bytes += data.length;
     const range = this.#ranges.at(-1);
-    if (range !== undefined && (write.appends || range.offset + range.bytes === write.offset))
-      range.bytes += data.length;
+    const continues = range !== undefined && (write.appends || range.offset + range.bytes === write.offset);
+    if (continues) range.bytes += data.length;
     else this.#ranges.push({ offset: write.offset, bytes: data.length });
   }
 

@@ -2,14 +2,14 @@
  * The names of a mount. That of a whole cluster has the buckets of the other partitions in its root, and shows split
  * buckets whole. An entry of partition 0 keeps its name, and a bucket of that name gets a suffix.
  */
-import { createHash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
+import { sha256Of } from '../../../base/crypto/sha256.js';
 import { S_IFDIR } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, DirectoryEntry, Ino } from '../../../engine/namespace/api/namespace.js';
 import { BUCKETS_MAX } from '../../../engine/namespace/limits.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { SplitPath } from '../protocol.js';
-import type { Partitions } from './partitions.js';
+import type { MountedPartitions } from './partitions.js';
 import type { RemotePartition } from './remote-partition.js';
 import { refuseMovedListing, SIGNATURE_UNIT, SplitDirectory } from './split-directory.js';
 
@@ -17,14 +17,13 @@ const SUFFIX = '@bucket';
 const BUCKET_NAME = /^[a-z0-9.-]{3,63}$/;
 /** The buckets follow the root's own entries, each at an offset that depends only on its name. */
 const BUCKETS_OFFSET = 2 ** 48;
-const bucketOffset = (name: string): number =>
-  BUCKETS_OFFSET + 1 + createHash('sha256').update(name).digest().readUIntLE(0, 6);
+const bucketOffset = (name: string): number => BUCKETS_OFFSET + 1 + sha256Of(name).readUIntLE(0, 6);
 
 export class ClusterTree {
   /** Where each bucket was last found. It is a hint, which the bucket's partition confirms. */
   readonly #found = new LRUCache<string, Ino>({ max: BUCKETS_MAX });
 
-  constructor(private readonly partitions: Partitions) {}
+  constructor(private readonly partitions: MountedPartitions) {}
 
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
     const partition = this.partitions.of(parent);

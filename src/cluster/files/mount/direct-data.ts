@@ -8,7 +8,7 @@ import type { DirectStores } from '../../../data/storage/direct/direct-stores.js
 import type { OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { LocatedBytes } from '../../../engine/namespace/files/remote-files.js';
 import { DIRECT_RANGE_BYTES_MIN, DIRECT_WRITES_MAX } from '../limits.js';
-import type { LeaderCalls, Served } from '../protocol.js';
+import type { CallsToMount, Served } from '../protocol.js';
 import type { LeaderLink } from './leader-link.js';
 
 export class DirectData {
@@ -21,7 +21,7 @@ export class DirectData {
   /** @param stores without them, all data passes through the leader */
   constructor(private readonly stores: Pick<DirectStores, 'send' | 'read'> | undefined) {}
 
-  readonly calls: Served<Pick<LeaderCalls, 'encode' | 'write'>> = {
+  readonly calls: Served<Pick<CallsToMount, 'encode' | 'write'>> = {
     encode: (blob, recipe) => this.#sender(blob).encode(recipe),
     write: (blob, places) => this.#sender(blob).write(places),
   };

@@ -33,7 +33,7 @@ import {
   type ChangingCalls,
   type FileCallAnswer,
   type FileCalls,
-  type LeaderCalls,
+  type CallsToMount,
   type MountHello,
   type ReopenedFile,
   type Served,
@@ -44,7 +44,7 @@ import type { MountRecord } from './mount-record.js';
 
 /** What a link needs of the mount. */
 export interface LinkUser {
-  readonly calls: Served<LeaderCalls>;
+  readonly calls: Served<CallsToMount>;
   openFiles(): ReopenedFile[];
   /** Drops the cache at once, and resolves when the kernel has nothing of it either. */
   dropCache(): Promise<void>;
@@ -63,7 +63,7 @@ export interface LeaderLinkOptions {
 }
 
 /** The files that are open on the leader have been opened again on this connection. */
-export interface LeaderConnection {
+export interface LinkConnection {
   readonly channel: CallChannel;
   /** Undefined for a leader of the last release. */
   readonly session: SessionTerms | undefined;
@@ -91,8 +91,8 @@ export class LeaderLink {
   readonly #reads = new Semaphore(FILE_CALLS_MAX);
   readonly #changes = new Semaphore(FILE_CALLS_MAX);
   readonly #freeSlots = Array.from({ length: RECEIPT_SLOTS }, (_, slot) => slot);
-  #connection: LeaderConnection | undefined;
-  #connecting: Promise<LeaderConnection> | undefined;
+  #connection: LinkConnection | undefined;
+  #connecting: Promise<LinkConnection> | undefined;
   /** Resolves when the kernel has dropped what earlier connections have brought. */
   #dropped: Promise<unknown>;
   #losses = 0;
@@ -123,14 +123,14 @@ export class LeaderLink {
     return this.#connection?.session?.batchBytes ?? FUSE_IO_BYTES_MAX;
   }
 
-  get #current(): LeaderConnection | undefined {
+  get #current(): LinkConnection | undefined {
     return this.#connection?.channel.isOpen === true ? this.#connection : undefined;
   }
 
   /** Waits for a leader. @throws OperatingError EIO */
-  async connection(): Promise<LeaderConnection> {
+  async connection(): Promise<LinkConnection> {
     const { ok } = await this.#repeat((connection) => Promise.resolve({ ok: connection }));
-    return ok as LeaderConnection;
+    return ok as LinkConnection;
   }
 
   /** Makes a call that may run twice. @throws OperatingError the leader's error; EIO if no leader answers */
@@ -139,7 +139,7 @@ export class LeaderLink {
     given: Parameters<FileCalls[Name]>,
     onSuccess?: OnSuccess<Name>,
   ): Promise<Result<Name>> {
-    const attempt = ({ channel, session }: LeaderConnection): Promise<FileCallAnswer> => {
+    const attempt = ({ channel, session }: LinkConnection): Promise<FileCallAnswer> => {
       const send = (): Promise<FileCallAnswer> => this.#send(channel, name, given, undefined, onSuccess);
       // A recall may wait for a read, so the wait for recalls must not take the place of one.
       if (name !== 'awaitRecalls') return this.#reads.run(send);
@@ -161,7 +161,7 @@ export class LeaderLink {
   ): Promise<Result<Name>> {
     const losses = this.#losses;
     let header: ChangeHeader | undefined;
-    const attempt = (slot: number, { channel, session }: LeaderConnection): Promise<FileCallAnswer> => {
+    const attempt = (slot: number, { channel, session }: LinkConnection): Promise<FileCallAnswer> => {
       if (session === undefined) {
         const code = header === undefined ? 'EROFS' : 'EIO';
         refuse(code, `the leader of partition ${this.options.partition} runs an earlier release`);
@@ -209,7 +209,7 @@ export class LeaderLink {
   }
 
   async #repeat(
-    attempt: (connection: LeaderConnection) => Promise<FileCallAnswer>,
+    attempt: (connection: LinkConnection) => Promise<FileCallAnswer>,
     deadlineMs = this.#deadlineMs,
   ): Promise<Success> {
     const { peers, partition } = this.options;
@@ -226,7 +226,7 @@ export class LeaderLink {
     }
   }
 
-  #connect(): Promise<LeaderConnection> {
+  #connect(): Promise<LinkConnection> {
     if (this.#isClosed) return Promise.reject(new OperatingError('ENOTCONN', 'the mount has ended'));
     const current = this.#current;
     if (current !== undefined) return Promise.resolve(current);
@@ -234,7 +234,7 @@ export class LeaderLink {
     return this.#connecting;
   }
 
-  async #open(): Promise<LeaderConnection> {
+  async #open(): Promise<LinkConnection> {
     const { peers, partition } = this.options;
     await this.#connection?.channel.closed;
     const socket = await peers.attempt(partition, FILES_SERVICE);
@@ -281,7 +281,9 @@ export class LeaderLink {
     }
     record.setGeneration(partition, session.generation);
     const files = this.user.openFiles();
-    while (files.length > 0) await this.#control(channel, 'reopen', files.splice(0, REOPENED_FILES_MAX));
+    for (let start = 0; start < files.length; start += REOPENED_FILES_MAX) {
+      await this.#control(channel, 'reopen', files.slice(start, start + REOPENED_FILES_MAX));
+    }
     this.user.onResumed(await this.#control(channel, 'resume'));
     return session;
   }
@@ -318,7 +320,7 @@ export class LeaderLink {
   }
 
   /** Waits until the next renewal is due, or the connection has ended. */
-  async #pause({ channel: { socket } }: LeaderConnection): Promise<void> {
+  async #pause({ channel: { socket } }: LinkConnection): Promise<void> {
     if (socket.destroyed) return;
     const { promise, resolve } = new Deferred();
     const cancel = this.options.peers.clock.after(RENEWAL_MS, resolve);
@@ -329,7 +331,7 @@ export class LeaderLink {
     socket.off('close', wake);
   }
 
-  async #renew(connection: LeaderConnection, isDropped: boolean): Promise<void> {
+  async #renew(connection: LinkConnection, isDropped: boolean): Promise<void> {
     const { clock } = this.options.peers;
     if (!isDropped) return this.#control(connection.channel, 'discard', []);
     const endMs = clock.monotonicMs() + LEASE_MS - LEASE_MARGIN_MS;

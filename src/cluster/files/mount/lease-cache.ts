@@ -15,7 +15,7 @@ export interface InodeValues {
   /** Undefined is a missing attribute. */
   [name: `xattr/${string}`]: Buffer | undefined;
   [offset: `entries/${number}`]: readonly DirectoryEntry[];
-  /** It is true if the inode is the directory of this bucket. */
+  /** True if the inode is the directory of this bucket. */
   [name: `bucket/${string}`]: true;
 }
 

@@ -7,13 +7,13 @@ import { opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import { UNSAVED_BYTES_MAX } from '../limits.js';
 import type { ReopenedFile } from '../protocol.js';
-import { FileWriter, type WriterResources } from './file-writer.js';
+import { BatchWriter, type WriterResources } from './batch-writer.js';
 import { localIno } from './inode-numbers.js';
 import type { RemotePartition } from './remote-partition.js';
 import { LOSS_ID, type WriteJournal } from './write-journal.js';
 
 /** One result of open(2), or a hold. */
-export interface OpenFile extends Omit<ReopenedFile, 'ino'> {
+export interface MountedFile extends Omit<ReopenedFile, 'ino'> {
   readonly inode: OpenInode;
   /** The thread that has opened it. The kernel sends its O_TRUNC without a handle. */
   readonly pid: number;
@@ -29,8 +29,8 @@ export interface OpenFile extends Omit<ReopenedFile, 'ino'> {
 export interface OpenInode {
   readonly ino: Ino;
   readonly partition: RemotePartition;
-  readonly files: Set<OpenFile>;
-  readonly writer: FileWriter;
+  readonly files: Set<MountedFile>;
+  readonly writer: BatchWriter;
   /** The calls about its locks run in order. */
   readonly locking: Mutex;
   /** The leader may have locks of this mount on it. */
@@ -41,12 +41,12 @@ export interface OpenInode {
   setGroup: number | undefined;
 }
 
-export const isWriter = ({ flags }: OpenFile): boolean => flags !== undefined && opensForWrite(flags);
+export const isWriter = ({ flags }: MountedFile): boolean => flags !== undefined && opensForWrite(flags);
 
 export class OpenInodes {
   /** The requests whose writes an earlier process has accepted. The kernel may send them again. */
   readonly acceptedRequests = new Set<number>();
-  readonly #files = new Map<OpenHandle, OpenFile>();
+  readonly #files = new Map<OpenHandle, MountedFile>();
   readonly #inodes = new Map<Ino, OpenInode>();
   readonly #resources: WriterResources;
   readonly #saved = new ConditionVariable();
@@ -76,12 +76,12 @@ export class OpenInodes {
     return this.#inodes.get(ino);
   }
 
-  find(handle: OpenHandle | undefined): OpenFile | undefined {
+  find(handle: OpenHandle | undefined): MountedFile | undefined {
     return handle === undefined ? undefined : this.#files.get(handle);
   }
 
   /** @throws OperatingError EBADF for a file of `/.ostraka` that an earlier process has opened */
-  file(handle: OpenHandle): OpenFile {
+  file(handle: OpenHandle): MountedFile {
     return this.#files.get(handle) ?? refuse('EBADF', `handle ${handle} is not open`);
   }
 
@@ -91,7 +91,7 @@ export class OpenInodes {
     return files.map(({ handle, inode, flags, isUnnamed }) => ({ handle, ino: localIno(inode.ino), flags, isUnnamed }));
   }
 
-  add(partition: RemotePartition, { ino, ...opened }: ReopenedFile, pid: number): OpenFile {
+  add(partition: RemotePartition, { ino, ...opened }: ReopenedFile, pid: number): MountedFile {
     const inode = this.#inodes.get(ino) ?? this.#newInode(partition, ino);
     const errors = { writeError: undefined, saveError: undefined, lost: undefined, unlocked: undefined };
     const file = { ...opened, inode, pid, ...errors };
@@ -101,7 +101,7 @@ export class OpenInodes {
   }
 
   /** The file's writes must have been saved. */
-  remove(file: OpenFile): void {
+  remove(file: MountedFile): void {
     this.#files.delete(file.handle);
     file.inode.files.delete(file);
     if (file.inode.files.size > 0) return;
@@ -161,7 +161,7 @@ export class OpenInodes {
 
   #newInode(partition: RemotePartition, ino: Ino): OpenInode {
     // Writes that follow a lost truncation would be mixed with the old content.
-    const writer = new FileWriter(ino, partition, this.#resources, (error, hasLostTruncation) =>
+    const writer = new BatchWriter(ino, partition, this.#resources, (error, hasLostTruncation) =>
       this.loseWrites(inode, error, hasLostTruncation),
     );
     const locking = new Mutex();

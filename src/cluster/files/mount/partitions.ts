@@ -30,7 +30,7 @@ export interface PartitionsOptions extends Pick<LeaderLinkOptions, 'peers'> {
 
 const NO_KERNEL: KernelNotifier = { dropInode: () => Promise.resolve(false), dropName: () => Promise.resolve(false) };
 
-export class Partitions {
+export class MountedPartitions {
   /** Is called when a leader reports that the locks of a file have changed. */
   onLocksChanged: (ino: Ino) => void = () => undefined;
   readonly clock: Clock;

@@ -9,8 +9,8 @@ import { FILE_BYTES_MAX } from '../../../engine/namespace/limits.js';
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import type { SentCaller } from '../protocol.js';
 import { localIno } from './inode-numbers.js';
-import { isWriter, type OpenFile } from './open-inodes.js';
-import type { Partitions } from './partitions.js';
+import { isWriter, type MountedFile } from './open-inodes.js';
+import type { MountedPartitions } from './partitions.js';
 
 const NO_BYTES = Buffer.alloc(0);
 
@@ -21,13 +21,14 @@ export function sentCaller(caller: FileCaller, gid?: number): SentCaller {
   return { uid, gid: caller.gid, pid, umask, contexts, groups };
 }
 
-export const setGroupOf = ({ mode, gid }: Attributes): number | undefined => ((mode & S_ISGID) === 0 ? undefined : gid);
+export const findSetGroup = ({ mode, gid }: Attributes): number | undefined =>
+  (mode & S_ISGID) === 0 ? undefined : gid;
 
-export class RemoteFiles {
+export class MountedFiles {
   /** The leaders' parts of the latest closes. */
   readonly #releases = new PendingWork();
 
-  constructor(private readonly partitions: Partitions) {}
+  constructor(private readonly partitions: MountedPartitions) {}
 
   /** Returns the attributes of an inode, with the unsaved writes of this mount. */
   async attributes(ino: Ino): Promise<Attributes> {
@@ -35,12 +36,12 @@ export class RemoteFiles {
     const partition = this.partitions.of(ino);
     const isWritten = inode !== undefined && (inode.writer.isDirty || [...inode.files].some(isWriter));
     const attributes = await (isWritten ? inode.writer.attributes() : partition.getattr(ino));
-    if (inode !== undefined) inode.setGroup = setGroupOf(attributes);
+    if (inode !== undefined) inode.setGroup = findSetGroup(attributes);
     return attributes;
   }
 
   /** Precedes a read of cached pages. @throws OperatingError EIO if the file was to be read under a lock */
-  async beforeRead(file: OpenFile): Promise<Attributes> {
+  async beforeRead(file: MountedFile): Promise<Attributes> {
     const { ino, partition } = file.inode;
     const attributes = await this.attributes(ino);
     if (file.unlocked !== undefined) throw file.unlocked;
@@ -59,7 +60,7 @@ export class RemoteFiles {
     const { partitions } = this;
     const partition = partitions.of(ino);
     const { session } = await partition.link.connection();
-    let file: OpenFile | undefined;
+    let file: MountedFile | undefined;
     const add = ({ roomBytes }: { readonly roomBytes?: number }): void => {
       file =
         partitions.inodes.find(handle) ??
@@ -109,7 +110,7 @@ export class RemoteFiles {
           caller.pid,
         );
         inode.writer.roomBytes = answer.roomBytes ?? Infinity;
-        inode.setGroup = setGroupOf(answer.ok);
+        inode.setGroup = findSetGroup(answer.ok);
         if (answer.roomBytes !== undefined) partition.kernel.created(ino);
       },
     );
@@ -123,14 +124,14 @@ export class RemoteFiles {
   }
 
   /** Returns the writer whose truncation to zero may wait for its writes, if there is one. */
-  findTruncatingWriter(ino: Ino, handle: OpenHandle | undefined, { pid }: FileCaller): OpenFile | undefined {
+  findTruncatingWriter(ino: Ino, handle: OpenHandle | undefined, { pid }: FileCaller): MountedFile | undefined {
     const files = [...(this.partitions.inodes.inode(ino)?.files ?? [])].filter(isWriter);
     if (handle !== undefined) return files.find((file) => file.handle === handle);
     return files.findLast((file) => file.pid === pid);
   }
 
   /** Truncates a file to zero bytes, together with the writes that follow. */
-  async empty(file: OpenFile, caller: FileCaller): Promise<void> {
+  async empty(file: MountedFile, caller: FileCaller): Promise<void> {
     const { writer, setGroup } = file.inode;
     await this.#confirmLocks(file);
     if (file.lost !== undefined) throw file.lost;
@@ -148,7 +149,7 @@ export class RemoteFiles {
     });
   }
 
-  async read(file: OpenFile, offset: number, bytes: number): Promise<Buffer> {
+  async read(file: MountedFile, offset: number, bytes: number): Promise<Buffer> {
     const { ino, writer, partition } = file.inode;
     const content = await partition.kernel.reading(ino, async () => {
       if (writer.isDirty) await writer.save();
@@ -159,7 +160,7 @@ export class RemoteFiles {
   }
 
   /** Copies `data` before it first waits. */
-  async write(file: OpenFile, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
+  async write(file: MountedFile, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
     const { ino, partition, writer, setGroup, hasLocks } = file.inode;
     if (offset + data.length > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
     const bypassesPages = caller.writesDirectly === true && appends(file.flags ?? 0);
@@ -192,7 +193,7 @@ export class RemoteFiles {
   }
 
   /** Handles `close` and `fsync`. Each close reports lost writes until a write or `fsync` has, as may one more. */
-  async save(file: OpenFile, isSync: boolean): Promise<void> {
+  async save(file: MountedFile, isSync: boolean): Promise<void> {
     const { ino, partition, writer, files } = file.inode;
     if (!isSync && !isWriter(file)) return;
     await writer.save();
@@ -206,7 +207,7 @@ export class RemoteFiles {
   }
 
   /** The leader frees the locks that were set through the file. */
-  async release(file: OpenFile): Promise<void> {
+  async release(file: MountedFile): Promise<void> {
     const { partitions } = this;
     const { inode } = file;
     const release = async (): Promise<void> => {
@@ -229,7 +230,7 @@ export class RemoteFiles {
   }
 
   /** A host that has been cut off must find out whether it still has its locks before it accepts a write. */
-  async #confirmLocks({ inode }: OpenFile): Promise<void> {
+  async #confirmLocks({ inode }: MountedFile): Promise<void> {
     const { link } = inode.partition;
     if (inode.hasLocks && !link.isSessionCertain) await link.ask('getattr', [localIno(inode.ino)]);
   }
@@ -238,7 +239,7 @@ export class RemoteFiles {
     return request !== undefined && this.partitions.inodes.acceptedRequests.delete(request);
   }
 
-  #reportToWriter(file: OpenFile): void {
+  #reportToWriter(file: MountedFile): void {
     const error = file.writeError ?? file.lost;
     file.writeError = undefined;
     if (error !== undefined) throw error;

@@ -5,7 +5,7 @@ import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js
 import type { KernelNotifier, LockRequest, SharedFiles } from '../../../frontend/api/shared-files.js';
 import type { FileLock } from '../../../metadata/index/schema/mount-rows.js';
 import { LOCK_RETRY_MS } from '../limits.js';
-import type { Partitions } from './partitions.js';
+import type { MountedPartitions } from './partitions.js';
 
 const LAST_OFFSET = 2n ** 63n - 1n;
 
@@ -13,7 +13,7 @@ export class RemoteLocks implements SharedFiles {
   /** The requests that wait. Each has a blocked thread, so the kernel bounds them. */
   readonly #waiting = new Set<{ readonly ino: Ino; wake(): void }>();
 
-  constructor(private readonly partitions: Partitions) {
+  constructor(private readonly partitions: MountedPartitions) {
     partitions.onLocksChanged = (ino) => {
       for (const waiting of this.#waiting) {
         if (waiting.ino === ino) waiting.wake();

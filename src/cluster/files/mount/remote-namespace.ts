@@ -23,9 +23,9 @@ import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { ChangingCalls, FileCalls, SentCaller } from '../protocol.js';
 import { ClusterTree } from './cluster-tree.js';
 import { localIno } from './inode-numbers.js';
-import { isWriter, type OpenFile } from './open-inodes.js';
-import { Partitions, type PartitionsOptions } from './partitions.js';
-import { RemoteFiles, sentCaller, setGroupOf } from './remote-files.js';
+import { isWriter, type MountedFile } from './open-inodes.js';
+import { MountedPartitions, type PartitionsOptions } from './partitions.js';
+import { MountedFiles, sentCaller, findSetGroup } from './remote-files.js';
 import { RemoteLocks } from './remote-locks.js';
 
 type Created = { attributes: Attributes; handle: OpenHandle };
@@ -49,19 +49,19 @@ function isOpenToCaller({ mode, uid, hasXattrs }: Attributes, caller: FileCaller
 }
 
 export class RemoteNamespace implements Namespace {
-  readonly partitions: Partitions;
+  readonly partitions: MountedPartitions;
   readonly shared: RemoteLocks;
   readonly #tree: ClusterTree;
-  readonly #files: RemoteFiles;
+  readonly #files: MountedFiles;
   readonly #racing = new LRUCache<number, string>({ max: RACING_THREADS_MAX });
   /** The last attributes of the directories that this mount has removed. The leader has forgotten them. */
   readonly #removed = new LRUCache<Ino, Attributes>({ max: REMOVED_DIRECTORIES_MAX });
 
   constructor(options: PartitionsOptions) {
-    this.partitions = new Partitions(options);
+    this.partitions = new MountedPartitions(options);
     this.shared = new RemoteLocks(this.partitions);
     this.#tree = new ClusterTree(this.partitions);
-    this.#files = new RemoteFiles(this.partitions);
+    this.#files = new MountedFiles(this.partitions);
   }
 
   /** Waits for a leader, and resolves with false if its release is too old to take this mount's changes. */
@@ -320,12 +320,12 @@ export class RemoteNamespace implements Namespace {
     await this.#files.released();
   }
 
-  #file(handle: OpenHandle): OpenFile {
+  #file(handle: OpenHandle): MountedFile {
     return this.partitions.inodes.file(handle);
   }
 
-  /** The front end keeps no record of the open files of snapshots, so after a crash they are opened at their next use. */
-  async #readable(ino: Ino, handle: OpenHandle): Promise<OpenFile> {
+  /** The front end does not record the open files of snapshots, so after a crash their next use opens them. */
+  async #readable(ino: Ino, handle: OpenHandle): Promise<MountedFile> {
     const isForgotten = isSnapshotInode(ino) && this.partitions.inodes.find(handle) === undefined;
     if (isForgotten) await this.#files.open(ino, 0, { uid: 0, gid: 0, pid: 0 }, handle);
     return this.#file(handle);
@@ -383,10 +383,10 @@ export class RemoteNamespace implements Namespace {
   }
 
   /** Prepares a change of a file's content or attributes, and returns its caller as the leader needs it. */
-  async #beforeChange(ino: Ino, caller: FileCaller, file: OpenFile | undefined): Promise<SentCaller> {
+  async #beforeChange(ino: Ino, caller: FileCaller, file: MountedFile | undefined): Promise<SentCaller> {
     if (file?.lost !== undefined) throw file.lost;
     await this.#saveOrFail(ino);
-    return sentCaller(caller, caller.uid === 0 ? undefined : setGroupOf(await this.#files.attributes(ino)));
+    return sentCaller(caller, caller.uid === 0 ? undefined : findSetGroup(await this.#files.attributes(ino)));
   }
 
   /** Makes a change in the partition of `ino`, and waits until all mounts know of it. */

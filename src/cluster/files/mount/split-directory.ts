@@ -2,7 +2,7 @@
  * Joins the parts of a directory in a bucket whose keys are in several partitions. A file comes from the partition that
  * owns its key, and a sub-directory from the first that has keys in it.
  */
-import { createHash } from 'node:crypto';
+import { sha256Of } from '../../../base/crypto/sha256.js';
 import {
   holds,
   intersection,
@@ -17,7 +17,7 @@ import { isDirectory } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, DirectoryEntry } from '../../../engine/namespace/api/namespace.js';
 import { ESCAPED_KEYS_DIRECTORY } from '../../../engine/objects/keys.js';
 import type { SplitPath } from '../protocol.js';
-import type { Partitions } from './partitions.js';
+import type { MountedPartitions } from './partitions.js';
 import type { RemotePartition } from './remote-partition.js';
 
 /** An offset in a listing has the offset in one partition, that partition's place among the owners, and a signature. */
@@ -42,7 +42,7 @@ export class SplitDirectory {
   readonly #ranges: readonly OwnedSpan[];
 
   private constructor(
-    private readonly partitions: Partitions,
+    private readonly partitions: MountedPartitions,
     private readonly place: SplitPath,
     ranges: readonly OwnedSpan[],
   ) {
@@ -53,14 +53,14 @@ export class SplitDirectory {
   }
 
   /** @param asked reads the layout */
-  static async open(partitions: Partitions, asked: RemotePartition, place: SplitPath): Promise<SplitDirectory> {
+  static async open(partitions: MountedPartitions, asked: RemotePartition, place: SplitPath): Promise<SplitDirectory> {
     const { ok: layout } = await asked.link.ask('layout', [place.bucket]);
     return new SplitDirectory(partitions, place, layout?.ranges ?? refuse('ESTALE', 'the bucket has been deleted'));
   }
 
   /** Changes, almost certainly, when a key of the directory gets another owner. It is never 0. */
   get signature(): number {
-    return 1 + (createHash('sha256').update(JSON.stringify(this.#ranges)).digest().readUInt32LE() % SIGNATURES);
+    return 1 + (sha256Of(JSON.stringify(this.#ranges)).readUInt32LE() % SIGNATURES);
   }
 
   hasSameOwners(other: SplitDirectory): boolean {

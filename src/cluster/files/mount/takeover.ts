@@ -10,7 +10,7 @@ import type { TakenOverFile } from '../../../engine/namespace/files/files.js';
 import { KERNEL_VALIDITY_MS } from './kernel-caches.js';
 import type { MountRecord } from './mount-record.js';
 import { isWriter } from './open-inodes.js';
-import type { Partitions } from './partitions.js';
+import type { MountedPartitions } from './partitions.js';
 import { LOSS_ID, type JournaledBatch } from './write-journal.js';
 
 /** The kernel may have opened the file for direct writes, as it does for an appender. */
@@ -23,7 +23,7 @@ const lostWrites = (): OperatingError =>
 
 export class MountTakeover {
   constructor(
-    private readonly partitions: Partitions,
+    private readonly partitions: MountedPartitions,
     private readonly record: MountRecord,
   ) {}
 

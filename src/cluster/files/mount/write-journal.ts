@@ -65,7 +65,8 @@ export class WriteJournal {
     } catch (thrown) {
       ignoreInCleanup(thrown);
     }
-    if (this.#incomplete.delete(`${ino}-${id}`)) this.record.doubts--;
+    const wasIncomplete = this.#incomplete.delete(`${ino}-${id}`);
+    if (wasIncomplete) this.record.doubts--;
   }
 
   /** Yields what an earlier process has left, the oldest batch first. @throws OperatingError EIO */

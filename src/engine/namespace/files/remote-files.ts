@@ -19,7 +19,7 @@ import { extentOfRow } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { BATCH_SKEW_SECONDS, FILE_BYTES_MAX, LOCATED_BYTES_MIN } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
-import type { WriteBack, WrittenRange } from '../write/write-back.js';
+import type { WriteBack, BatchRange } from '../write/write-back.js';
 import type { Files } from './files.js';
 import type { LockedFiles } from './locked-files.js';
 
@@ -36,7 +36,7 @@ export interface WriteBatch {
   readonly appends: boolean;
   /** The time of the last write, which the other process already shows as the file's mtime and ctime. */
   readonly time?: Time | undefined;
-  readonly ranges: readonly WrittenRange[];
+  readonly ranges: readonly BatchRange[];
 }
 
 /** Bytes of a file that lie in a blob, from `offset` on. */

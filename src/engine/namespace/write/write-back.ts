@@ -47,7 +47,7 @@ export interface WriteBackOptions extends Pick<
 }
 
 /** Adjacent written bytes, which are in memory or are the whole content of a pending blob. */
-export interface WrittenRange {
+export interface BatchRange {
   readonly offset: number;
   readonly bytes: number;
   readonly content: Uint8Array | StoredBlob;
@@ -203,7 +203,7 @@ export class WriteBack {
    * Works like `write`, but never waits. The caller has asked for room, and commits the file next.
    * @throws OperatingError EDQUOT, after it has dropped the write buffer
    */
-  put(active: ActiveInode, offset: number, { bytes, content }: WrittenRange, caller: FileCaller): void {
+  put(active: ActiveInode, offset: number, { bytes, content }: BatchRange, caller: FileCaller): void {
     const refusal = this.#reserve(active, offset, offset + bytes);
     if (refusal !== undefined) {
       this.refused(active, offset + bytes, refusal);

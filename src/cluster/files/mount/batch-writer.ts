@@ -31,7 +31,7 @@ export interface WriterResources {
   countUnsaved(bytes: number): void;
 }
 
-export class FileWriter {
+export class BatchWriter {
   /** What the pool and the quotas had room for at the leader's last answer. */
   roomBytes = Infinity;
   /** The oldest comes first. Only the last may still take writes. */
