@@ -21,6 +21,7 @@
 #include <sys/mount.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -65,11 +66,23 @@ void answer(uint64_t number, int error) {
   if (send(kDaemon, &text, sizeof text, MSG_NOSIGNAL) < 0) return;
 }
 
+// A STORE that comes without its one byte gets an unreadable one. The kernel then extends the file and fails with
+// EFAULT, which leaves the content of its pages as it was.
+ssize_t sendToKernel(Notification* notification) {
+  fuse_out_header& header = notification->header;
+  const bool lacksByte =
+      header.error == FUSE_NOTIFY_STORE && header.len == sizeof header + sizeof(fuse_notify_store_out);
+  if (!lacksByte) return write(connection, notification, header.len);
+  const iovec parts[] = {{notification, header.len}, {nullptr, 1}};
+  header.len++;
+  return writev(connection, parts, 2);
+}
+
 void* notify(void* argument) {
   auto* notification = static_cast<Notification*>(argument);
   const uint64_t number = notification->header.unique;
   notification->header.unique = 0;
-  answer(number, write(connection, notification, notification->header.len) < 0 ? errno : 0);
+  answer(number, sendToKernel(notification) < 0 ? errno : 0);
   free(notification);
   leave();
   return nullptr;

@@ -9,6 +9,8 @@ export const SHARED_VALIDITY_SECONDS = 1;
 export interface KernelNotifier {
   /** Drops an inode's attributes and, with `pages`, its content. It waits for the pages that are locked. */
   dropInode(ino: Ino, pages: boolean): Promise<boolean>;
+  /** Raises the kernel's size of a file, if that is smaller. It waits for the lock of the last page. */
+  extend(ino: Ino, size: number): Promise<unknown>;
   /** Drops a name. It waits for the lock of the directory. */
   dropName(parent: Ino, name: string): Promise<boolean>;
 }

@@ -33,7 +33,13 @@ import {
 import { appArmorHint } from './apparmor.js';
 import { ControlDirectory, isControlInode, type ControlFile } from './session/control-directory.js';
 import { ControlNamespace } from './session/control-namespace.js';
-import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune, encodeResend } from './wire/encode.js';
+import {
+  encodeExtension,
+  encodeInvalidateEntry,
+  encodeInvalidateInode,
+  encodePrune,
+  encodeResend,
+} from './wire/encode.js';
 import { FuseFrontEnd } from './front-end.js';
 import { Invalidations } from './cache/invalidations.js';
 import type { MountState } from './session/mount-state.js';
@@ -228,6 +234,7 @@ export class FuseMount implements Mount {
     const { shared } = options;
     shared?.attach({
       dropInode: (ino, pages) => this.#drop(encodeInvalidateInode(ino, pages ? 0 : -1, 0)),
+      extend: (ino, size) => this.#notifications.send(encodeExtension(ino, size)).catch(ignoreDisconnect),
       dropName: (parent, name) => this.#drop(encodeInvalidateEntry(parent, name, false)),
     });
     const seconds = shared === undefined ? FUSE_VALIDITY_SECONDS : SHARED_VALIDITY_SECONDS;

@@ -24,6 +24,7 @@ const SEVERAL_TICKS_MS = 50;
 const RAW_SOCKETS = Buffer.from('0100000200200000000000000000000000000000', 'hex');
 const TURNS = 60;
 const TURN_STEPS_MAX = 12;
+const APPENDS = 600;
 const RECORDS = 40;
 /** A record of this length crosses pages. */
 const RECORD_BYTES = 5000;
@@ -72,6 +73,30 @@ async function testRewrite(t: Test, writer: Side, reader: Side, name: string): P
   await succeed(reader.user.close(fd));
   await rewrite('ten');
   t.equal(await text(reader.user.pread(await open(reader, name, c.O_RDONLY), 9, 0)), 'ten', 'after a new open');
+}
+
+/** The kernel ignores the size in a reply that the notification of a further append has overtaken. */
+async function testGrowth(t: Test, writer: Side, reader: Side, name: string): Promise<void> {
+  const appender = await open(writer, name, c.O_WRONLY | c.O_APPEND);
+  const fd = await open(reader, name, c.O_RDONLY);
+  let synced = 0;
+  const append = async (): Promise<void> => {
+    for (; synced < APPENDS; synced++) {
+      await succeed(writer.user.write(appender, 'x'));
+      await succeed(writer.user.fsync(appender));
+    }
+  };
+  const shortReads: string[] = [];
+  const read = async (): Promise<void> => {
+    while (synced < APPENDS) {
+      const least = synced;
+      const { length } = await text(reader.user.pread(fd, APPENDS, 0));
+      if (length < least) shortReads.push(`${length} of ${least} bytes`);
+    }
+  };
+  await Promise.all([append(), read()]);
+  t.same(shortReads, []);
+  t.equal(await text(reader.user.pread(fd, 2 * APPENDS, 0)), 'x'.repeat(APPENDS));
 }
 
 /** The kernel writes a mapping's whole page back, up to the file's size at that time. */
@@ -231,6 +256,7 @@ export async function testCoherence(t: Test, hosts: TwoHosts, files: number): Pr
     const test = (name: string, body: typeof testRewrite): Promise<unknown> =>
       t.test(`${name}, from the ${from} host`, (t) => body(t, one, other, `${name} ${from}`));
     await test('a change that keeps the size and mtime', testRewrite);
+    await test('reads of a growing file', testGrowth);
     await test('an append to a mapped page', testAppendToMapped);
     await test('a new ACL under a new name', testAcl);
     await test('an append clears a set-id bit', testSetId);

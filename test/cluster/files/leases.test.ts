@@ -60,7 +60,11 @@ void t.test('a change waits for the pages, but for a name only until its validit
   await b.read(reader);
   await b.namespace.lookup(ROOT, 'directory');
   const unlocked = new Deferred<boolean>();
-  b.namespace.shared.attach({ dropInode: () => unlocked.promise, dropName: () => unlocked.promise });
+  b.namespace.shared.attach({
+    dropInode: () => unlocked.promise,
+    dropName: () => unlocked.promise,
+    extend: async () => true,
+  });
   const removalMs = await duration(partition, a.namespace.rmdir(ROOT, 'directory', root));
   t.ok(removalMs >= 1000 && removalMs <= KERNEL_VALIDITY_MS + 100, `${removalMs} ms`);
 

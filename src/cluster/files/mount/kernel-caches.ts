@@ -5,7 +5,7 @@
  *
  * A notification makes the kernel ignore the file size in every reply that is under way. A read would then end too
  * early, or be padded with zeros. An open file therefore gets a notification only if the kernel has something of it,
- * and only after the reads in flight.
+ * and only after the reads in flight. A file that has grown is also extended by a notification of its own.
  */
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
@@ -28,6 +28,11 @@ export interface KernelCachesOptions {
   readonly openInodes: () => Iterable<Ino>;
 }
 
+interface Extension {
+  readonly size: number;
+  readonly done?: Promise<unknown>;
+}
+
 export class KernelCaches {
   /** The time until which the kernel may use each inode's attributes and each name, the earliest first. */
   readonly #validUntil = new Map<Ino | string, number>();
@@ -35,6 +40,8 @@ export class KernelCaches {
   readonly #pages = new LRUCache<Ino, 'none' | 'current'>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
   /** The inodes whose ACLs the kernel has asked for. It keeps an ACL, or the lack of one, without a time limit. */
   readonly #acls = new LRUCache<Ino, 'outdated' | 'current'>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
+  /** The files that may have grown without the kernel's knowledge, each with its last extension. */
+  readonly #sizes = new LRUCache<Ino, Extension>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
   /** The reads in flight, which the front end bounds. */
   readonly #reads = new Map<Ino, Set<Promise<unknown>>>();
   /** The files whose pages are being dropped. */
@@ -113,6 +120,16 @@ export class KernelCaches {
   /** Records that the kernel's pages of a file may be wrong. They are dropped before they are next used. */
   doubtPages(ino: Ino): void {
     if (this.#pages.peek(ino) === 'current') this.#pages.delete(ino);
+    this.#sizes.set(ino, { size: 0 });
+  }
+
+  /** Resolves when the kernel reads a file up to `size`, even if it ignores the reply that brings this size. */
+  extend(ino: Ino, size: number): Promise<unknown> | undefined {
+    const last = this.#sizes.get(ino);
+    if (last === undefined || size <= last.size) return last?.done;
+    const done = this.options.kernel.extend(ino, size);
+    this.#sizes.set(ino, { size, done });
+    return done;
   }
 
   /** Resolves when the kernel has only current pages of an open file. */

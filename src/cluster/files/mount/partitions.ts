@@ -28,7 +28,8 @@ export interface PartitionsOptions extends Pick<LeaderLinkOptions, 'peers'> {
   readonly log: Log;
 }
 
-const NO_KERNEL: KernelNotifier = { dropInode: () => Promise.resolve(false), dropName: () => Promise.resolve(false) };
+const notCached = (): Promise<boolean> => Promise.resolve(false);
+const NO_KERNEL: KernelNotifier = { dropInode: notCached, extend: notCached, dropName: notCached };
 
 export class MountedPartitions {
   /** Is called when a leader reports that the locks of a file have changed. */
@@ -112,6 +113,7 @@ export class MountedPartitions {
       clock,
       kernel: {
         dropInode: (ino, pages) => this.#attached.promise.then(() => this.#kernel.dropInode(ino, pages)),
+        extend: (ino, size) => this.#kernel.extend(ino, size),
         dropName: (parent, name) => this.#kernel.dropName(parent, name),
       },
       isOpen: (ino) => inodes.inode(ino) !== undefined,

@@ -47,6 +47,7 @@ export class MountedFiles {
     if (file.unlocked !== undefined) throw file.unlocked;
     // The answer has followed all recalls that the leader had sent.
     await partition.kernel.renewPages(ino);
+    await partition.kernel.extend(ino, attributes.size);
     return attributes;
   }
 

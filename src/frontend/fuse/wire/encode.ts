@@ -283,6 +283,13 @@ export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number, of
   return body + STORE_OUT_BYTES;
 }
 
+/** Notification: extends the kernel's size of a file, and changes no page. Only `ostraka-waiter` can send it. */
+export function encodeExtension(ino: Ino, size: number): Buffer {
+  const out = encodeStoreByte(ino, size - 1, 0).subarray(0, -1);
+  putU32(out, 0, out.length);
+  return out;
+}
+
 /** Notification: puts one byte into an inode's cache. If it lies past the kernel's end of the file, that end moves. */
 export function encodeStoreByte(ino: Ino, offset: number, byte: number): Buffer {
   const out = Buffer.alloc(OUT_HEADER_BYTES + STORE_OUT_BYTES + 1);
