@@ -8,8 +8,8 @@
 #   test      "npm test"
 #   long      all long tests; single ones need service, container, backup, clients, servers, shells, postgres, samba,
 #             nfs, rotating, install, emulation, programs, guest-6.1, guest-6.12, device-mapper or kernel-nfs
-#   bench     the benchmarks; s3, backup, rotating and cluster are for single ones, and cluster also for the cluster's
-#             demo
+#   bench     the benchmarks; s3, backup, rotating, drive and cluster are for single ones, and cluster also for the
+#             cluster's demo
 #   package   "npm run package"
 #   arm64     packages for arm64 on another architecture
 set -eu
@@ -125,6 +125,10 @@ fi
 if wants long bench rotating; then
   pkg-config --exists fuse3 2>/dev/null || need 'libfuse3-dev pkg-config' "builds the benchmarks' model of a rotating disk"
   command -v getfattr >/dev/null 2>&1 || need attr 'reads the counters of that model'
+fi
+if wants drive; then
+  PATH=$PATH:/usr/sbin command -v mfschunkserver >/dev/null 2>&1 || need 'moosefs-master moosefs-chunkserver moosefs-client' 'a file system that the benchmark compares a cluster with'
+  command -v rsync >/dev/null 2>&1 || need rsync 'copies a source tree in the benchmark'
 fi
 if wants bench; then
   command -v bindfs >/dev/null 2>&1 || need bindfs 'a file system that the benchmark compares Ostraka with'

@@ -19,6 +19,7 @@ migrate|copies/migrate|s3|a migration from MinIO, compared with rclone
 console|console-files||opening a directory of 100,000 files in the console
 cluster|cluster/main|cluster|the failover time of a cluster, and its rates compared with one machine
 processor|cluster/processor|cluster|the processor time of a cluster, compared with an earlier release and MinIO
+drive|cluster/drive|cluster drive|the mount of a cluster, compared with MooseFS
 direct|cluster/direct|cluster|how much of the work for large requests falls on the leader
 growth|cluster/growth|cluster|whether checkpoints, failovers and reboots grow with a partition
 timeline|timeline|rotating|when the writer waits and when each rotating disk is busy, during a large copy
