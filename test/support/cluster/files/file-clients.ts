@@ -175,9 +175,9 @@ export class MountClient extends Client {
   async #append(): Promise<void> {
     const { process } = this;
     const records = Array.from({ length: 1 + this.random.below(3) }, () => {
- lastNumber++;
- return recordOf(lastNumber);
-});
+      lastNumber++;
+      return recordOf(lastNumber);
+    });
     await process.withFile(this.#at(LOG), O_WRONLY | O_APPEND, async (fd) => {
       for (const record of records) await process.call('append', fd, `${record}\n`);
     });

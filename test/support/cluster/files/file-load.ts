@@ -46,7 +46,8 @@ export class FileLoad {
     for (const host of rig.hosts) {
       for (const role of ROLES) {
         const process = new FileProcess(rig.root);
-        const random = seededRandom(this.#processes.push(process));
+        this.#processes.push(process);
+        const random = seededRandom(this.#processes.length);
         const client = new MountClient(host.name, this.history, random, process, join(mountpointOf(host), bucket));
         const operations = role === 'files' ? client.fileOperations : client.lockOperations;
         this.#workers.push({ host, role, client, operations, done: 0 });
