@@ -71,3 +71,7 @@ export const FILE_LOCKS_MAX = 1024;
 export const MOUNT_LOCKS_MAX = 65_536;
 /** A mount that waits for a lock asks again after this time, in case the leader's notice was lost. */
 export const LOCK_RETRY_MS = 1000;
+/** After ESTALE, lookups hold their files for this long, which covers the second attempt of the kernel. */
+export const RETRY_HOLD_MS = 2000;
+/** How often a lookup follows a file that other hosts keep replacing. */
+export const HOLD_ATTEMPTS_MAX = 20;

@@ -9,6 +9,7 @@ import { KiB, MiB } from '../../../src/base/limits.js';
 import { CallChannel } from '../../../src/cluster/files/call-channel.js';
 import { BATCH_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
 import { connectLocally } from '../../../src/cluster/peers/wire.js';
+import { RETRY_HOLD_MS } from '../../../src/cluster/files/limits.js';
 import { codeOf, collect, contentOf, O_RDWR, pattern, root, ROOT, writeFile } from '../../engine/namespace/fixture.js';
 import { O_APPEND, O_EXCL, Partition } from './partition.js';
 
@@ -251,4 +252,29 @@ void t.test('the leader closes a connection that sends no calls', async (t) => {
     await once(socket.resume(), 'close');
   }
   t.ok(await (await partition.mount()).namespace.getattr(ROOT));
+});
+
+void t.test('the second attempt to open a file succeeds, however often another host replaces it', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const replace = async (text: string): Promise<void> => {
+    const file = await a.create('new');
+    await a.write(file, 0, text);
+    await a.namespace.release(...file);
+    await a.namespace.rename(ROOT, 'new', ROOT, 'file', PLAIN, root);
+  };
+  const find = async (): Promise<number> => must(await b.namespace.lookup(ROOT, 'file'), 'it exists').ino;
+  await replace('first');
+  const first = await find();
+  await partition.pass(replace('second'));
+  t.equal(await codeOf(() => b.open(first)), 'ESTALE');
+
+  const second = await find();
+  await replace('third');
+  const file = await b.open(second);
+  t.equal(await b.read(file), 'second');
+  await b.namespace.release(...file);
+  await partition.advance(2 * RETRY_HOLD_MS);
+  t.equal(await codeOf(() => b.open(second)), 'ESTALE', 'the hold has ended');
 });

@@ -23,6 +23,7 @@ import {
   RECEIPT_SLOTS,
   RENEWAL_MS,
   REOPENED_FILES_MAX,
+  RETRY_HOLD_MS,
   SILENT_LEADER_MS,
 } from '../limits.js';
 import {
@@ -96,6 +97,7 @@ export class LeaderLink {
   /** Resolves when the kernel has dropped what earlier connections have brought. */
   #dropped: Promise<unknown>;
   #losses = 0;
+  #staleAtMs = -Infinity;
   #isKeeping = false;
   #isClosed = false;
 
@@ -116,6 +118,11 @@ export class LeaderLink {
   /** True if the locks cannot have been lost unnoticed. */
   get isSessionCertain(): boolean {
     return (this.#current?.sessionEndMs ?? -Infinity) > this.options.peers.clock.monotonicMs();
+  }
+
+  /** True if a call has just found its inode deleted. The kernel then looks the path up once more. */
+  get isKernelRetrying(): boolean {
+    return this.options.peers.clock.monotonicMs() - this.#staleAtMs < RETRY_HOLD_MS;
   }
 
   /** The most bytes in a batch. */
@@ -215,6 +222,7 @@ export class LeaderLink {
     const { peers, partition } = this.options;
     for (let failures = 1; ; failures++) {
       const answer = await this.#connect().then(attempt, notConnected);
+      if ('code' in answer && answer.code === 'ESTALE') this.#staleAtMs = peers.clock.monotonicMs();
       if (!('again' in answer)) return successOf(answer);
       // ENOTCONN would make the mount look dead.
       if (this.#isClosed || peers.clock.monotonicMs() >= deadlineMs) {

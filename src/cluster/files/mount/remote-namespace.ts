@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { ignoreCodes, ignoreInCleanup } from '../../../base/expected-errors.js';
 import { createsExclusively, isRegular, O_TRUNC, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
 import type {
   AllocateMode,
@@ -20,6 +21,7 @@ import type {
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import { isSnapshotInode } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import { HOLD_ATTEMPTS_MAX, RETRY_HOLD_MS } from '../limits.js';
 import type { ChangingCalls, FileCalls, SentCaller } from '../protocol.js';
 import { ClusterTree } from './cluster-tree.js';
 import { localIno } from './inode-numbers.js';
@@ -70,10 +72,23 @@ export class RemoteNamespace implements Namespace {
   }
 
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
-    const found = await this.#tree.lookup(parent, name);
+    const found = await this.#lookUpAndHold(parent, name);
     if (found === undefined) return undefined;
     const attributes = this.openForWriting(found.ino) ? await this.#files.attributes(found.ino) : found;
     return this.#forKernel(attributes, { parent, name });
+  }
+
+  /** The kernel repeats a call only once, so the file that it then finds must outlast a further replacement. */
+  async #lookUpAndHold(parent: Ino, name: string): Promise<Attributes | undefined> {
+    for (let attempt = 1; ; attempt++) {
+      const found = await this.#tree.lookup(parent, name);
+      if (found === undefined || !isRegular(found.mode) || isControlInode(found.ino)) return found;
+      if (!this.partitions.of(found.ino).link.isKernelRetrying || attempt > HOLD_ATTEMPTS_MAX) return found;
+      const release = await this.hold(found.ino).catch(ignoreCodes('ESTALE'));
+      if (release === undefined) continue;
+      this.partitions.clock.after(RETRY_HOLD_MS, () => void release().catch(ignoreInCleanup));
+      return found;
+    }
   }
 
   /** The kernel passes a handle before it reads cached pages. */
