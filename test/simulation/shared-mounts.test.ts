@@ -21,10 +21,10 @@ for (const seed of SEEDS) {
 
 void t.test('without recalls, a mount sees an old state', async (t) => {
   t.capture(MountLease.prototype, 'recall');
-  await t.rejects(runSeeds(), { rule: 'I11 coherence' });
+  await t.rejects(runSeeds(), /^I11 coherence:/);
 });
 
 void t.test('without receipts, a change happens twice', async (t) => {
   t.capture(Session.prototype, 'keepReceipt');
-  await t.rejects(runSeeds(), { rule: 'exactly once' });
+  await t.rejects(runSeeds(), /^exactly once:/);
 });
