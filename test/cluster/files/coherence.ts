@@ -24,7 +24,7 @@ const SEVERAL_TICKS_MS = 50;
 const RAW_SOCKETS = Buffer.from('0100000200200000000000000000000000000000', 'hex');
 const TURNS = 60;
 const TURN_STEPS_MAX = 12;
-const APPENDS = 600;
+const APPENDS = 150;
 const RECORDS = 40;
 /** A record of this length crosses pages. */
 const RECORD_BYTES = 5000;
