@@ -152,7 +152,8 @@ export class SharedMounts {
   }
 
   async #append(mount: RemoteNamespace): Promise<void> {
-    const record = `${String(this.#nextRecord++).padStart(7, '0')}\n`;
+    this.#nextRecord++;
+    const record = `${String(this.#nextRecord).padStart(7, '0')}\n`;
     await this.#withFile(mount, this.#log, O_RDWR | O_APPEND, async (file) => {
       await mount.write(...file, 0, Buffer.from(record), { ...root, appends: true });
       await mount.flush(...file);
