@@ -34,6 +34,7 @@ import type { KeyValueStore } from '../api/key-value.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { awaitEtcd, connectEtcd } from '../etcd/connect.js';
 import { watchBuckets } from '../partitions/bucket-map.js';
+import { FILES_SERVICE } from '../files/protocol.js';
 import { listenForPeers } from '../peers/peer-listener.js';
 import { Peers } from '../peers/peers.js';
 import { heartbeatMs, watchForDeadLeaders } from '../registry/dead-leaders.js';
@@ -218,6 +219,8 @@ export class ClusterNode {
       },
     });
     this.#closers.push(() => listener.close());
+    // A removed node stops, but its mounts do not. The mounts of the other nodes connect again.
+    view.onChange(() => listener.endOutdated(FILES_SERVICE));
     const peers = new Peers({
       view,
       self,

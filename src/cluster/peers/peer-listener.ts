@@ -43,6 +43,8 @@ export interface PeerListenerOptions {
 
 export interface PeerListener {
   readonly port: number;
+  /** Ends the connections to a service that were made with an earlier secret. */
+  endOutdated(service: string): void;
   /** Stops listening, and ends all connections. */
   close(): Promise<void>;
 }
@@ -65,12 +67,19 @@ class Listener implements PeerListener {
   readonly #open = new Set<Socket>();
   /** The connections that have not named a service yet, oldest first. */
   readonly #pending = new Map<string, Socket>();
+  /** The secret that each peer has proved to know. */
+  readonly #secrets = new WeakMap<Socket, Buffer>();
+  /** The service of each connection that is joined with one. */
+  readonly #services = new Map<Socket, string | undefined>();
   #loggedMs = -Infinity;
 
   constructor(private readonly options: PeerListenerOptions) {
     // Without a certificate, a handshake can succeed only with the key.
-    const pskCallback = (_: TLSSocket, identity: string): Buffer | null =>
-      identity === PSK_IDENTITY ? Buffer.from(options.secret) : null;
+    const pskCallback = (peer: TLSSocket, identity: string): Buffer | null => {
+      if (identity !== PSK_IDENTITY) return null;
+      this.#secrets.set(peer, Buffer.from(options.secret));
+      return Buffer.from(options.secret);
+    };
     this.#server = createServer({ ...TLS_OPTIONS, pskCallback });
     this.#server.maxConnections = PEER_CONNECTIONS_MAX;
     this.#server.on('connection', (socket: Socket) => this.#accept(socket));
@@ -93,6 +102,16 @@ class Listener implements PeerListener {
       log('warn', `a connection of another node could not be accepted: ${error.message}`),
     );
     this.port = (this.#server.address() as AddressInfo).port;
+  }
+
+  endOutdated(service: string): void {
+    for (const [peer, joined] of this.#services) {
+      if (joined === service && !this.#hasCurrentSecret(peer)) peer.destroy();
+    }
+  }
+
+  #hasCurrentSecret(peer: Socket): boolean {
+    return this.#secrets.get(peer)?.equals(this.options.secret) === true;
   }
 
   close(): Promise<void> {
@@ -142,7 +161,7 @@ class Listener implements PeerListener {
     }
     const path = service === undefined ? undefined : this.options.socketOf(Number(partition), service);
     const local = path === undefined ? undefined : await connectLocally(path, true).catch(ignoreDisconnect);
-    if (local === undefined || peer.destroyed) {
+    if (local === undefined || peer.destroyed || !this.#hasCurrentSecret(peer)) {
       local?.destroy();
       peer.resume().end(`${NOT_SERVED}\n`);
       return;
@@ -151,6 +170,8 @@ class Listener implements PeerListener {
     peer.write(`${ACCEPTED}\n`);
     relay(peer, local);
     relay(local, peer);
+    this.#services.set(peer, service);
+    peer.on('close', () => this.#services.delete(peer));
     // The service still gets what the peer has sent before it closed.
     peer.on('close', () => local.destroySoon());
   }

@@ -19,7 +19,7 @@ import { sleep, until } from '../../support/pool.js';
 const host = '127.0.0.1';
 
 /** Starts a node whose service "echo" of partition 0 returns what it gets. */
-async function echoNode(t: Test): Promise<{ port: number; served: () => number; logs: string[] }> {
+async function echoNode(t: Test, secret = SECRET) {
   const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
   const path = join(folder, 'echo');
   const logs: string[] = [];
@@ -33,7 +33,7 @@ async function echoNode(t: Test): Promise<{ port: number; served: () => number; 
   const listener = await listenForPeers({
     host,
     port: 0,
-    secret: SECRET,
+    secret,
     socketOf,
     heartbeatMs: 10,
     clock: new JumpingClock(),
@@ -44,7 +44,7 @@ async function echoNode(t: Test): Promise<{ port: number; served: () => number; 
     echo.close();
     await rm(folder, { recursive: true });
   });
-  return { port: listener.port, served: () => served, logs };
+  return { port: listener.port, listener, served: () => served, logs };
 }
 
 function peersOf(t: Test, port: number, secret = SECRET): { peers: Peers; view: ManualView; clock: JumpingClock } {
@@ -73,6 +73,21 @@ t.test('a node with the secret gets a stream with forward secrecy', async (t) =>
     'the answer arrives after the request has ended',
   );
   await t.rejects(peers.attempt(0, 'other'), { code: 'ENOTCONN', message: /does not serve partition 0/ });
+});
+
+t.test('a new secret ends the connections that were made with the old one', async (t) => {
+  const secret = Buffer.from(SECRET);
+  const { port, listener } = await echoNode(t, secret);
+  const removed = await peersOf(t, port).peers.connect(0, 'echo');
+  randomBytes(secret.length).copy(secret);
+  const member = await peersOf(t, port, secret).peers.connect(0, 'echo');
+  listener.endOutdated('other');
+  removed.write('still');
+  t.equal(String(await once(removed.resume(), 'data')), 'still');
+
+  listener.endOutdated('echo');
+  await once(removed, 'end');
+  t.equal(String(await buffer(member.end('kept'))), 'kept');
 });
 
 t.test('a client without the secret reaches no service', async (t) => {
