@@ -99,6 +99,20 @@ async function testGrowth(t: Test, writer: Side, reader: Side, name: string): Pr
   t.equal(await text(reader.user.pread(fd, 2 * APPENDS, 0)), 'x'.repeat(APPENDS));
 }
 
+/** A write keeps its page locked, so it must not wait for a notification, as a sync does. */
+async function testSyncedWrites(t: Test, sides: readonly [Side, Side]): Promise<void> {
+  const write = async (side: Side, offset: number): Promise<string> => {
+    const reader = await open(side, 'synced', c.O_RDONLY);
+    const fd = await open(side, 'synced', c.O_WRONLY | c.O_DSYNC);
+    for (let count = 1; count <= APPENDS; count++) {
+      await succeed(side.user.pread(reader, 1, 0));
+      await succeed(side.user.pwrite(fd, String(count), offset));
+    }
+    return text(side.user.pread(reader, 3, offset));
+  };
+  t.same(await Promise.all([write(sides[0], 0), write(sides[1], 3)]), [`${APPENDS}`, `${APPENDS}`]);
+}
+
 /** The kernel writes a mapping's whole page back, up to the file's size at that time. */
 async function testAppendToMapped(t: Test, side: Side, other: Side, name: string): Promise<void> {
   const { user } = side;
@@ -265,6 +279,7 @@ export async function testCoherence(t: Test, hosts: TwoHosts, files: number): Pr
   }
   // A guest's clock falls behind, so the leader would not accept its times.
   await t.test('a write keeps its time when it is saved', (t) => testTimes(t, first));
+  await t.test('both hosts write one page with O_DSYNC', (t) => testSyncedWrites(t, [first, second]));
   await t.test('both hosts append at once', (t) => testAppends(t, [first, second]));
 
   // No byte is zero, so that a hole cannot pass for data.

@@ -255,7 +255,9 @@ export function fileOperations(context: FuseContext): Map<number, FuseOperation>
     try {
       written = namespace.write(request.ino, handle, offset, data, request);
       // A daemon of an earlier release may have opened the file with FOPEN_DIRECT_IO. The kernel then sends no FSYNC.
-      if (request.writesThrough && (fileFlags & constants.O_DSYNC) !== 0) {
+      // On a shared mount, a sync may wait for a page that any other write keeps locked.
+      const maySync = context.shared === undefined || request.writesDirectly;
+      if (maySync && request.writesThrough && (fileFlags & constants.O_DSYNC) !== 0) {
         written = when(written, (bytes) => when(namespace.fsync(request.ino, handle, false), () => bytes));
       }
     } catch (thrown) {
