@@ -1,9 +1,11 @@
 /** Tests the locks of fcntl(2) and flock(2) between mounts. */
 import t from 'tap';
+import { wholeLayout } from '../../../src/base/data/bucket-layout.js';
 import { applyLockRequest } from '../../../src/cluster/files/leader/lock-ranges.js';
 import { RECEIPTS_MS, RENEWAL_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
+import { BucketCopies } from '../../../src/engine/partitioning/ranges/bucket-copies.js';
 import type { FileLock } from '../../../src/metadata/index/schema/mount-rows.js';
-import { codeOf, O_RDWR, root, ROOT, rowsByTable } from '../../engine/namespace/fixture.js';
+import { codeOf, O_RDWR, root, ROOT, rowsByTable, writeFile } from '../../engine/namespace/fixture.js';
 import { Partition } from './partition.js';
 
 void t.test('ranges split and join as on Linux', (t) => {
@@ -115,4 +117,19 @@ void t.test('I10: a mount that has ended or stays silent leaves no row', async (
   await partition.pass(b.namespace.close());
   await partition.clock.advance(RECEIPTS_MS + 2 * RENEWAL_MS);
   t.equal(await countRows(), 0);
+});
+
+void t.test('a bucket does not move while one of its files is locked', async (t) => {
+  const partition = await Partition.create(t);
+  const { namespace } = partition.pool;
+  const bucket = await namespace.objects.buckets.create({ name: 'jobs', owner: 'main', creator: { uid: 0, gid: 0 } });
+  const ino = await writeFile(namespace, bucket.directory, 'lock', Buffer.alloc(0));
+  const mount = await partition.mount();
+  const file = await mount.open(ino);
+  const copies = new BucketCopies(namespace.rangeDependencies, 0, () => undefined);
+  const move = (): Promise<string> => copies.release(bucket, wholeLayout('jobs', 0), async () => 'started');
+  await mount.lock(file, { isFlock: true });
+  await t.rejects(move(), { code: 'EBUSY', message: 'a mount has a lock on a file of the bucket "jobs"' });
+  await mount.lock(file, { isFlock: true, unlocks: true });
+  t.equal(await move(), 'started');
 });

@@ -103,6 +103,7 @@ export class FileServer {
     await sessions.load();
     const watch = new ChangeWatch(namespace, sessions.leases);
     namespace.objects.changes.flushKernel = (ino) => sessions.saveWrites(ino);
+    namespace.metadataStore.splitBuckets.isLockedByMount = (ino) => sessions.locks.isLocked(ino);
     return new FileServer({ ...options, sessions, watch, queues: new InodeQueues() });
   }
 

@@ -43,6 +43,10 @@ export class LockTable {
     return this.#locks(mount, ino).length > 0;
   }
 
+  isLocked(ino: Ino): boolean {
+    return [...this.#mounts.values()].some(({ files }) => files.has(ino));
+  }
+
   findConflict(mount: MountId, ino: Ino, wanted: FileLock): FileLock | undefined {
     for (const other of this.#mounts.keys()) {
       const isOthers = (lock: FileLock): boolean => other !== mount || !hasSameOwner(lock, wanted);

@@ -36,6 +36,8 @@ export class SplitBuckets extends ReadOnlyTrees<BucketLayout> {
   readonly starting = new Set<number>();
   /** See `LayoutRow.arrivedAt`. */
   readonly arrivals = new Map<number, number>();
+  /** Returns true if a mount has a lock on a file. A move would not carry that along. */
+  isLockedByMount: (ino: number) => boolean = () => false;
   /** Is called when a bucket has become split or begins to move. */
   onSplit: (() => void) | undefined;
   /** By the directories of the buckets. A bucket that has moved as a whole keeps its entry. */

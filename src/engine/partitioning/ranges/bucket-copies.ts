@@ -95,6 +95,13 @@ export class BucketCopies {
             'Stop the programs that write there.',
           );
         }
+        if (metadataStore.splitBuckets.isLockedByMount(ino) && (await isInside(row.parent))) {
+          refuse(
+            'EBUSY',
+            `a mount has a lock on a file of the bucket "${name}"`,
+            'Stop the programs that hold locks there.',
+          );
+        }
       }
       change.onCommit(onCommit);
       const bucket = objects.changes.checkBucket(given);
