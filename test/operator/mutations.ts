@@ -31,8 +31,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: '"backup add" copies only the last --path',
     file: 'src/cli/commands/backups/add.ts',
-    fixed: 'client, given.path)',
-    broken: 'client, given.path.slice(-1))',
+    fixed: 'named, given.path)',
+    broken: 'named, given.path?.slice(-1))',
     seed: 670,
     action: 'backup add',
     finding: /the files that .* lacks/,
