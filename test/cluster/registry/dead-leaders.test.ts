@@ -24,7 +24,7 @@ const LISTENER = {
 const fastClock: Clock = { ...systemClock, after: (ms, action) => systemClock.after(ms / 1000, action) };
 
 /** Like the kernel for a stopped process, it accepts connections and never ends them. */
-async function hungListener(): Promise<PeerListener> {
+async function hungListener(): Promise<Pick<PeerListener, 'port' | 'close'>> {
   const sockets: Socket[] = [];
   const server = createServer({ allowHalfOpen: true }, (socket) => sockets.push(socket)).listen(0, '127.0.0.1');
   await once(server, 'listening');
