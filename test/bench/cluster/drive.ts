@@ -60,10 +60,16 @@ async function measureRound({ own, other }: Drives, { tree, large }: Input): Pro
   const measure = async (name: string, units: number, line: string): Promise<void> => {
     rates.set(name, await rateOf(units, () => shell(line)));
   };
+  // rsync resolves its destination, so it must run under the host's root.
+  const [hostRoot, inHost] = own.split(/(?=\/mnt\/)/);
   await mkdir(own);
   await measure('large write, MiB/s', options.largeMib, `dd if=${large} of=${own}/large bs=1M conv=fsync`);
   await measure('large read on another host, MiB/s', options.largeMib, `dd if=${other}/large bs=1M | cmp - ${large}`);
-  await measure('`rsync` of a source tree, files/s', tree.files, `cd ${own} && rsync -a ${tree.folder}/ tree`);
+  await measure(
+    '`rsync` of a source tree, files/s',
+    tree.files,
+    `chroot ${hostRoot} rsync -a ${tree.folder}/ ${inHost}/tree`,
+  );
   await shell(`ls -lR ${other}/tree`);
   await sleep(PAUSE_MS);
   await measure('warm `ls -lR`, files/s', tree.files, `ls -lR ${other}/tree`);
