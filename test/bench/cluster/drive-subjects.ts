@@ -74,5 +74,6 @@ export async function mountMooseFs(machines: Machines, syncsChunks: boolean): Pr
     const settings = await configure(host, 'chunks.cfg', [...(await common(host, 'chunks')), ...own]);
     await machines.run(host, `mfschunkserver -c ${settings} start`);
   }
-  return mountTwo(machines, 'h1', 'mfsmount -H h1');
+  // mfsmount overwrites the environment by which a host's processes are found, so it must die with its parent.
+  return mountTwo(machines, 'h1', 'exec unshare --pid --fork --kill-child mfsmount -f -H h1');
 }
