@@ -119,7 +119,7 @@ void t.test('I10: a mount that has ended or stays silent leaves no row', async (
   t.equal(await countRows(), 0);
 });
 
-void t.test('a bucket does not move while one of its files is locked', async (t) => {
+void t.test('a bucket does not move while one of its files is locked, and then takes only shared locks', async (t) => {
   const partition = await Partition.create(t);
   const { namespace } = partition.pool;
   const bucket = await namespace.objects.buckets.create({ name: 'jobs', owner: 'main', creator: { uid: 0, gid: 0 } });
@@ -131,5 +131,9 @@ void t.test('a bucket does not move while one of its files is locked', async (t)
   await mount.lock(file, { isFlock: true });
   await t.rejects(move(), { code: 'EBUSY', message: 'a mount has a lock on a file of the bucket "jobs"' });
   await mount.lock(file, { isFlock: true, unlocks: true });
-  t.equal(await move(), 'started');
+  const lockInMove = async (): Promise<unknown[]> => [
+    await codeOf(() => mount.lock(file, { isFlock: true })),
+    await mount.lock(file, { isFlock: true, isExclusive: false }),
+  ];
+  t.same(await copies.release(bucket, wholeLayout('jobs', 0), lockInMove), ['ENOLCK', undefined]);
 });

@@ -23,7 +23,7 @@ export class LockTable {
 
   /** @param wake tells a mount that it should ask again for its locks on a file */
   constructor(
-    private readonly store: Pick<MetadataStore, 'cleanUp'>,
+    private readonly store: Pick<MetadataStore, 'cleanUp' | 'splitBuckets'>,
     private readonly wake: (mount: MountId, ino: Ino) => void,
   ) {}
 
@@ -58,7 +58,8 @@ export class LockTable {
 
   /** Resolves with false if another owner has a conflicting lock. @throws OperatingError ENOLCK, EROFS */
   async set(mount: MountId, ino: Ino, request: LockRequest): Promise<boolean> {
-    const { value: isGranted } = await this.store.cleanUp((change) => {
+    const { value: isGranted } = await this.store.cleanUp(async (change) => {
+      if (request.isExclusive && !request.unlocks) await this.#refuseMovingFile(change, ino);
       const isFree = request.unlocks || this.findConflict(mount, ino, request) === undefined;
       if (!isFree) this.#of(mount).awaited.add(ino);
       // flock(2) gives up a shared lock before it waits for an exclusive one, or two such callers would wait forever.
@@ -83,6 +84,14 @@ export class LockTable {
   /** Forgets a mount that has no locks. */
   forget(mount: MountId): void {
     this.#mounts.delete(mount);
+  }
+
+  /** A move gives a file a new inode, without its locks. A reader with a shared lock keeps the old one, unchanged. */
+  async #refuseMovingFile(change: MetadataTransaction, ino: Ino): Promise<void> {
+    const { splitBuckets } = this.store;
+    const row = splitBuckets.size === 0 ? undefined : await change.inode(ino);
+    const bucket = row && (await splitBuckets.around(row.parent));
+    if (bucket !== undefined) refuse('ENOLCK', 'a file of a split or moving bucket takes only shared locks');
   }
 
   #of(mount: MountId): MountLocks {
