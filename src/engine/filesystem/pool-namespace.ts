@@ -250,7 +250,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     const { chattr } = change;
     if (chattr !== undefined) {
       return when(
-        this.#settled(() => this.locker.setForKernel(ino, chattr, caller.flushKernel)),
+        this.#settled(() => this.locker.setForKernel(ino, chattr, caller)),
         () => this.getattr(ino),
       );
     }

@@ -93,6 +93,7 @@ void t.test('a change that was not answered happens exactly once', async (t) => 
   await namespace.lookup(ROOT, 'renamed');
   await namespace.mkdir(ROOT, 'removed', 0o755, root);
   await namespace.setxattr(log[0], 'user.old', Buffer.from('1'), 0, root);
+  const flagged = await namespace.mkdir(ROOT, 'flagged', 0o755, root);
   await namespace.lookup(ROOT, 'renamed');
   await mount.write(log, 'end', 'line\n');
 
@@ -111,6 +112,7 @@ void t.test('a change that was not answered happens exactly once', async (t) => 
     namespace.removexattr(log[0], 'user.old', root),
     namespace.setattr(cut[0], { size: 5 }, root),
     namespace.setattr(linked[0], { mode: 0o600 }, root),
+    namespace.setattr(flagged.ino, { chattr: { immutable: true, appendOnly: false } }, root),
     namespace.copyRange(
       { ino: linked[0], handle: linked[1], offset: 0 },
       { ino: copy[0], handle: copy[1], offset: 0 },
@@ -125,6 +127,8 @@ void t.test('a change that was not answered happens exactly once', async (t) => 
   await old.setattr(cut[0], { size: 7 }, root);
   await old.setattr(linked[0], { mode: 0o640 }, root);
   await old.setattr(copy[0], { size: 1 }, root);
+  t.not((await old.getattr(flagged.ino)).chattrFlags, 0);
+  await old.setattr(flagged.ino, { chattr: { immutable: false, appendOnly: false } }, root);
   for (const ino of [cut[0], copy[0]]) await old.remoteFiles.commit(ino);
   await partition.replaceLeader();
 
@@ -134,6 +138,7 @@ void t.test('a change that was not answered happens exactly once', async (t) => 
   t.notOk(await namespace.lookup(ROOT, 'removed later'));
   t.match(await namespace.getattr(cut[0]), { size: 7 });
   t.match(await namespace.getattr(copy[0]), { size: 1 });
+  t.equal((await namespace.getattr(flagged.ino)).chattrFlags, 0);
   t.match(await namespace.getattr(linked[0]), { mode: 0o100640, links: 2 });
   await mount.write(results[2], 0, 'open');
   t.equal(await mount.read(results[2]), 'open');

@@ -9,7 +9,7 @@ import { encodeSetting, featureKey } from '../../../metadata/index/schema/pool-r
 import { orderRange, parseOrderKey } from '../../../metadata/index/schema/tables.js';
 import { hasLock, LockError, inodeLock, withLock, type LockChange, addsLock } from '../../namespace/api/locks.js';
 import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
-import type { Ino } from '../../namespace/api/namespace.js';
+import type { FileCaller, Ino } from '../../namespace/api/namespace.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
 import type { FlushKernel, LockedFiles } from '../../namespace/files/locked-files.js';
 import type { ObjectChanges } from '../object-changes.js';
@@ -87,23 +87,25 @@ export class Locker {
    * Changes an inode's lock on a request from the kernel.
    * @throws OperatingError ESTALE, ENOSPC; LockError
    */
-  async setForKernel(ino: Ino, lock: LockChange, flush: FlushKernel | undefined): Promise<Committed<void>> {
+  async setForKernel(ino: Ino, lock: LockChange, caller: FileCaller | undefined): Promise<Committed<void>> {
     const { metadataStore, clock, beforeFeature } = this.#options;
     let position = 0;
     const run: Run = async (body) => {
       const isFirst = !metadataStore.hasLocks;
       if (isFirst) await beforeFeature('locks');
-      const committed = await metadataStore.change((change) => {
+      const committed = await metadataStore.change(async (change) => {
         if (isFirst) {
           change.put(featureKey('locks'), encodeSetting('yes'));
           change.onCommit(() => metadataStore.features.add('locks'));
         }
-        return body(change, clock.now());
+        const outcome = await body(change, clock.now());
+        if (change.inodes.has(ino)) caller?.recordChange?.(change);
+        return outcome;
       });
       ({ position } = committed);
       return committed.value;
     };
-    await this.#setOne(ino, undefined, lock, run, flush);
+    await this.#setOne(ino, undefined, lock, run, caller?.flushKernel);
     return { value: undefined, position };
   }
 
