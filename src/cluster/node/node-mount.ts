@@ -4,6 +4,7 @@
  * key.
  */
 import { closeSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import * as v from 'valibot';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { declaring, type OperationOn } from '../../admin/api/operation.js';
@@ -158,11 +159,15 @@ export class NodeMount {
     const view = await this.#retryIfUnattended(() => watchCluster(kv, systemClock));
     this.#closers.push(() => view.close());
     const peers = this.#peersOf(view);
+    const attempt = (partition: number, service: string): Promise<Socket> => {
+      this.#checkMember(view);
+      return peers.attempt(partition, service);
+    };
     // A core dump would hold content and the keys of blobs (I13).
     if (this.#options.isEncrypted) nativeIo().forbidCoreDumps();
     const stores = new DirectStores({ connect: connectWithPoolTimeout, clock: systemClock, random: systemRandom, log });
     const namespace = new RemoteNamespace({
-      peers,
+      peers: { clock: peers.clock, attempt },
       partition: cluster.partition,
       countPartitions: this.#options.wholeCluster ? () => view.partitions : undefined,
       hello: { node: cluster.node.name, readOnly, setId, devices },
@@ -272,11 +277,22 @@ export class NodeMount {
     partitions.inodes.journal.place = { folder, cipher: createCipher('mount-journal', { keys, random: systemRandom }) };
   }
 
+  #isMember({ registry }: WatchedCluster): boolean {
+    const { node } = this.#options.cluster;
+    return registry.nodes.get(node.name)?.id === node.id;
+  }
+
+  /** @throws OperatingError EPERM */
+  #checkMember(view: WatchedCluster): void {
+    if (this.#isMember(view)) return;
+    throw new OperatingError('EPERM', `this machine is no longer a node of cluster "${this.#options.cluster.name}"`);
+  }
+
   /** A mount on a machine that has left the cluster does not adopt the cluster's next secret. */
   #peersOf(view: WatchedCluster): Peers {
     const { folders, cluster } = this.#options;
-    const isMember = (): boolean => view.registry.nodes.get(cluster.node.name)?.id === cluster.node.id;
-    if (!isMember()) throw new OperatingError('EPERM', `this machine is no longer a node of cluster "${cluster.name}"`);
+    const isMember = (): boolean => this.#isMember(view);
+    this.#checkMember(view);
     let secret = view.secret;
     return new Peers({
       view,

@@ -82,8 +82,10 @@ function successOf<Name extends keyof FileCalls>(answer: FileCallAnswer): Result
   throw 'code' in answer ? reviveError(answer) : new OperatingError('ENOTCONN', answer.again);
 }
 
+/** EPERM says that the machine has left the cluster, so no leader will ever answer. */
 function notConnected(thrown: unknown): FileCallAnswer {
   const { code, message } = asOperatingError(thrown);
+  if (code === 'EPERM') return { code: 'EIO', message };
   return code === 'EPROTO' ? { code, message } : { again: message, ran: false };
 }
 
