@@ -5,9 +5,11 @@ import { Session } from '../../src/cluster/files/leader/session.js';
 import { SharedMounts } from './shared-mounts.js';
 
 const SEEDS = [1, 2, 3];
+/** Not every history loses an answer at the right moment. */
+const FAULTY_SEEDS_MAX = 20;
 
 async function runSeeds(): Promise<void> {
-  for (const seed of SEEDS) await new SharedMounts(seed).run();
+  for (let seed = 1; seed <= FAULTY_SEEDS_MAX; seed++) await new SharedMounts(seed).run();
 }
 
 for (const seed of SEEDS) {

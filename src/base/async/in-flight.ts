@@ -16,6 +16,10 @@ export class PendingWork {
     );
   }
 
+  get isIdle(): boolean {
+    return this.#running.size === 0;
+  }
+
   /** Resolves when nothing is running. */
   async idle(): Promise<void> {
     while (this.#running.size > 0) await allSettled(this.#running);

@@ -43,6 +43,8 @@ export const EVICTED_INODES = 1000;
 export const RECALLS_MAX = 10_000;
 /** The latest changes of inodes that a leader remembers, to find the answers that they have overtaken. */
 export const RECENT_CHANGES_MAX = 16_384;
+/** The removed directories that a leader remembers, at about 300 bytes each. */
+export const REMOVED_DIRECTORIES_MAX = 16_384;
 /** The answer to a change brings the new attributes of this many inodes. A rename changes four. */
 export const CHANGED_INODES_MAX = 4;
 /** The inodes, names and listed entries that a mount caches for each partition, at about 500 bytes each. */

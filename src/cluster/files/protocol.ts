@@ -158,7 +158,21 @@ export interface BucketCalls {
   buckets(): { readonly name: string; readonly ino: Ino }[];
 }
 
-export interface FileCalls extends RepeatableCalls, ChangingCalls, SessionCalls, BucketCalls {
+/** What the parts of a cluster's snapshot have in common. */
+export interface SnapshotName {
+  readonly name: string;
+  readonly identity: string | undefined;
+}
+
+/** The calls from which a mount builds the root of a snapshot. */
+export interface SnapshotCalls {
+  /** Returns the snapshot in which an inode lies. */
+  snapshot(ino: Ino): SnapshotName;
+  /** Returns the directories of the buckets in the partition's part, if it has one. */
+  snapshotBuckets(snapshot: SnapshotName): { readonly name: string; readonly ino: Ino }[];
+}
+
+export interface FileCalls extends RepeatableCalls, ChangingCalls, SessionCalls, BucketCalls, SnapshotCalls {
   hello(hello: MountHello): { readonly writable: boolean; readonly session?: SessionTerms };
 }
 
@@ -167,6 +181,8 @@ export interface Recall {
   /** Inodes whose attributes, content or listing have changed. */
   readonly inodes?: readonly Ino[];
   readonly names?: readonly EntryName[];
+  /** The new sizes of those inodes that the mount has open. */
+  readonly sizes?: ReadonlyMap<Ino, number>;
   /** Inodes for which no further recall will come, nor for the names in them. */
   readonly evicted?: readonly Ino[] | 'all';
   /** The mount has made the change itself, so its kernel knows. */

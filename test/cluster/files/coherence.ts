@@ -25,6 +25,7 @@ const RAW_SOCKETS = Buffer.from('0100000200200000000000000000000000000000', 'hex
 const TURNS = 60;
 const TURN_STEPS_MAX = 12;
 const APPENDS = 150;
+const REWRITES = 20;
 const RECORDS = 40;
 /** A record of this length crosses pages. */
 const RECORD_BYTES = 5000;
@@ -97,6 +98,62 @@ async function testGrowth(t: Test, writer: Side, reader: Side, name: string): Pr
   await Promise.all([append(), read()]);
   t.same(shortReads, []);
   t.equal(await text(reader.user.pread(fd, 2 * APPENDS, 0)), 'x'.repeat(APPENDS));
+}
+
+/** The kernel pads a short read with zeros if it ignores the new size. */
+async function testTruncation(t: Test, writer: Side, { host }: Side, name: string): Promise<void> {
+  const fd = await open(writer, name, c.O_WRONLY);
+  let rewrites = 0;
+  const rewrite = async (): Promise<void> => {
+    for (; rewrites < REWRITES; rewrites++) {
+      await succeed(writer.user.ftruncate(fd, 0));
+      await succeed(writer.user.pwrite(fd, 'x'.repeat(rewrites % 2 === 0 ? 8 * RECORD_BYTES : 10), 0));
+      await succeed(writer.user.fsync(fd));
+    }
+  };
+  let padded = 0;
+  const read = async (): Promise<void> => {
+    const user = await host.startUser();
+    const reader = await open({ host, user }, name, c.O_RDONLY);
+    while (rewrites < REWRITES) {
+      const answer = await user.pread(reader, 8 * RECORD_BYTES, 0);
+      if (answer.error === 'EINTR') continue;
+      const content = await text(Promise.resolve(answer));
+      if (content.includes('\0')) padded++;
+    }
+  };
+  await Promise.all([rewrite(), read()]);
+  t.equal(padded, 0);
+}
+
+/** A mapping and sendfile(2) never ask for the size. */
+async function testMappedGrowth(t: Test, writer: Side, reader: Side, name: string): Promise<void> {
+  const fd = await open(writer, name, c.O_WRONLY);
+  const mapping = await map(reader, await open(reader, name, c.O_RDWR));
+  await succeed(writer.user.write(fd, 'grown'));
+  await succeed(writer.user.close(fd));
+  t.equal(await text(reader.user.peek(mapping, 5)), 'grown');
+}
+
+async function testRemovedDirectory(t: Test, remover: Side, { host, user }: Side, name: string): Promise<void> {
+  await succeed(user.mkdir(host.at(name)));
+  const { value: fd } = await succeed(user.open(host.at(name), c.O_RDONLY));
+  await succeed(remover.user.rmdir(remover.host.at(name)));
+  const { out } = await succeed(user.statx('', c.AT_EMPTY_PATH, fd));
+  t.equal(decodeStat(Buffer.concat(out)).links, 0);
+  t.equal(outcome(await user.call('unlinkat', `i${fd}`, 'sfile', 'i0')), 'ENOENT');
+  t.equal(outcome(await user.call('mkdirat', `i${fd}`, 'snew', 'i0')), 'ENOENT');
+  t.equal(outcome(await user.call('getdents64', `i${fd}`, 'r4096', 'i4096')), 'ENOENT');
+}
+
+async function testAclOfOpenFile(t: Test, owner: Side, reader: Side, name: string): Promise<void> {
+  const fd = await open(reader, name, c.O_RDONLY);
+  for (const who of [ALICE, BOB]) {
+    const [attribute, value] = aclForReader(who);
+    await succeed(owner.user.setxattr(owner.host.at(name), attribute, value));
+    const found = await text(reader.user.call('fgetxattr', `i${fd}`, `s${attribute}`, 'r256', 'i256'));
+    t.equal(found, value.toString('latin1'));
+  }
 }
 
 /** A write keeps its page locked, so it must not wait for a notification, as a sync does. */
@@ -271,6 +328,10 @@ export async function testCoherence(t: Test, hosts: TwoHosts, files: number): Pr
       t.test(`${name}, from the ${from} host`, (t) => body(t, one, other, `${name} ${from}`));
     await test('a change that keeps the size and mtime', testRewrite);
     await test('reads of a growing file', testGrowth);
+    await test('reads of a file that is truncated', testTruncation);
+    await test('a mapping of a growing file', testMappedGrowth);
+    await test('the ACL of an open file', testAclOfOpenFile);
+    await test('a directory that is removed while it is open', testRemovedDirectory);
     await test('an append to a mapped page', testAppendToMapped);
     await test('a new ACL under a new name', testAcl);
     await test('an append clears a set-id bit', testSetId);

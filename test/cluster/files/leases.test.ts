@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { Deferred } from '../../../src/base/async/waiting.js';
 import { LEASE_MS } from '../../../src/cluster/files/limits.js';
 import { KERNEL_VALIDITY_MS } from '../../../src/cluster/files/mount/kernel-caches.js';
-import { O_RDWR, root, ROOT } from '../../engine/namespace/fixture.js';
+import { codeOf, O_RDWR, root, ROOT } from '../../engine/namespace/fixture.js';
 import { O_APPEND, Partition, type TestMount } from './partition.js';
 
 async function look({ namespace }: TestMount, ino: number): Promise<unknown> {
@@ -38,7 +38,7 @@ void t.test('a warm cache sends nothing, and each kind of change is recalled', a
   b.dropped.length = 0;
   await a.write(file, 0, 'data');
   await a.namespace.flush(...file);
-  t.same(b.dropped, [`pages ${ino}`]);
+  t.same(b.dropped, [`pages ${ino}`, `size 4 of ${ino}`, `pages ${ino}`]);
   await a.namespace.setxattr(ino, 'user.a', Buffer.from('1'), 0, root);
   await a.namespace.mkdir(ROOT, 'other', 0o755, root);
   t.same(await look(b, ino), { names: ['file', 'other'], size: 4, value: '1', has: true });
@@ -85,13 +85,14 @@ void t.test('no notification makes the kernel ignore the size that a read depend
   const a = await partition.mount();
   const b = await partition.mount();
   const file = await a.create('file');
-  const reader = await b.open(file[0]);
   const change = async (text: string): Promise<void> => {
     await a.write(file, 0, text);
     await a.namespace.flush(...file);
   };
-  b.dropped.length = 0;
+  await change('new');
+  const reader = await b.open(file[0]);
   t.match(await b.namespace.getattr(...reader), { provisional: true });
+  b.dropped.length = 0;
   await change('one');
   t.same(b.dropped, [], 'a kernel that has nothing of the file gets none');
 
@@ -163,4 +164,27 @@ void t.test('an answer that a recall has overtaken is not cached', async (t) => 
   released.resolve();
   t.match(await early, { mode: 0o40755, provisional: true });
   t.match(await mount.namespace.getattr(ino), { mode: 0o40700 });
+});
+
+void t.test('a read that the kernel would pad with zeros fails, and its repetition succeeds', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const file = await a.create('file');
+  await a.write(file, 0, 'long content');
+  await a.namespace.flush(...file);
+  const reader = await b.open(file[0]);
+  await b.namespace.getattr(...reader);
+
+  const answered = new Deferred();
+  const { direct } = b.namespace.partitions;
+  const read = direct.read.bind(direct);
+  direct.read = (...args) => answered.promise.then(() => read(...args));
+  const overtaken = codeOf(() => b.read(reader));
+  const truncated = a.namespace.setattr(file[0], { size: 4 }, root);
+  await partition.advance(500);
+  answered.resolve();
+  t.equal(await partition.pass(overtaken), 'EINTR');
+  t.equal(await b.read(reader), 'long');
+  await partition.pass(truncated);
 });

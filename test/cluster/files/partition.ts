@@ -40,7 +40,7 @@ export class TestMount {
     this.namespace = connectMount(partition.path, { ...options, peers: { clock: partition.clock, attempt } });
     this.namespace.shared.attach({
       dropInode: async (ino, pages) => this.dropped.push(`${pages ? 'pages' : 'attributes'} ${ino}`) > 0,
-      extend: () => Promise.resolve(),
+      extend: async (ino, size) => this.dropped.push(`size ${size} of ${ino}`),
       dropName: async (_parent, name) => this.dropped.push(`name ${name}`) > 0,
     });
   }

@@ -5,13 +5,16 @@ import { join, relative } from 'node:path';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
-import { LISTED_ENTRIES_MAX } from '../../../src/cluster/files/limits.js';
+import { LEADER_WAIT_MS, LISTED_ENTRIES_MAX } from '../../../src/cluster/files/limits.js';
 import { cannotRun } from '../../posix/targets.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
+import { until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 
 const skip = lacksEtcd() || (await cannotRun());
+const SNAPSHOTS = '.ostraka/snapshots';
 const BOUNDARY = 'middle/m';
 const numbered = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, n) => `${prefix}${n}`);
 /** Each partition needs more than one answer to list its part of the top directory. */
@@ -87,6 +90,24 @@ void t.test('a cluster of two partitions', { skip, timeout: 1_800_000 }, async (
     t.same(await list(at('taken')), ['object']);
   });
 
+  await t.test('a snapshot has the buckets of all partitions', async (t) => {
+    await a.ostraka(['snapshot', 'create', CLUSTER, 'early', '--all']);
+    await put('second', 'object', 'later');
+    t.same(await listFiles(at(SNAPSHOTS, 'early')), ['second/object', 'taken/object']);
+    t.equal(await readFile(at(SNAPSHOTS, 'early/second/object'), 'utf8'), 'written');
+    await t.rejects(writeFile(at(SNAPSHOTS, 'early/second/object'), ''), { code: 'EROFS' });
+    await t.rejects(stat(at(SNAPSHOTS, 'early/third')), { code: 'ENOENT' });
+    await a.ostraka(['snapshot', 'create', `${CLUSTER}.0`, 'alone']);
+    t.same(await list(at(SNAPSHOTS, 'alone')), ['first']);
+  });
+
+  await t.test('two nodes remove one tree at once', async (t) => {
+    for (const path of numbered('tree/deep/', 30)) await mkdir(at(path, 'inner'), { recursive: true });
+    const removals = await Promise.all(nodes.map(({ mountpoint }) => run('rm', ['-rf', join(mountpoint, 'tree')])));
+    t.match(removals, [{ stderr: /^$/ }, { stderr: /^$/ }]);
+    await t.rejects(stat(at('tree')), { code: 'ENOENT' });
+  });
+
   await t.test('a partition can be mounted alone', async (t) => {
     for (const [partition, names] of [['first'], ['second', 'taken']].entries()) {
       await b.ostraka(['unmount', b.mountpoint]);
@@ -143,6 +164,9 @@ void t.test('a cluster of two partitions', { skip, timeout: 1_800_000 }, async (
     await readDuring('in the split', a.ostraka(['bucket', 'split', CLUSTER, 'split', '--at', BOUNDARY, '--to', '1']));
     await expectWhole('after the split');
     await t.rejects(writeFile(at('split/new'), ''), { code: 'EROFS' });
+    await a.ostraka(['snapshot', 'create', CLUSTER, 'parts', '--all']);
+    const parts = await Promise.all(['split', 'split@1'].map((name) => listFiles(at(SNAPSHOTS, 'parts', name))));
+    t.same([...new Set(parts.flat())].sort(), KEYS, 'a snapshot shows each part');
     for (const key of ['a-0', 'z-0']) {
       await put('split', key, 'new');
       t.equal(await readFile(at('split', key), 'utf8'), 'new');
@@ -152,6 +176,17 @@ void t.test('a cluster of two partitions', { skip, timeout: 1_800_000 }, async (
     await expectWhole('after the move');
     await writeFile(at('split/new'), 'joined');
     t.equal(await get('split', 'new'), 'joined');
+  });
+
+  await t.test('the mount of a removed node fails, and says why', async (t) => {
+    await a.ostraka(['cluster', 'leave', CLUSTER, '--node', b.name]);
+    const reason = /this machine is no longer a node/;
+    const hasFailed = async (): Promise<boolean> => {
+      const written = await writeFile(join(b.mountpoint, 'second/late'), '').catch(String);
+      return written !== undefined && reason.test(await b.logs());
+    };
+    await until('a write fails', hasFailed, LEADER_WAIT_MS / 2);
+    await t.rejects(list(b.mountpoint), { code: 'EIO' });
   });
   for (const node of nodes) t.notMatch(await node.logs(), /internal error/);
 });

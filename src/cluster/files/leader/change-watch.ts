@@ -19,12 +19,13 @@ export class ChangeWatch {
     metadataStore.onApplied = (change) => {
       const { origin } = this;
       this.origin = undefined;
-      const inodes = [...change.inodes.keys(), ...this.#formerBuckets()];
+      const formerBuckets = this.#formerBuckets().map((ino) => [ino, undefined] as const);
       const hasSwitchedMirror = metadataStore.mirrors.transitions !== this.#mirrorTransitions;
       this.#mirrorTransitions = metadataStore.mirrors.transitions;
       if (leases.all.size === 0) return;
       const names = [...change.names.values()].map(({ parent, name }) => ({ parent, name }));
-      if (inodes.length + names.length > 0) leases.changed(inodes, names, origin);
+      const rows = new Map([...formerBuckets, ...change.inodes]);
+      if (rows.size + names.length > 0) leases.changed(rows, names, origin);
       if (hasSwitchedMirror) leases.recallEverything();
     };
     metadataStore.splitBuckets.onSplit = () => leases.recallEverything();

@@ -11,12 +11,14 @@ import type {
 } from '../../../engine/namespace/api/namespace.js';
 import type { BufferedCalls, ChangingCalls, SentCaller, Served } from '../protocol.js';
 import { receivedCaller, showAttributes, showLookedUp, type CallContext } from './call-context.js';
+import type { RemovedDirectories } from './removed-directories.js';
 
 /** The changes that need no session. */
 type Changes = Served<Omit<ChangingCalls, 'commit' | 'setLock'>>;
 
 export interface ChangeContext extends CallContext {
   readonly recordChange: RecordChange;
+  readonly removed: RemovedDirectories;
   /** Runs a change of a file's content or attributes, and commits it. */
   alone<T>(ino: Ino, change: () => Awaitable<T>): Awaitable<T>;
   /** Has the mounts send their unsaved writes of a file. */
@@ -31,6 +33,11 @@ export function changingCalls(context: ChangeContext): Changes {
     const [ino, handle] = files.file(chosen);
     return { ino, handle, offset };
   };
+  const removing = async <T>(parent: Ino, name: string, caller: SentCaller, change: () => Awaitable<T>): Promise<T> => {
+    const found = await namespace.lookup(parent, name, caller);
+    if (found !== undefined) namespace.forget(found.ino, 1);
+    return context.removed.remove(found, change);
+  };
   return {
     setattr: (ino, change, caller, chosen) => {
       const handle = chosen === undefined ? undefined : files.file(chosen)[1];
@@ -42,9 +49,11 @@ export function changingCalls(context: ChangeContext): Changes {
     mknod: (parent, name, mode, rdev, caller) => made(namespace.mknod(parent, name, mode, rdev, by(caller))),
     mkdir: (parent, name, mode, caller) => made(namespace.mkdir(parent, name, mode, by(caller))),
     unlink: (parent, name, caller) => namespace.unlink(parent, name, by(caller)),
-    rmdir: (parent, name, caller) => namespace.rmdir(parent, name, by(caller)),
-    rename: (parent, name, newParent, newName, flags, caller) =>
-      namespace.rename(parent, name, newParent, newName, flags, by(caller)),
+    rmdir: (parent, name, caller) => removing(parent, name, caller, () => namespace.rmdir(parent, name, by(caller))),
+    rename: (parent, name, newParent, newName, flags, caller) => {
+      const rename = (): Awaitable<unknown> => namespace.rename(parent, name, newParent, newName, flags, by(caller));
+      return flags.exchange ? rename() : removing(newParent, newName, caller, rename);
+    },
     link: (ino, parent, name, caller) => made(namespace.link(ino, parent, name, by(caller))),
     create: async (chosen, parent, name, mode, flags, caller) => {
       if (!files.isNew(chosen)) refuse('EBADF', 'the handle is in use');

@@ -18,6 +18,7 @@ import { readingCalls } from './reading-calls.js';
 import type { FileServices } from './services.js';
 import type { Session } from './session.js';
 import { sessionCalls, sessionChanges, type Connected } from './session-calls.js';
+import { snapshotCalls } from './snapshot-calls.js';
 import { StagedBlobs } from './staged-blobs.js';
 
 /** The calls whose answers say nothing about the files. */
@@ -53,7 +54,7 @@ export class ConnectedMount {
     this.session.silentMs = 0;
     if (name === 'renew') return reply({ ok: await this.#renew() });
     const notes: AnswerNotes = { shown: [], uncached: [] };
-    const outcome = await this.#run(call, notes).catch(asOperatingError);
+    const outcome = await this.#runOrAnswerRemoved(call, notes).catch(asOperatingError);
     // A batch is visible before it is committed.
     await queues.idle(notes.shown);
     if (!UNCONFIRMED.has(name)) {
@@ -99,6 +100,15 @@ export class ConnectedMount {
     return leased;
   }
 
+  async #runOrAnswerRemoved(call: ReceivedCall, notes: AnswerNotes): Promise<Outcome> {
+    try {
+      return await this.#run(call, notes);
+    } catch (thrown) {
+      notes.shown = [];
+      return { success: { ok: this.services.removed.answer(call, thrown) }, changeCount: 0 };
+    }
+  }
+
   async #run({ name, given, header }: ReceivedCall, notes: AnswerNotes): Promise<Outcome> {
     const { namespace: pool, sessions, describe, layouts } = this.services;
     const context: CallContext = {
@@ -116,12 +126,13 @@ export class ConnectedMount {
       findMethod(sessionCalls(context, this.#connected), name) ??
       findMethod(readingCalls(context, describe), name) ??
       findMethod(bucketCalls(context, layouts), name) ??
+      findMethod(snapshotCalls(context), name) ??
       unknownCall(name);
     return { success: { ok: await method(...given) }, changeCount };
   }
 
   async #change(context: CallContext, header: ChangeHeader, name: string, given: unknown[]): Promise<Outcome> {
-    const { sessions, watch } = this.services;
+    const { sessions, watch, removed } = this.services;
     if (name !== 'setLock') context.checkWritable();
     let written: Ino[] = [];
     const make = async (writeReceipt: RecordChange): Promise<unknown> => {
@@ -135,6 +146,7 @@ export class ConnectedMount {
       const changing: ChangeContext = {
         ...context,
         recordChange,
+        removed,
         alone: (ino, change) => this.#alone(ino, change),
         flushKernel: (ino) => sessions.saveWrites(ino),
       };
@@ -168,7 +180,7 @@ export class ConnectedMount {
         return result;
       } catch (thrown) {
         // Other mounts may have read what the write buffer held.
-        sessions.leases.changed([ino], []);
+        sessions.leases.changed(new Map([[ino, undefined]]), []);
         throw thrown;
       }
     });

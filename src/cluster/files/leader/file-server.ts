@@ -14,6 +14,7 @@ import { ChangeWatch } from './change-watch.js';
 import { ConnectedMount } from './connected-mount.js';
 import { InodeQueues } from './inode-queues.js';
 import { OlderMount } from './older-mount.js';
+import { RemovedDirectories } from './removed-directories.js';
 import type { FileServerOptions, FileServices } from './services.js';
 import { MountSessions } from './sessions.js';
 
@@ -104,7 +105,13 @@ export class FileServer {
     const watch = new ChangeWatch(namespace, sessions.leases);
     namespace.objects.changes.flushKernel = (ino) => sessions.saveWrites(ino);
     namespace.metadataStore.splitBuckets.isLockedByMount = (ino) => sessions.locks.isLocked(ino);
-    return new FileServer({ ...options, sessions, watch, queues: new InodeQueues() });
+    return new FileServer({
+      ...options,
+      sessions,
+      watch,
+      queues: new InodeQueues(),
+      removed: new RemovedDirectories(),
+    });
   }
 
   /** @throws OperatingError if the socket cannot be created */

@@ -5,6 +5,7 @@
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import type { EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { CallChannel } from '../call-channel.js';
 import { EVICTED_INODES, LEASE_MS, LEASED_INODES_MAX, RECALLS_MAX, RECENT_CHANGES_MAX } from '../limits.js';
 import type { Recall } from '../protocol.js';
@@ -23,7 +24,7 @@ export class MountLease {
   /** @param isOpen returns true if the mount has the inode open, and so may cache its pages at any time */
   constructor(
     private readonly clock: Clock,
-    private readonly isOpen: (ino: Ino) => boolean,
+    readonly isOpen: (ino: Ino) => boolean,
   ) {}
 
   get recalls(): Iterable<Promise<void>> {
@@ -117,15 +118,23 @@ export class Leases {
     return Math.max(this.#forgottenCount, this.#changedAt.peek(ino) ?? 0) <= count;
   }
 
-  /** @param origin the mount that has made the change, if one has */
-  changed(changedInodes: readonly Ino[], changedNames: readonly EntryName[], origin?: MountLease): void {
-    const all = [...new Set([...changedInodes, ...changedNames.map(({ parent }) => parent)])];
+  /**
+   * @param rows the changed inodes, each with its new row if that is known
+   * @param origin the mount that has made the change, if one has
+   */
+  changed(rows: ReadonlyMap<Ino, InodeRow | undefined>, changedNames: readonly EntryName[], origin?: MountLease): void {
+    const all = [...new Set([...rows.keys(), ...changedNames.map(({ parent }) => parent)])];
     this.#count++;
     for (const ino of all) this.#changedAt.set(ino, this.#count);
     for (const lease of this.all) {
       const inodes = all.filter((ino) => lease.has(ino));
       const names = changedNames.filter(({ parent }) => lease.has(parent));
-      if (inodes.length > 0) lease.recall({ inodes, names, isOwn: lease === origin });
+      const sizes = new Map<Ino, number>();
+      for (const ino of inodes) {
+        const row = rows.get(ino);
+        if (row !== undefined && lease.isOpen(ino)) sizes.set(ino, row.size);
+      }
+      if (inodes.length > 0) lease.recall({ inodes, names, sizes, isOwn: lease === origin });
     }
   }
 

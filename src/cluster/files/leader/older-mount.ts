@@ -65,6 +65,7 @@ export class OlderMount {
     const changes = changingCalls({
       ...context,
       recordChange: () => undefined,
+      removed: this.services.removed,
       alone: (_ino, change) => change(),
       flushKernel: (ino) => sessions.saveWrites(ino),
     });

@@ -7,6 +7,7 @@ import type { MountHello } from '../protocol.js';
 import type { BucketLayouts } from './bucket-calls.js';
 import type { ChangeWatch } from './change-watch.js';
 import type { InodeQueues } from './inode-queues.js';
+import type { RemovedDirectories } from './removed-directories.js';
 import type { MountSessions, SessionsOptions } from './sessions.js';
 
 export interface FileServerOptions extends SessionsOptions {
@@ -31,4 +32,5 @@ export interface FileServices extends FileServerOptions {
   readonly sessions: MountSessions;
   readonly watch: ChangeWatch;
   readonly queues: InodeQueues;
+  readonly removed: RemovedDirectories;
 }

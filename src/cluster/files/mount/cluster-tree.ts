@@ -7,16 +7,18 @@ import { sha256Of } from '../../../base/crypto/sha256.js';
 import { S_IFDIR } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, DirectoryEntry, Ino } from '../../../engine/namespace/api/namespace.js';
 import { BUCKETS_MAX } from '../../../engine/namespace/limits.js';
+import { isSnapshotRoot } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type { SplitPath } from '../protocol.js';
+import { BUCKETS_OFFSET } from './inode-numbers.js';
 import type { MountedPartitions } from './partitions.js';
 import type { RemotePartition } from './remote-partition.js';
+import { listSnapshotBuckets, lookUpSnapshotBucket } from './snapshot-buckets.js';
 import { refuseMovedListing, SIGNATURE_UNIT, SplitDirectory } from './split-directory.js';
 
 const SUFFIX = '@bucket';
 const BUCKET_NAME = /^[a-z0-9.-]{3,63}$/;
-/** The buckets follow the root's own entries, each at an offset that depends only on its name. */
-const BUCKETS_OFFSET = 2 ** 48;
+/** The offset of a bucket in the root depends only on its name. */
 const bucketOffset = (name: string): number => BUCKETS_OFFSET + 1 + sha256Of(name).readUIntLE(0, 6);
 
 export class ClusterTree {
@@ -31,19 +33,23 @@ export class ClusterTree {
     const isDots = name === '.' || name === '..';
     if (!this.partitions.isWholeCluster || isDots) return found;
     if (split !== undefined) return this.#lookUpSplit(partition, split, name);
-    return found === undefined && parent === ROOT_INO ? this.findBucket(name) : found;
+    if (found !== undefined) return found;
+    if (isSnapshotRoot(parent)) return lookUpSnapshotBucket(this.partitions, parent, name);
+    return parent === ROOT_INO ? this.findBucket(name) : undefined;
   }
 
   /** Returns the entries after an offset, or none at the end. */
   async readdir(ino: Ino, offset: number): Promise<readonly DirectoryEntry[]> {
     const { partitions } = this;
     const partition = partitions.of(ino);
-    const isRoot = partitions.isWholeCluster && ino === ROOT_INO;
-    if (isRoot && offset >= BUCKETS_OFFSET) return this.#listBuckets(offset);
+    const isRoot = partitions.isWholeCluster && (ino === ROOT_INO || isSnapshotRoot(ino));
+    const listBuckets = (): Promise<DirectoryEntry[]> =>
+      ino === ROOT_INO ? this.#listBuckets(offset) : listSnapshotBuckets(partitions, ino, offset);
+    if (isRoot && offset >= BUCKETS_OFFSET) return listBuckets();
     const { found, split } = await partition.readdir(ino, offset);
     if (!partitions.isWholeCluster) return found;
     if (split !== undefined) return this.#listSplit(partition, split, offset);
-    if (isRoot && found.length === 0) return this.#listBuckets(offset);
+    if (isRoot && found.length === 0) return listBuckets();
     // A program may seek to the largest offset, but no listing of one partition reaches the others above this one.
     if (offset >= SIGNATURE_UNIT && offset < Number.MAX_SAFE_INTEGER) refuseMovedListing();
     return found;
@@ -57,18 +63,13 @@ export class ClusterTree {
     if (bucket !== name && (await this.#nameOf(bucket)) !== name) return undefined;
     const known = this.#found.get(bucket);
     if (known !== undefined && partitions.of(known).isBucket(known, bucket)) return partitions.of(known).getattr(known);
-    if (partitions.count === 1 || !(await this.#hasBucketCalls(partitions.root))) return undefined;
+    if (partitions.count === 1 || !(await partitions.root.hasSession())) return undefined;
     const { ok: layout } = await partitions.root.link.ask('layout', [bucket]);
     if (layout === undefined || layout.primary === 0) return undefined;
     const partition = partitions.get(layout.primary);
-    const found = (await this.#hasBucketCalls(partition)) ? await partition.bucketDirectory(bucket, []) : undefined;
+    const found = (await partition.hasSession()) ? await partition.bucketDirectory(bucket, []) : undefined;
     if (found !== undefined) this.#found.set(bucket, found.ino);
     return found;
-  }
-
-  /** A leader of the last release lacks them, so its buckets appear only when it has been upgraded. */
-  async #hasBucketCalls({ link }: RemotePartition): Promise<boolean> {
-    return (await link.connection()).session !== undefined;
   }
 
   /** Returns the name of another partition's bucket, or undefined if partition 0 shows its own part of it there. */
@@ -76,7 +77,7 @@ export class ClusterTree {
     const { root } = this.partitions;
     const { found } = await root.lookup(ROOT_INO, bucket);
     if (found === undefined) return bucket;
-    const own = (await this.#hasBucketCalls(root)) ? await root.bucketDirectory(bucket, []) : undefined;
+    const own = (await root.hasSession()) ? await root.bucketDirectory(bucket, []) : undefined;
     const isTaken = own?.ino === found.ino || (await root.lookup(ROOT_INO, bucket + SUFFIX)).found !== undefined;
     return isTaken ? undefined : bucket + SUFFIX;
   }
@@ -84,10 +85,10 @@ export class ClusterTree {
   async #listBuckets(offset: number): Promise<DirectoryEntry[]> {
     const { partitions } = this;
     const entries: DirectoryEntry[] = [];
-    const count = (await this.#hasBucketCalls(partitions.root)) ? partitions.count : 1;
+    const count = (await partitions.root.hasSession()) ? partitions.count : 1;
     for (let number = 1; number < count; number++) {
       const partition = partitions.get(number);
-      const buckets = (await this.#hasBucketCalls(partition)) ? (await partition.link.ask('buckets', [])).ok : [];
+      const buckets = (await partition.hasSession()) ? (await partition.link.ask('buckets', [])).ok : [];
       for (const bucket of buckets) {
         const nextOffset = bucketOffset(bucket.name);
         const name = nextOffset > offset ? await this.#nameOf(bucket.name) : undefined;

@@ -3,17 +3,16 @@
  * kernel has confirmed a notification, or else when their validity has passed. That covers a reply that the kernel has
  * not applied yet, and a directory that stays locked.
  *
- * A notification makes the kernel ignore the file size in every reply that is under way. A read would then end too
- * early, or be padded with zeros. An open file therefore gets a notification only if the kernel has something of it,
- * and only after the reads in flight. A file that has grown is also extended by a notification of its own.
+ * An open file gets a notification only if the kernel has something of it, because each may cost the kernel the size in
+ * a reply (kernel-sizes.ts).
  */
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { allSettled } from '../../../base/errors.js';
 import type { EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
 import { SHARED_VALIDITY_SECONDS, type KernelNotifier } from '../../../frontend/api/shared-files.js';
 import { CACHED_ITEMS_MAX, KERNEL_DELAY_MS, NAME_NOTIFICATIONS_MAX } from '../limits.js';
+import { KernelSizes } from './kernel-sizes.js';
 
 /** How long the kernel may use what a reply has brought. */
 export const KERNEL_VALIDITY_MS = 1000 * SHARED_VALIDITY_SECONDS + KERNEL_DELAY_MS;
@@ -28,28 +27,22 @@ export interface KernelCachesOptions {
   readonly openInodes: () => Iterable<Ino>;
 }
 
-interface Extension {
-  readonly size: number;
-  readonly done?: Promise<unknown>;
-}
-
 export class KernelCaches {
+  readonly sizes: KernelSizes;
   /** The time until which the kernel may use each inode's attributes and each name, the earliest first. */
   readonly #validUntil = new Map<Ino | string, number>();
   /** The cached pages of each file. Those of a file that is not listed may be outdated. */
   readonly #pages = new LRUCache<Ino, 'none' | 'current'>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
   /** The inodes whose ACLs the kernel has asked for. It keeps an ACL, or the lack of one, without a time limit. */
   readonly #acls = new LRUCache<Ino, 'outdated' | 'current'>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
-  /** The files that may have grown without the kernel's knowledge, each with its last extension. */
-  readonly #sizes = new LRUCache<Ino, Extension>({ maxSize: CACHED_ITEMS_MAX, sizeCalculation: () => 1 });
-  /** The reads in flight, which the front end bounds. */
-  readonly #reads = new Map<Ino, Set<Promise<unknown>>>();
   /** The files whose pages are being dropped. */
   readonly #dropping = new Map<Ino, Promise<unknown>>();
   readonly #nameThreads = new Semaphore(NAME_NOTIFICATIONS_MAX);
   #latestMs = -Infinity;
 
-  constructor(private readonly options: KernelCachesOptions) {}
+  constructor(private readonly options: KernelCachesOptions) {
+    this.sizes = new KernelSizes(options.clock, options.kernel);
+  }
 
   /** Records that a reply lets the kernel cache an inode's attributes, or a name. */
   grant(item: Ino | EntryName): void {
@@ -103,33 +96,10 @@ export class KernelCaches {
     if (this.#pages.has(ino)) this.#pages.set(ino, 'current');
   }
 
-  /** Runs a read, which no notification overtakes. */
-  async reading<T>(ino: Ino, read: () => Promise<T>): Promise<T> {
-    this.addPages(ino);
-    const reads = this.#reads.get(ino) ?? new Set();
-    const running = read();
-    this.#reads.set(ino, reads.add(running));
-    try {
-      return await running;
-    } finally {
-      reads.delete(running);
-      if (reads.size === 0) this.#reads.delete(ino);
-    }
-  }
-
   /** Records that the kernel's pages of a file may be wrong. They are dropped before they are next used. */
   doubtPages(ino: Ino): void {
     if (this.#pages.peek(ino) === 'current') this.#pages.delete(ino);
-    this.#sizes.set(ino, { size: 0 });
-  }
-
-  /** Resolves when the kernel reads a file up to `size`, even if it ignores the reply that brings this size. */
-  extend(ino: Ino, size: number): Promise<unknown> | undefined {
-    const last = this.#sizes.get(ino);
-    if (last === undefined || size <= last.size) return last?.done;
-    const done = this.options.kernel.extend(ino, size);
-    this.#sizes.set(ino, { size, done });
-    return done;
+    this.sizes.doubt(ino);
   }
 
   /** Resolves when the kernel has only current pages of an open file. */
@@ -143,15 +113,23 @@ export class KernelCaches {
     return dropped;
   }
 
-  /** Resolves when the kernel can no longer use the attributes or pages that it has of an inode. */
-  async recallInode(ino: Ino): Promise<void> {
+  /**
+   * Resolves when the kernel can no longer use the attributes, ACLs or pages that it has of an inode.
+   * @param size the new size of an open file, which a mapping and sendfile(2) never ask for
+   */
+  async recallInode(ino: Ino, size?: number): Promise<void> {
     const { kernel, isOpen } = this.options;
+    const hadAcls = this.#acls.delete(ino);
     this.doubtPages(ino);
-    this.#doubtAcls(ino);
-    if (!isOpen(ino) && !this.#dropping.has(ino)) return this.#recall(ino, () => kernel.dropInode(ino, false));
-    // The attributes go with the pages.
-    if (this.#leftMs(ino) > 0) this.#pages.delete(ino);
-    await this.renewPages(ino);
+    if (!isOpen(ino) && !this.#dropping.has(ino)) {
+      const drop = (): Promise<boolean> => kernel.dropInode(ino, false);
+      await Promise.all([this.#recall(ino, drop), hadAcls && drop()]);
+      return;
+    }
+    // The attributes and the ACLs go with the pages.
+    if (hadAcls || this.#leftMs(ino) > 0) this.#pages.delete(ino);
+    const dropping = this.renewPages(ino);
+    await (size === undefined ? dropping : this.sizes.resize(ino, size, dropping));
   }
 
   recallName(entry: EntryName): Promise<void> {
@@ -182,13 +160,7 @@ export class KernelCaches {
     const validUntilMs = this.#validUntil.get(ino) ?? -Infinity;
     this.#validUntil.delete(ino);
     if (earlier !== undefined) await earlier;
-    const reads = this.#reads.get(ino);
-    if (reads !== undefined) {
-      await allSettled(reads);
-      // The front end sends the replies meanwhile.
-      await clock.yield();
-    }
-    const wasCached = await kernel.dropInode(ino, true);
+    const wasCached = await this.sizes.notify(ino, () => kernel.dropInode(ino, true));
     const leftMs = validUntilMs - clock.monotonicMs();
     if (!wasCached && leftMs > 0) await clock.sleep(leftMs);
   }

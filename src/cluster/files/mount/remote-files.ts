@@ -47,7 +47,7 @@ export class MountedFiles {
     if (file.unlocked !== undefined) throw file.unlocked;
     // The answer has followed all recalls that the leader had sent.
     await partition.kernel.renewPages(ino);
-    await partition.kernel.extend(ino, attributes.size);
+    await partition.kernel.sizes.extend(ino, attributes.size);
     return attributes;
   }
 
@@ -152,7 +152,8 @@ export class MountedFiles {
 
   async read(file: MountedFile, offset: number, bytes: number): Promise<Buffer> {
     const { ino, writer, partition } = file.inode;
-    const content = await partition.kernel.reading(ino, async () => {
+    partition.kernel.addPages(ino);
+    const content = await partition.kernel.sizes.read(ino, offset, bytes, async () => {
       if (writer.isDirty) await writer.save();
       return this.partitions.direct.read(partition.link, file.handle, offset, bytes);
     });

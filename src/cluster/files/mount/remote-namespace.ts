@@ -34,8 +34,6 @@ type Created = { attributes: Attributes; handle: OpenHandle };
 
 /** The threads whose last CREATE has met a name of another host. */
 const RACING_THREADS_MAX = 1024;
-/** The removed directories that a program may still have open, or be working in. */
-const REMOVED_DIRECTORIES_MAX = 1024;
 const OWNER_READS_AND_WRITES = 0o600;
 const ALL_READ_AND_WRITE = 0o666;
 
@@ -56,8 +54,6 @@ export class RemoteNamespace implements Namespace {
   readonly #tree: ClusterTree;
   readonly #files: MountedFiles;
   readonly #racing = new LRUCache<number, string>({ max: RACING_THREADS_MAX });
-  /** The last attributes of the directories that this mount has removed. The leader has forgotten them. */
-  readonly #removed = new LRUCache<Ino, Attributes>({ max: REMOVED_DIRECTORIES_MAX });
 
   constructor(options: PartitionsOptions) {
     this.partitions = new MountedPartitions(options);
@@ -67,8 +63,8 @@ export class RemoteNamespace implements Namespace {
   }
 
   /** Waits for a leader, and resolves with false if its release is too old to take this mount's changes. */
-  async isWritable(): Promise<boolean> {
-    return (await this.partitions.root.link.connection()).session !== undefined;
+  isWritable(): Promise<boolean> {
+    return this.partitions.root.hasSession();
   }
 
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
@@ -82,7 +78,7 @@ export class RemoteNamespace implements Namespace {
   async #lookUpAndHold(parent: Ino, name: string): Promise<Attributes | undefined> {
     for (let attempt = 1; ; attempt++) {
       const found = await this.#tree.lookup(parent, name);
-      if (found === undefined || !isRegular(found.mode) || isControlInode(found.ino)) return found;
+      if (found === undefined || !isRegular(found.mode) || isControlInode(localIno(found.ino))) return found;
       if (!this.partitions.of(found.ino).link.isKernelRetrying || attempt > HOLD_ATTEMPTS_MAX) return found;
       const release = await this.hold(found.ino).catch(ignoreCodes('ESTALE'));
       if (release === undefined) continue;
@@ -95,14 +91,21 @@ export class RemoteNamespace implements Namespace {
   async getattr(ino: Ino, handle?: OpenHandle): Promise<Attributes> {
     this.partitions.of(ino).kernel.renewAcls(ino);
     const file = this.partitions.inodes.find(handle);
-    try {
-      return this.#forKernel(await (file === undefined ? this.#files.attributes(ino) : this.#files.beforeRead(file)));
-    } catch (thrown) {
-      return this.#findRemoved(ino, thrown);
-    }
+    return this.#forKernel(await (file === undefined ? this.#files.attributes(ino) : this.#files.beforeRead(file)));
   }
 
   async setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Promise<Attributes> {
+    const attributes = await this.#setAttributes(ino, change, caller, handle);
+    if (change.size !== undefined) this.partitions.of(ino).kernel.sizes.noteCertain(ino, attributes.size);
+    return attributes;
+  }
+
+  async #setAttributes(
+    ino: Ino,
+    change: AttributeChange,
+    caller: FileCaller,
+    handle?: OpenHandle,
+  ): Promise<Attributes> {
     const { size, mode, uid, gid, atime, mtime = 'now' } = change;
     const onlyEmpties = size === 0 && mtime === 'now' && [mode, uid, gid, atime].every((field) => field === undefined);
     const writer = onlyEmpties ? this.#files.findTruncatingWriter(ino, handle, caller) : undefined;
@@ -151,9 +154,7 @@ export class RemoteNamespace implements Namespace {
 
   async rmdir(parent: Ino, name: string, caller: FileCaller): Promise<void> {
     await this.#refuseBucket({ parent, name });
-    const { found } = await this.partitions.of(parent).lookup(parent, name);
     await this.#change(parent, caller, 'rmdir', localIno(parent), name, sentCaller(caller));
-    if (found !== undefined) this.#removed.set(found.ino, uncached({ ...found, links: 0 }));
   }
 
   /** The kernel caches no listings, so it need not learn which directories have moved. */
@@ -299,13 +300,8 @@ export class RemoteNamespace implements Namespace {
     await this.#change(ino, caller, 'setxattr', localIno(ino), name, copy, flags, sentCaller(caller));
   }
 
-  async getxattr(ino: Ino, name: string): Promise<Buffer | undefined> {
-    try {
-      return await this.partitions.of(ino).getxattr(ino, name);
-    } catch (thrown) {
-      this.#findRemoved(ino, thrown);
-      return undefined;
-    }
+  getxattr(ino: Ino, name: string): Promise<Buffer | undefined> {
+    return this.partitions.of(ino).getxattr(ino, name);
   }
 
   listxattr(ino: Ino): Promise<string[]> {
@@ -318,6 +314,7 @@ export class RemoteNamespace implements Namespace {
 
   /** See `Describe`. */
   async describe(ino: Ino, name: string): Promise<string | undefined> {
+    if (isControlInode(localIno(ino))) return undefined;
     return (await this.partitions.of(ino).link.ask('describe', [localIno(ino), name])).ok;
   }
 
@@ -346,17 +343,12 @@ export class RemoteNamespace implements Namespace {
     return this.#file(handle);
   }
 
-  /** @throws the error of a call about the inode, unless its cause is that this mount has removed the directory */
-  #findRemoved(ino: Ino, thrown: unknown): Attributes {
-    const removed = isErrno(thrown, 'ESTALE') ? this.#removed.get(ino) : undefined;
-    if (removed === undefined) throw thrown;
-    return removed;
-  }
-
   #forKernel(attributes: Attributes, entry?: EntryName): Attributes {
     const { ino } = attributes;
     const isDirty = this.partitions.inodes.inode(ino)?.writer.isDirty === true;
-    return isDirty ? uncached(attributes) : this.partitions.of(ino).forKernel(attributes, entry);
+    const partition = this.partitions.of(ino);
+    if (isRegular(attributes.mode)) partition.kernel.sizes.noteReply(ino, attributes.size);
+    return isDirty ? uncached(attributes) : partition.forKernel(attributes, entry);
   }
 
   /** Returns the attributes with which the partition of `ino` has answered a change. */

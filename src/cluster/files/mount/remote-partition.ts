@@ -5,10 +5,9 @@
 import type { Buffer } from 'node:buffer';
 import { isDirectory, isRegular, S_ISGID, S_ISUID } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, DirectoryEntry, EntryName, Ino } from '../../../engine/namespace/api/namespace.js';
-import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import { CACHED_VALUE_BYTES_MAX } from '../limits.js';
 import type { ChangingCalls, FileCalls, Recall, SplitPath, Success } from '../protocol.js';
-import { localIno } from './inode-numbers.js';
+import { inoInMount, localIno } from './inode-numbers.js';
 import { KERNEL_VALIDITY_MS, type KernelCaches } from './kernel-caches.js';
 import type { LeaderLink, OnSuccess, Result } from './leader-link.js';
 import { LeaseCache, type InodeValues } from './lease-cache.js';
@@ -39,7 +38,12 @@ export class RemotePartition {
 
   /** Returns the mount's number for an inode of this partition. */
   mountIno(ino: Ino): Ino {
-    return isControlInode(ino) ? ino : this.inoBase + ino;
+    return inoInMount(this.inoBase, ino);
+  }
+
+  /** Waits for a leader, and resolves with false if it is of the last release, which knows few calls. */
+  async hasSession(): Promise<boolean> {
+    return (await this.link.connection()).session !== undefined;
   }
 
   inMount(attributes: Attributes): Attributes {
@@ -175,7 +179,7 @@ export class RemotePartition {
   }
 
   /** Drops the items from the cache at once, and resolves when the kernel cannot use them either. */
-  async recall({ inodes = [], names = [], evicted = [], isOwn = false }: Recall): Promise<void> {
+  async recall({ inodes = [], names = [], evicted = [], sizes, isOwn = false }: Recall): Promise<void> {
     if (evicted === 'all') return this.dropCache();
     const changedInodes = inodes.map((ino) => this.mountIno(ino));
     const changedNames = names.map(({ parent, name }) => ({ parent: this.mountIno(parent), name }));
@@ -183,9 +187,12 @@ export class RemotePartition {
     for (const ino of changedInodes) this.#cache.outdate(ino);
     for (const name of changedNames) this.#cache.outdateName(name);
     for (const ino of evictedInodes) this.#cache.evict(ino);
-    if (isOwn) return;
+    if (isOwn) {
+      for (const [ino, size] of sizes ?? []) this.kernel.sizes.note(this.mountIno(ino), size);
+      return;
+    }
     await Promise.all([
-      ...changedInodes.map((ino) => this.kernel.recallInode(ino)),
+      ...changedInodes.map((ino) => this.kernel.recallInode(ino, sizes?.get(localIno(ino)))),
       ...changedNames.map((name) => this.kernel.recallName(name)),
       evictedInodes.length > 0 && this.kernel.evict(evictedInodes),
     ]);
@@ -201,7 +208,7 @@ export class RemotePartition {
   }
 
   #keep<Key extends keyof InodeValues>({ leased }: Success, ino: Ino, key: Key, value: InodeValues[Key]): void {
-    if (leased?.includes(localIno(ino)) === true) this.#cache.set(ino, key, value);
+    if (leased?.some((each) => this.mountIno(each) === ino) === true) this.#cache.set(ino, key, value);
   }
 
   /** Returns the attributes with the mount's inode number. */

@@ -37,7 +37,7 @@ import { SNAPSHOT_TREES_MAX } from '../../limits.js';
 
 /** The inode number of `/.ostraka`, which no pool reaches. Its files have the following numbers. */
 export const CONTROL_INO = 2 ** 52;
-const SLOT_INODES = 2 ** 38;
+export const SLOT_INODES = 2 ** 38;
 export const SNAPSHOTS_NAME = 'snapshots';
 /** The inode number of the directory itself, which is the last of slot 0. */
 export const SNAPSHOTS_INO = CONTROL_INO + SLOT_INODES - 1;
@@ -55,13 +55,16 @@ export function isSnapshotInode(ino: Ino): boolean {
   return ino >= SNAPSHOTS_INO;
 }
 
+export const isSnapshotRoot = (ino: Ino): boolean => isSnapshotInode(ino) && ino % SLOT_INODES === ROOT_INO;
+export const snapshotSlot = (ino: Ino): number => Math.floor((ino - CONTROL_INO) / SLOT_INODES);
+
 /** Returns a snapshot's name with one character for each byte. */
 export function entryName({ name }: Snapshot): string {
   return Buffer.from(name).toString('latin1');
 }
 
 /** @throws OperatingError EOVERFLOW */
-function inoIn({ slot }: Snapshot, ino: Ino): Ino {
+export function inoInSnapshot({ slot }: Pick<Snapshot, 'slot'>, ino: Ino): Ino {
   if (ino >= SLOT_INODES) {
     refuse('EOVERFLOW', `inode ${ino} cannot be shown in a snapshot; "ostraka snapshot restore" can restore it`);
   }
@@ -101,7 +104,7 @@ export class SnapshotDirectory {
   /** @throws OperatingError ESTALE */
   #place(ino: Ino, handle?: OpenHandle): Place {
     const { store } = this.#options;
-    const snapshot = store.inSlot(Math.floor((ino - CONTROL_INO) / SLOT_INODES));
+    const snapshot = store.inSlot(snapshotSlot(ino));
     if (snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id)) {
       refuse('ESTALE', 'the snapshot was deleted, or a purge has changed it');
     }
@@ -120,7 +123,7 @@ export class SnapshotDirectory {
     const closed = this.#options.devices && DEVICE_TYPES.includes(fileType(mode));
     return {
       ...attributes,
-      ino: inoIn(snapshot, ino),
+      ino: inoInSnapshot(snapshot, ino),
       mode: closed ? mode & S_IFMT : mode,
       generation: snapshot.id % GENERATIONS,
     };
@@ -156,7 +159,7 @@ export class SnapshotDirectory {
       const snapshot = this.#options.store.get(Buffer.from(name, 'latin1').toString());
       return snapshot === undefined || entryName(snapshot) !== name
         ? undefined
-        : this.getattr(inoIn(snapshot, ROOT_INO));
+        : this.getattr(inoInSnapshot(snapshot, ROOT_INO));
     }
     const { snapshot, tree, ino } = this.#place(parent);
     if (ino === ROOT_INO && name === '..') return this.#own();
@@ -175,7 +178,7 @@ export class SnapshotDirectory {
     await tree.readdir(ino, offset, plus, (entry) =>
       room({
         ...entry,
-        ino: ino === ROOT_INO && entry.name === '..' ? SNAPSHOTS_INO : inoIn(snapshot, entry.ino),
+        ino: ino === ROOT_INO && entry.name === '..' ? SNAPSHOTS_INO : inoInSnapshot(snapshot, entry.ino),
         attributes: entry.attributes && this.#shown(snapshot, entry.attributes),
       }),
     );
@@ -187,7 +190,7 @@ export class SnapshotDirectory {
       nextOffset <= offset || room({ ino, name, type: S_IFDIR, nextOffset, attributes: undefined });
     if (!add('.', SNAPSHOTS_INO, 1) || !add('..', CONTROL_INO, DOTS_END)) return;
     for (const snapshot of this.#options.store.all()) {
-      if (!add(entryName(snapshot), inoIn(snapshot, ROOT_INO), DOTS_END + snapshot.id)) return;
+      if (!add(entryName(snapshot), inoInSnapshot(snapshot, ROOT_INO), DOTS_END + snapshot.id)) return;
     }
   }
 
