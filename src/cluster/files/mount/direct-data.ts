@@ -1,6 +1,7 @@
 /** Moves large ranges of files between a mount and the stores, past the leader. */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import { Semaphore } from '../../../base/async/semaphore.js';
+import type { BufferPool } from '../../../base/data/buffers.js';
 import { refuse } from '../../../base/errors.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 import type { BlobSender } from '../../../data/storage/api/direct.js';
@@ -11,6 +12,13 @@ import { DIRECT_RANGE_BYTES_MIN, DIRECT_WRITES_MAX } from '../limits.js';
 import type { CallsToMount, Served } from '../protocol.js';
 import type { LeaderLink } from './leader-link.js';
 
+/** The result of a read. */
+export interface ReadBytes {
+  readonly bytes: Buffer;
+  /** Returns the memory, if it belongs to a pool. */
+  readonly release?: () => void;
+}
+
 export class DirectData {
   /** The blobs that are being written, by their numbers. */
   readonly #senders = new Map<number, BlobSender>();
@@ -18,8 +26,14 @@ export class DirectData {
   readonly #writes = new Semaphore(DIRECT_WRITES_MAX);
   #lastBlob = 0;
 
-  /** @param stores without them, all data passes through the leader */
-  constructor(private readonly stores: Pick<DirectStores, 'send' | 'read'> | undefined) {}
+  /**
+   * @param stores without them, all data passes through the leader
+   * @param buffers has buffers for the largest read, because fresh memory costs more than the rest of one
+   */
+  constructor(
+    private readonly stores: Pick<DirectStores, 'send' | 'read'> | undefined,
+    private readonly buffers: BufferPool,
+  ) {}
 
   readonly calls: Served<Pick<CallsToMount, 'encode' | 'write'>> = {
     encode: (blob, recipe) => this.#sender(blob).encode(recipe),
@@ -47,24 +61,29 @@ export class DirectData {
   }
 
   /** Returns verified content (I6). */
-  async read(link: LeaderLink, handle: OpenHandle, offset: number, bytes: number): Promise<Buffer> {
+  async read(link: LeaderLink, handle: OpenHandle, offset: number, bytes: number): Promise<ReadBytes> {
     if (this.stores !== undefined && (await link.connection()).session !== undefined) {
       const { ok: located } = await link.ask('locate', [handle, offset, bytes]);
-      const content = Array.isArray(located) ? await this.#fetch(located) : located;
+      const content = Array.isArray(located) ? await this.#fetch(located) : { bytes: located };
       if (content !== undefined) return content;
     }
-    return (await link.ask('read', [handle, offset, bytes])).ok;
+    return { bytes: (await link.ask('read', [handle, offset, bytes])).ok };
   }
 
   /** Resolves with undefined if the leader must read the bytes, which also reports any damage. */
-  async #fetch(located: readonly LocatedBytes[]): Promise<Buffer | undefined> {
-    const content = Buffer.allocUnsafeSlow(located.reduce((sum, { bytes }) => sum + bytes, 0));
+  async #fetch(located: readonly LocatedBytes[]): Promise<ReadBytes | undefined> {
+    const buffer = this.buffers.take();
+    const release = (): void => this.buffers.give(buffer);
     let at = 0;
     for (const { source, offset, bytes } of located) {
-      if ((await this.stores?.read(source, offset, content.subarray(at, at + bytes))) !== true) return undefined;
+      const isRead = await this.stores?.read(source, offset, buffer.subarray(at, at + bytes));
+      if (isRead !== true) {
+        release();
+        return undefined;
+      }
       at += bytes;
     }
-    return content;
+    return { bytes: buffer.subarray(0, at), release };
   }
 
   #sender(blob: number): BlobSender {

@@ -6,7 +6,6 @@
  * A notification therefore waits for the reads in flight, and for the kernel to apply a read that shrinks the file. If
  * such a read may have been overtaken all the same, it fails, and the kernel reads the page again.
  */
-import type { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../../base/async/clock.js';
 import { PendingWork } from '../../../base/async/in-flight.js';
@@ -122,17 +121,20 @@ export class KernelSizes {
     return sending;
   }
 
-  /** Runs a read. @throws OperatingError EINTR if the kernel would pad its result */
-  async read(ino: Ino, offset: number, bytes: number, load: () => Promise<Buffer>): Promise<Buffer> {
+  /**
+   * Runs a read.
+   * @param load resolves with the number of bytes that it has found
+   * @throws OperatingError EINTR if the kernel would pad them
+   */
+  async read(ino: Ino, offset: number, bytes: number, load: () => Promise<number>): Promise<void> {
     const traffic = this.#trafficOf(ino);
     const { overtakings } = traffic;
-    const running = load().then(async (content) => {
-      if (content.length < bytes) await this.#endFile(ino, offset + content.length, overtakings);
-      return content;
-    });
+    const running = load().then((found) =>
+      found < bytes ? this.#endFile(ino, offset + found, overtakings) : undefined,
+    );
     traffic.reads.add(running);
     try {
-      return await running;
+      await running;
     } finally {
       traffic.reads.delete(running);
     }

@@ -2,12 +2,12 @@
 import type { Clock } from '../../../base/async/clock.js';
 import { Deferred } from '../../../base/async/waiting.js';
 import { BufferPool } from '../../../base/data/buffers.js';
-import { BLOB_BYTES_MAX } from '../../../base/limits.js';
+import { BLOB_BYTES_MAX, FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
 import type { DirectStores } from '../../../data/storage/direct/direct-stores.js';
 import type { FileCaller, Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { KernelNotifier } from '../../../frontend/api/shared-files.js';
-import { UNSAVED_BYTES_MAX } from '../limits.js';
+import { FILE_CALLS_MAX, UNSAVED_BYTES_MAX } from '../limits.js';
 import { DirectData } from './direct-data.js';
 import { PARTITION_INODES, partitionOfInode } from './inode-numbers.js';
 import { KernelCaches } from './kernel-caches.js';
@@ -40,6 +40,7 @@ export class MountedPartitions {
   readonly direct: DirectData;
   readonly #partitions = new Map<number, RemotePartition>();
   readonly #buffers: BufferPool;
+  readonly #readBuffers: BufferPool;
   readonly #attached = new Deferred();
   #kernel = NO_KERNEL;
 
@@ -49,7 +50,8 @@ export class MountedPartitions {
     this.record = options.record;
     // Before its first request, the kernel of a new mount has nothing.
     if (!this.record.isInherited) this.#attached.resolve();
-    this.direct = new DirectData(options.stores);
+    this.#readBuffers = new BufferPool(FUSE_IO_BYTES_MAX, { keepMax: FILE_CALLS_MAX, resting: { keepMax: 0, clock } });
+    this.direct = new DirectData(options.stores, this.#readBuffers);
     this.#buffers = new BufferPool(BLOB_BYTES_MAX, {
       keepMax: UNSAVED_BYTES_MAX / BLOB_BYTES_MAX,
       resting: { keepMax: 0, clock },
@@ -103,6 +105,7 @@ export class MountedPartitions {
   async close(): Promise<void> {
     await Promise.all(this.used.map(({ link }) => link.close()));
     this.#buffers.close();
+    this.#readBuffers.close();
   }
 
   #connect(number: number): RemotePartition {

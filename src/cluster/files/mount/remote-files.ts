@@ -8,6 +8,7 @@ import type { Attributes, FileCaller, Ino, OpenHandle } from '../../../engine/na
 import { FILE_BYTES_MAX } from '../../../engine/namespace/limits.js';
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
 import type { SentCaller } from '../protocol.js';
+import type { ReadBytes } from './direct-data.js';
 import { localIno } from './inode-numbers.js';
 import { isWriter, type MountedFile } from './open-inodes.js';
 import type { MountedPartitions } from './partitions.js';
@@ -150,14 +151,21 @@ export class MountedFiles {
     });
   }
 
-  async read(file: MountedFile, offset: number, bytes: number): Promise<Buffer> {
+  async read(file: MountedFile, offset: number, bytes: number): Promise<ReadBytes> {
     const { ino, writer, partition } = file.inode;
     partition.kernel.addPages(ino);
-    const content = await partition.kernel.sizes.read(ino, offset, bytes, async () => {
-      if (writer.isDirty) await writer.save();
-      return this.partitions.direct.read(partition.link, file.handle, offset, bytes);
-    });
-    if (file.unlocked !== undefined) throw file.unlocked;
+    let content: ReadBytes = { bytes: NO_BYTES };
+    try {
+      await partition.kernel.sizes.read(ino, offset, bytes, async () => {
+        if (writer.isDirty) await writer.save();
+        content = await this.partitions.direct.read(partition.link, file.handle, offset, bytes);
+        return content.bytes.length;
+      });
+      if (file.unlocked !== undefined) throw file.unlocked;
+    } catch (error) {
+      content.release?.();
+      throw error;
+    }
     return content;
   }
 

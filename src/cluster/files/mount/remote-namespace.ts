@@ -227,7 +227,7 @@ export class RemoteNamespace implements Namespace {
     bytes: number,
   ): Promise<{ pieces: readonly Uint8Array[]; release(): void }> {
     const content = await this.#files.read(await this.#readable(ino, handle), offset, bytes);
-    return { pieces: content.length === 0 ? [] : [content], release: () => undefined };
+    return { pieces: content.bytes.length === 0 ? [] : [content.bytes], release: () => content.release?.() };
   }
 
   contentAtHand(): undefined {
