@@ -3,10 +3,11 @@
  * file is overwritten in place and never synced. It thus survives a crash and a reboot, and after a power cut holds an
  * earlier point or none.
  */
-import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, open, readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { systemClock } from '../../../base/async/clock.js';
+import { ConditionVariable, within } from '../../../base/async/waiting.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { compareStored, pointSchema, type StoredLogPoint } from '../../log/layout.js';
@@ -16,12 +17,15 @@ import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Every content has this size and lies within one sector, so a write replaces it entirely. */
 const FILE_BYTES = 128;
+/** The file stays open this long for the next point, because opening it costs more than the write. */
+const OPEN_MS = 50;
 
 export class SeenFile implements SeenLogPoint {
   #point: StoredLogPoint | undefined;
   #written: StoredLogPoint | undefined;
   #writing: Promise<void> | undefined;
   #failed = false;
+  readonly #raised = new ConditionVariable();
 
   private constructor(
     private readonly path: string,
@@ -46,22 +50,34 @@ export class SeenFile implements SeenLogPoint {
 
   raise(point: StoredLogPoint): void {
     if (this.#point === undefined || compareStored(point, this.#point) > 0) this.#point = point;
-    if (this.#point !== this.#written) this.#writing ??= this.#write().finally(() => (this.#writing = undefined));
+    if (this.#point === this.#written) return;
+    this.#raised.notify();
+    this.#writing ??= this.#write().finally(() => (this.#writing = undefined));
   }
 
   async saved(): Promise<void> {
+    this.#raised.notify();
     await this.#writing;
+  }
+
+  async #writeWhileRaised(): Promise<void> {
+    const file = await open(this.path, constants.O_WRONLY | constants.O_CREAT, 0o600);
+    try {
+      while (this.#point !== this.#written) {
+        const point = this.#point;
+        await file.write(JSON.stringify(point).padEnd(FILE_BYTES), 0);
+        this.#written = point;
+        if (this.#point === point) await within(systemClock, OPEN_MS, this.#raised.wait());
+      }
+    } finally {
+      await file.close();
+    }
   }
 
   async #write(): Promise<void> {
     try {
       if (this.#written === undefined) await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
-      while (this.#point !== this.#written) {
-        const point = this.#point;
-        const content = Buffer.from(JSON.stringify(point).padEnd(FILE_BYTES));
-        await writeFile(this.path, content, { flag: constants.O_WRONLY | constants.O_CREAT, mode: 0o600 });
-        this.#written = point;
-      }
+      while (this.#point !== this.#written) await this.#writeWhileRaised();
       this.#failed = false;
     } catch (thrown) {
       const { message } = asOperatingError(thrown);
