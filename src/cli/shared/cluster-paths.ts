@@ -12,11 +12,14 @@ import { PartitionAnswers } from '../../admin/partition-answers.js';
 import { refuse } from '../../base/errors.js';
 import { ignoreAbsent } from '../../base/expected-errors.js';
 import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
+import { SNAPSHOTS_NAME } from '../../frontend/fuse/session/snapshot-directory.js';
 import { partitionName, partitionSuffix } from '../../pool/config/partition-name.js';
 import { type CommandSession, createSession } from './command.js';
 import { withPool } from './with-pool.js';
 
 const BUCKET_SUFFIX = '@bucket';
+/** The names in `/.ostraka/snapshots/NAME`. */
+const SNAPSHOT_DEPTH = 3;
 
 /** Where in a cluster a path lies. */
 export interface PathHome {
@@ -83,10 +86,15 @@ export async function locateInMount(
 ): Promise<LocatedPath> {
   if (cluster === undefined) return { names };
   const home = { cluster: cluster.name, partitions: [cluster.partition] };
-  const [top, ...rest] = names;
+  // The directory of a snapshot shows the same tree.
+  const isInSnapshot = names[0] === CONTROL_NAME && names[1] === SNAPSHOTS_NAME && names.length >= SNAPSHOT_DEPTH;
+  const above = isInSnapshot ? names.slice(0, SNAPSHOT_DEPTH) : [];
+  const [top, ...rest] = names.slice(above.length);
   if (!cluster.isWhole || top === CONTROL_NAME) return { names, home };
   if (top === undefined) return { names, home: { ...home, isWhole: true } };
-  return withPool(session, cluster.name, session.title, (first) => locateInTree(first, cluster.name, top, rest));
+  const locate = (first: DaemonClient): Promise<LocatedPath> => locateInTree(first, cluster.name, top, rest);
+  const located = await withPool(session, cluster.name, session.title, locate);
+  return { ...located, names: [...above, ...located.names] };
 }
 
 /**

@@ -97,6 +97,8 @@ void t.test('a cluster of two partitions', { skip, timeout: 1_800_000 }, async (
     t.equal(await readFile(at(SNAPSHOTS, 'early/second/object'), 'utf8'), 'written');
     await t.rejects(writeFile(at(SNAPSHOTS, 'early/second/object'), ''), { code: 'EROFS' });
     await t.rejects(stat(at(SNAPSHOTS, 'early/third')), { code: 'ENOENT' });
+    await a.ostraka(['snapshot', 'restore', CLUSTER, 'early', at(SNAPSHOTS, 'early/second/object')]);
+    t.equal(await get('second', 'object'), 'written', 'a command finds the partition of such a path');
     await a.ostraka(['snapshot', 'create', `${CLUSTER}.0`, 'alone']);
     t.same(await list(at(SNAPSHOTS, 'alone')), ['first']);
   });
