@@ -207,14 +207,16 @@ export class MountClient extends Client {
 
   /** @param refusal the error which says that the name has the value already */
   async #changeName(name: string, value: string, refusal: string, change: () => Promise<unknown>): Promise<void> {
-    const access = { client: this.name, value, startMs: performance.now() };
+    // Others may see the change, and the history may be checked, before it returns.
+    const access = { client: this.name, value, startMs: performance.now(), endMs: Infinity };
+    this.history.wrote(name, access);
     try {
       await change();
-      this.history.wrote(name, { ...access, endMs: performance.now() });
+      access.endMs = performance.now();
     } catch (error) {
-      if (codeOf(error) === refusal) return this.saw(name, value, access.startMs);
-      this.history.wrote(name, { ...access, endMs: Infinity });
-      throw error;
+      if (codeOf(error) !== refusal) throw error;
+      this.history.withdraw(name, access);
+      this.saw(name, value, access.startMs);
     }
   }
 

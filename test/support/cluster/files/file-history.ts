@@ -48,6 +48,12 @@ export class FileHistory {
     add(this.#writes, name, access);
   }
 
+  /** Forgets a change that was refused. */
+  withdraw(name: string, access: Access): void {
+    const others = (this.#writes.get(name) ?? []).filter((each) => each !== access);
+    this.#writes.set(name, others);
+  }
+
   read(name: string, access: Access): void {
     add(this.#reads, name, access);
   }
