@@ -103,6 +103,25 @@ void t.test('locks survive a change of leader and a short cut, but not a long on
   t.equal(await codeOf(async () => a.write(await a.open(data[0], O_RDWR), 0, 'again')), 'none');
 });
 
+void t.test('a process without a lock of fcntl(2) closes a locked file while no leader answers', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const file = await a.create('lock');
+  const second = await a.open(file[0]);
+  const other = await b.open(file[0], O_RDWR);
+  await a.lock(file, { isFlock: true, owner: 2n });
+  await a.lock(file, { owner: 1n });
+  const close = (closed: typeof file, owner: bigint): Promise<string> =>
+    partition.pass(codeOf(() => a.namespace.shared.unlockAll(...closed, owner)));
+  a.cut();
+  t.equal(await close(file, 3n), 'none', 'a child has inherited the descriptor');
+  a.heal();
+  t.equal(await codeOf(() => b.lock(other)), 'EAGAIN');
+  t.equal(await close(second, 1n), 'none');
+  t.equal(await codeOf(() => b.lock(other)), 'none', 'the owner loses its lock through any descriptor');
+});
+
 void t.test('I10: a mount that has ended or stays silent leaves no row', async (t) => {
   const partition = await Partition.create(t);
   const a = await partition.mount();

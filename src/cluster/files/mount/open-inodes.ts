@@ -17,6 +17,8 @@ export interface MountedFile extends Omit<ReopenedFile, 'ino'> {
   readonly inode: OpenInode;
   /** The thread that has opened it. The kernel sends its O_TRUNC without a handle. */
   readonly pid: number;
+  /** The owners that have asked for a lock of fcntl(2) through it. It is undefined after a takeover. */
+  lockOwners: Set<bigint> | undefined;
   /** The error of lost writes that the next write has to report, and the one for the next `fsync` or `close`. */
   writeError: OperatingError | undefined;
   saveError: OperatingError | undefined;
@@ -94,7 +96,7 @@ export class OpenInodes {
   add(partition: RemotePartition, { ino, ...opened }: ReopenedFile, pid: number): MountedFile {
     const inode = this.#inodes.get(ino) ?? this.#newInode(partition, ino);
     const errors = { writeError: undefined, saveError: undefined, lost: undefined, unlocked: undefined };
-    const file = { ...opened, inode, pid, ...errors };
+    const file = { ...opened, inode, pid, lockOwners: new Set<bigint>(), ...errors };
     inode.files.add(file);
     this.#files.set(file.handle, file);
     return file;

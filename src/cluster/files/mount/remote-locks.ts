@@ -54,7 +54,13 @@ export class RemoteLocks implements SharedFiles {
   }
 
   unlockAll(ino: Ino, handle: OpenHandle, owner: bigint): Promise<void> | undefined {
-    if (this.partitions.inodes.inode(ino)?.hasLocks !== true) return undefined;
+    const inode = this.partitions.inodes.inode(ino);
+    // A child that has merely inherited the descriptor must be able to exit without a leader.
+    let mayOwnLocks = false;
+    for (const { lockOwners } of inode?.files ?? []) {
+      if (lockOwners === undefined || lockOwners.delete(owner)) mayOwnLocks = true;
+    }
+    if (!mayOwnLocks || inode?.hasLocks !== true) return undefined;
     const range = { start: 0n, end: LAST_OFFSET };
     return this.setLock(ino, { ...range, owner, handle, pid: 0, isFlock: false, isExclusive: false, unlocks: true });
   }
@@ -72,6 +78,7 @@ export class RemoteLocks implements SharedFiles {
       if (file.lost !== undefined && !request.unlocks) throw file.lost;
       // A leader of the last release keeps no locks, and lets no new mount write.
       if (session === undefined) return !request.isExclusive || refuse('ENOLCK', 'the leader runs an earlier release');
+      if (!request.isFlock && !request.unlocks) file.lockOwners?.add(request.owner);
       const { ok } = await inode.partition.change(partitions.changeId('setLock'), 'setLock', [request], (answer) => {
         inode.hasLocks = answer.ok.hasLocks;
       });

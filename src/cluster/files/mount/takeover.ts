@@ -37,9 +37,10 @@ export class MountTakeover {
     await partitions.clock.sleep(Math.max(0, KERNEL_VALIDITY_MS - sinceCrashMs));
     for (const { ino, handle, writes, linkable } of files) {
       const opened = { ino, handle, flags: writes ? WRITER_FLAGS : constants.O_RDONLY, isUnnamed: linkable };
-      const { inode } = partitions.inodes.add(partitions.of(ino), opened, 0);
+      const file = partitions.inodes.add(partitions.of(ino), opened, 0);
+      file.lockOwners = undefined;
       // The leader will say.
-      inode.hasLocks = true;
+      file.inode.hasLocks = true;
     }
     for (const number of record.partitions) {
       const partition = partitions.get(number);
