@@ -6,8 +6,8 @@
 import { constants } from 'node:fs';
 import { mkdir, open, readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { systemClock } from '../../../base/async/clock.js';
-import { ConditionVariable, within } from '../../../base/async/waiting.js';
+import { resultWithin } from '../../../base/async/clock.js';
+import { ConditionVariable } from '../../../base/async/waiting.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { compareStored, pointSchema, type StoredLogPoint } from '../../log/layout.js';
@@ -67,7 +67,7 @@ export class SeenFile implements SeenLogPoint {
         const point = this.#point;
         await file.write(JSON.stringify(point).padEnd(FILE_BYTES), 0);
         this.#written = point;
-        if (this.#point === point) await within(systemClock, OPEN_MS, this.#raised.wait());
+        if (this.#point === point) await resultWithin(OPEN_MS, this.#raised.wait());
       }
     } finally {
       await file.close();
