@@ -50,7 +50,7 @@ export async function mountOstraka(machines: Machines): Promise<Drives> {
 }
 
 /** Keeps two copies of each chunk, so that the data survives the loss of a host, as Ostraka's does. */
-export async function mountMooseFs(machines: Machines, syncsChunks: boolean): Promise<Drives> {
+export async function mountMooseFs(machines: Machines, syncs: boolean): Promise<Drives> {
   const configure = async (host: string, name: string, lines: readonly string[]): Promise<string> => {
     const path = join(machines.folder(host), name);
     await writeFile(path, `${lines.join('\n')}\n`);
@@ -66,11 +66,12 @@ export async function mountMooseFs(machines: Machines, syncsChunks: boolean): Pr
   const master = await configure('h1', 'master.cfg', [
     ...(await common('h1', 'master')),
     `EXPORTS_FILENAME = ${exports}`,
+    `CHANGELOG_SAVE_MODE = ${syncs ? 2 : 0}`,
   ]);
   await machines.run('h1', `printf 'MFSM NEW' > master/metadata.mfs && mfsmaster -c ${master} start`);
   for (const host of HOSTS) {
     const disks = await configure(host, 'disks', ['/mnt/a', '/mnt/b', '/mnt/c']);
-    const own = ['MASTER_HOST = h1', `HDD_CONF_FILENAME = ${disks}`, `HDD_FSYNC_BEFORE_CLOSE = ${Number(syncsChunks)}`];
+    const own = ['MASTER_HOST = h1', `HDD_CONF_FILENAME = ${disks}`, `HDD_FSYNC_BEFORE_CLOSE = ${Number(syncs)}`];
     const settings = await configure(host, 'chunks.cfg', [...(await common(host, 'chunks')), ...own]);
     await machines.run(host, `mfschunkserver -c ${settings} start`);
   }
