@@ -19,6 +19,7 @@ async function createCluster(t: Test, program: string) {
   const second = must(nodes[1], 'it has joined');
   await Promise.all([first.lead(0), second.lead(1)]);
   const writer = await Writer.create(t, first, ['whole', 'split']);
+  await first.ostraka(['bucket', 'move', CLUSTER, 'whole', '--to', '1']);
   await first.ostraka(['bucket', 'move', CLUSTER, 'split', '--to', '0']);
   await first.ostraka(['bucket', 'split', CLUSTER, 'split', '--at', 'key-3', '--to', '1']);
   return { store, nodes, first, second, writer };
@@ -66,7 +67,7 @@ t.test(
         t.equal(await read(second), 'one');
         await writeFile(at(first), 'two', { flag: 'r+' });
         t.equal(await read(second), 'two');
-        t.same((await readdir(second.mountpoint)).sort(), ['file', 'split', 'whole']);
+        t.same((await readdir(second.mountpoint)).sort(), ['file', 'split'], 'it shows partition 0');
         await t.rejects(writeFile(at(second), 'no'), { code: 'EROFS' });
         await t.rejects(writeFile(at(second, 'new'), 'no'), { code: 'EROFS' });
       });
@@ -96,6 +97,7 @@ t.test(
     t.match(await mount(first), { read_only: false });
     await writeFile(at(first), 'upgraded');
     t.equal(await read(second), 'upgraded');
+    t.same((await readdir(second.mountpoint)).sort(), ['file', 'split', 'whole']);
     t.same((await readdir(at(second, 'split'))).sort(), (await readdir(at(first, 'split'))).sort());
     for (const node of nodes) await node.ostraka(['unmount', CLUSTER]);
     await expectWhole(t, cluster);
