@@ -3,6 +3,7 @@ import t from 'tap';
 import { wholeLayout } from '../../../src/base/data/bucket-layout.js';
 import { applyLockRequest } from '../../../src/cluster/files/leader/lock-ranges.js';
 import { RECEIPTS_MS, RENEWAL_MS, SESSION_MS } from '../../../src/cluster/files/limits.js';
+import { finishRestore } from '../../../src/engine/durability/recover/restore.js';
 import { BucketCopies } from '../../../src/engine/partitioning/ranges/bucket-copies.js';
 import type { FileLock } from '../../../src/metadata/index/schema/mount-rows.js';
 import { codeOf, O_RDWR, root, ROOT, rowsByTable, writeFile } from '../../engine/namespace/fixture.js';
@@ -120,6 +121,24 @@ void t.test('a process without a lock of fcntl(2) closes a locked file while no 
   t.equal(await codeOf(() => b.lock(other)), 'EAGAIN');
   t.equal(await close(second, 1n), 'none');
   t.equal(await codeOf(() => b.lock(other)), 'none', 'the owner loses its lock through any descriptor');
+});
+
+void t.test('a recovery of the index ends all locks, and their owners learn of it', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  const file = await a.create('lock');
+  const other = await b.open(file[0], O_RDWR);
+  await a.lock(file);
+  a.cut();
+  b.cut();
+  await finishRestore(partition.pool.index, 1);
+  await partition.replaceLeader();
+  a.heal();
+  b.heal();
+  await partition.advance(2 * RENEWAL_MS);
+  t.equal(await partition.pass(codeOf(() => b.lock(other))), 'none');
+  t.equal(await partition.pass(codeOf(() => a.write(file, 0, 'bad'))), 'EIO');
 });
 
 void t.test('I10: a mount that has ended or stays silent leaves no row', async (t) => {

@@ -127,7 +127,7 @@ export class OpenInodes {
 
   /** Fails the files that had locks in a partition, and all writers, because a lock may protect any file. */
   loseLocks(partition: RemotePartition): void {
-    const error = new OperatingError('EIO', 'the mount was cut off for so long that it has lost its locks');
+    const error = new OperatingError('EIO', 'the mount has lost its locks in a long outage or a recovery');
     this.log('error', `${error.message}; the files that are open for writing must be opened again`);
     for (const inode of this.#inodes.values()) {
       const hadLocks = inode.hasLocks && inode.partition === partition;

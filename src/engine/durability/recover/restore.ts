@@ -26,7 +26,7 @@ import {
   unstatedLoansKey,
   unverifiedLoansKey,
 } from '../../../metadata/index/schema/pool-rows.js';
-import { parseFreeKey, TABLES } from '../../../metadata/index/schema/tables.js';
+import { parseFreeKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { markRestored, NUMBERING, restoreNumbering } from '../space/older-index.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import { readSuperblock } from '../../../data/disk/identity/superblock-file.js';
@@ -152,10 +152,24 @@ export async function hasHadLoans(diskSet: DiskSet): Promise<boolean> {
 }
 
 /**
+ * Ends the sessions of a cluster's mounts, because an older index lacks their later locks and receipts. A mount that is
+ * still running then gets a new session, and so learns that it has lost its locks.
+ */
+async function endMountSessions(index: IndexStore): Promise<void> {
+  for await (const rows of pages(index, tableRange(TABLES.mount, CHANGE_STEP_ROWS))) {
+    await index.transact(async (tx) => {
+      for (const { key } of rows) tx.delete(key);
+    });
+    await index.durable();
+  }
+}
+
+/**
  * Removes the marker, so that the pool can be served under the rules of older-index.ts. Every kind of recovery must end
  * here.
  */
 export async function finishRestore(index: IndexStore, epoch: number, hadLoans = false): Promise<void> {
+  await endMountSessions(index);
   const { position } = await index.transact(async (tx) => {
     tx.delete(restoringKey());
     // An older index may hold a token or a password that was revoked later.
