@@ -82,6 +82,8 @@ export async function testMountPaths(t: Test, node: LoopbackNode, s3: S3Client):
     await node.ostraka([...restore, at('twin@bucket/k')]);
     t.same(await contents(), ['new', 'old']);
     t.match(await refusal(...restore, at('film/k'), '--to', at('copy')), /different partitions/);
+    const { stderr } = await node.ostraka([...restore, '/film', '--to', '/film-copy']);
+    t.match(stderr, /only a mount of near\.1 shows it/);
 
     await put('film', 'new');
     await node.ostraka(['bucket', 'move', CLUSTER, 'film', '--to', '0']);

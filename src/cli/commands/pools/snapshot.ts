@@ -159,6 +159,10 @@ the exit code is then 1. If the command is interrupted, run it again.`,
       const top = mounts.find((mount) => mount.pool === pool)?.entry?.mountpoint;
       const destination = [top ?? '', ...to].join('/') || '/';
       output.line(`Restored ${totalsText(totals).join(', ')}, at ${destination}.`);
+      const isElsewhere = session.whole !== undefined && pool !== session.pool;
+      if (isElsewhere && given.to !== undefined && target.home === undefined) {
+        output.note(`Unless the copy is in a bucket, only a mount of ${pool} shows it.`);
+      }
       output.result({
         pool,
         snapshot: name,
