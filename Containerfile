@@ -1,7 +1,7 @@
 # The image of "ostraka server". docs/start/container.md describes its use.
 
 # The image gets the Node and the libraries of the first. The second must be the same Debian release, or a later one.
-ARG NODE_IMAGE=node:24-bookworm-slim
+ARG NODE_IMAGE=node:26-bookworm-slim
 ARG BASE_IMAGE=debian:bookworm-slim
 
 FROM ${NODE_IMAGE} AS build

@@ -69,10 +69,9 @@ function prepare(args) {
   return has(MAIN) && (args[0] === '--version' || isHelp(args[0]));
 }
 
-const [major, minor] = process.versions.node.split('.').map(Number);
 const args = process.argv.slice(2);
-if (major < 20 || (major === 20 && minor < 15)) {
-  explain(`Node ${process.versions.node} is too old`, 'Install Node 20.15 or later.');
+if (parseInt(process.versions.node) < 26) {
+  explain(`Node ${process.versions.node} is too old`, 'Install Node 26 or later.');
   process.exitCode = 1;
 } else if (args[0] === 'build') {
   process.exitCode = runBuildVerb(args.slice(1));

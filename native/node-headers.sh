@@ -23,7 +23,7 @@ gyp() {
   if [ -x "$own_gyp" ]; then "$own_gyp" "$@"; else npm exec --no -c "node-gyp $*"; fi
 }
 
-# Prints the folder of one of the SQLite packages. The tarball contains them. Otherwise, npm has put them inside this
+# Prints the folder of a package that SQLite is built from. The tarball contains them. Otherwise, npm has put them inside this
 # package or next to it.
 sources_of() { # PACKAGE
   if [ -d "native/sqlite/$1" ]; then

@@ -24,8 +24,8 @@ wants() { # GROUP..
   return 1
 }
 
-command -v node >/dev/null 2>&1 || fail 'Node 20 or newer is needed, and no "node" is on the PATH.'
-node -e 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)' || fail "Node 20 or newer is needed, this is $(node --version)."
+command -v node >/dev/null 2>&1 || fail 'Node 26 or newer is needed, and no "node" is on the PATH.'
+node -e 'process.exit(Number(process.versions.node.split(".")[0]) >= 26 ? 0 : 1)' || fail "Node 26 or newer is needed, this is $(node --version)."
 
 . native/requirements.sh
 need_for_build
@@ -262,7 +262,6 @@ if wants long arm64 emulation; then
   release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
   unpack_for_arm64 arm64-libraries "$release" libisal-dev libxxhash-dev libzstd-dev libssl-dev libstdc++6 libatomic1
 fi
-if wants long emulation; then unpack_for_arm64 arm64-node trixie nodejs libnode-dev; fi
 
 sh native/npm-packages.sh
 

@@ -24,10 +24,11 @@ add_sources() ( # PACKAGE PATH..
   cd "node_modules/$1"
   shift
   mkdir -p "$folder"
-  cp -R --parents LICENSE "$@" "$folder"
+  cp -R --parents "$@" "$folder"
 )
-add_sources better-sqlite3 package.json binding.gyp deps lib src
-add_sources better-sqlite3-multiple-ciphers deps/sqlite3
+add_sources better-sqlite3 LICENSE package.json binding.gyp deps lib src
+add_sources better-sqlite3-multiple-ciphers LICENSE deps/sqlite3
+add_sources node-addon-api .
 rm "$stage/native/sqlite/better-sqlite3/deps/sqlite3/sqlite3.c"
 
 node -p '

@@ -15,7 +15,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     # The packages contain this Node, and need a glibc at least as new as that of this Debian release.
-    container: node:24-bookworm
+    container: node:26-bookworm
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5

@@ -31,8 +31,3 @@ export const bundlePath = (entry: EntryPoint): string => join(BUNDLE_FOLDER, `${
 export function entryPath(entry: EntryPoint): string {
   return isBundled ? bundlePath(entry) : join(packageRoot, 'dist/src', `${ENTRY_POINTS[entry]}.js`);
 }
-
-/** The options that Node needs to load an entry point. */
-export const LOADER_OPTIONS: readonly string[] = isBundled
-  ? []
-  : [`--import=${new URL('./async/limit-imports.js', import.meta.url).href}`];

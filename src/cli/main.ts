@@ -4,16 +4,25 @@
  * an exit code.
  */
 import { CommanderError } from 'commander';
-import '../base/async/limit-imports.js';
 import { mayHaveStraySockets } from '../base/async/stray-sockets.js';
 import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
+import { isSupportedNode, NODE_MAJOR_MIN } from '../base/node-version.js';
 import { ownFolders } from '../pool/config/folders.js';
 import { surviveHangups } from '../pool/process/stop-signals.js';
 import { runCommand } from './program.js';
 import { chooseExitCode, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';
 import { ownArguments } from './input/typed-paths.js';
+
+/** A unit names the Node that installed it, and does not run bin/ostraka.js. */
+function refuseOldNode(): void {
+  if (isSupportedNode(process.versions.node)) return;
+  throw new OperatingError('ENOTSUP', `Node ${process.versions.node} is too old`, {
+    path: process.execPath,
+    hint: `Install Node ${NODE_MAJOR_MIN} or later. For a service, then run "ostraka systemd install" again.`,
+  });
+}
 
 async function main(): Promise<void> {
   // The code of the verb takes a while to load, and a server must not end meanwhile.
@@ -36,6 +45,7 @@ async function main(): Promise<void> {
     });
   }
   try {
+    refuseOldNode();
     await runCommand({ folders: ownFolders(), output }, await ownArguments());
   } catch (error) {
     reportIfBug(error);

@@ -12,7 +12,6 @@
  * daemon serves only the control socket, and closes when that command has ended and no other is connected.
  */
 import { rm } from 'node:fs/promises';
-import { Deferred } from '../base/async/waiting.js';
 import { ControlAudit } from '../admin/api/control-audit.js';
 import type { OperationContext, ControlService } from '../admin/api/operation-context.js';
 import type { OperationCall } from '../admin/api/operation.js';
@@ -55,8 +54,8 @@ import { withServer } from './server-service.js';
 import { ignoreInCleanup, ignoreOptionalStep, ignoreReportedElsewhere } from '../base/expected-errors.js';
 
 export class Daemon {
-  readonly #closingBegun = new Deferred();
-  readonly #stopped = new Deferred();
+  readonly #closingBegun = Promise.withResolvers<void>();
+  readonly #stopped = Promise.withResolvers<void>();
   /** Resolves when the daemon has stopped serving and the pool begins to close. */
   readonly closing = this.#closingBegun.promise;
   /** Resolves when the daemon has stopped. Rejects if committed changes could not be made durable. */

@@ -31,7 +31,7 @@ const OPTIONS = {
   absWorkingDir: packageRoot,
   bundle: true,
   platform: 'node',
-  target: 'node20',
+  target: 'node26',
   // V8 keeps the text in memory. Names stay, so that a stack can be read without the source map.
   minifyWhitespace: true,
   lineLimit: 200,

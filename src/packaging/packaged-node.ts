@@ -2,6 +2,7 @@
 import { open, readFile, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { orElse, refuse } from '../base/errors.js';
+import { isSupportedNode, NODE_MAJOR_MIN } from '../base/node-version.js';
 import { runTool } from './tree.js';
 
 export interface PackagedNode {
@@ -14,9 +15,6 @@ export interface PackagedNode {
 
 /** The last day of support for each major version, from https://github.com/nodejs/Release/blob/main/schedule.json. */
 const END_OF_LIFE: Readonly<Record<number, string>> = {
-  20: '2026-04-30',
-  22: '2027-04-30',
-  24: '2028-04-30',
   26: '2029-04-30',
   27: '2030-04-30',
 };
@@ -62,8 +60,7 @@ export async function identifyNode(file: string): Promise<PackagedNode> {
   // If the file cannot be read, the attempt to run it reports the cause.
   const isForeign = process.arch !== 'arm64' && (await isForArm64(file).catch(orElse(false)));
   const node = isForeign ? await readHeaders(file) : await askNode(file);
-  const [major = 0, minor = 0] = node.version.split('.').map(Number);
-  if (!(major > 20 || (major === 20 && minor >= 15))) refuse('EINVAL', `${file} is not Node 20.15 or later`);
+  if (!isSupportedNode(node.version)) refuse('EINVAL', `${file} is not Node ${NODE_MAJOR_MIN} or later`);
   return node;
 }
 

@@ -4,7 +4,6 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { LOADER_OPTIONS } from '../base/entry-points.js';
 import { packageRoot, packageVersion } from '../base/package-root.js';
 import { heapOptions, isHeapOption } from '../pool/config/memory.js';
 import { daemonCommand } from '../pool/process/launch.js';
@@ -50,7 +49,7 @@ async function addScripts(tree: PackageTree): Promise<void> {
   // During a downgrade, /usr/bin/ostraka of 0.4.0 or earlier runs this file.
   await tree.write('dist/src/cli/main.js', "import '../../bundle/ostraka.js';\n");
   const options = daemonCommand().slice(1, -1);
-  const fixedOptions = options.filter((word) => !isHeapOption(word) && !LOADER_OPTIONS.includes(word));
+  const fixedOptions = options.filter((word) => !isHeapOption(word));
   await tree.write('daemon', launcher([HEAP_AT_START, ...fixedOptions, '$root/dist/bundle/daemon.js']), 0o755);
 }
 

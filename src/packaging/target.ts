@@ -52,15 +52,12 @@ export async function describeBuildTarget(node: PackagedNode): Promise<BuildTarg
  */
 export async function nativeFiles(node: PackagedNode, target: BuildTarget, work: string): Promise<Map<string, string>> {
   let builtIn = packageRoot;
-  let sqlite = join(work, SQLITE_MODULE);
+  let sqlite = join(packageRoot, 'node_modules/better-sqlite3/build/Release/better_sqlite3.node');
+  // All modules use Node-API, so those of the checkout suit any Node of this architecture.
   if (node.isForeign) {
     await runTool('sh', [join(packageRoot, 'native/cross.sh'), nodePrefix(node.path), target.systemRoot, work]);
     builtIn = work;
-  } else if (node.path === process.execPath) {
-    sqlite = join(packageRoot, 'node_modules/better-sqlite3/build/Release/better_sqlite3.node');
-  } else {
-    // Our own modules use Node-API, but better-sqlite3 works only with the major version of Node that it was built for.
-    await runTool('sh', [join(packageRoot, 'native/sqlite.sh'), node.path, sqlite]);
+    sqlite = join(work, SQLITE_MODULE);
   }
   const files = new Map(OWN_BINARIES.map((path) => [path, join(builtIn, path)]));
   return files.set(SQLITE_MODULE, sqlite);

@@ -23,9 +23,9 @@ t.test('only the tag of this version is released', async (t) => {
 
 t.test('a strict build refuses a Node that is not maintained', async (t) => {
   const node = join(work, 'old-node');
-  await writeFile(node, `#!/bin/sh\nprintf '%s\\n' "$0" 20.20.2 Iron\n`, { mode: 0o755 });
+  await writeFile(node, `#!/bin/sh\nprintf '%s\\n' "$0" 26.0.0\n`, { mode: 0o755 });
   const args = [join(packageRoot, 'dist/src/packaging/main.js'), '--strict', '--node', node, '--out', work];
-  await t.rejects(run(process.execPath, args), { message: /^ostraka: .*Node 20\.20\.2, which reached its end/m });
+  await t.rejects(run(process.execPath, args), { message: /^ostraka: .*Node 26\.0\.0, which is not an LTS/m });
 });
 
 t.test('the checksums name the files without their folder', async (t) => {

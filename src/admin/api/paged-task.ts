@@ -2,7 +2,7 @@
  * Long work whose results a command fetches page by page. The work waits while a page is ready, so neither side holds
  * more than that, and a slow reader slows the work down.
  */
-import { ConditionVariable, Deferred } from '../../base/async/waiting.js';
+import { ConditionVariable } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
@@ -25,7 +25,7 @@ export class PagedTask<Item, State> {
   state: State;
   /** Resolves when the work has ended, whatever its outcome. */
   readonly ended: Promise<void>;
-  readonly #cancelled = new Deferred();
+  readonly #cancelled = Promise.withResolvers<void>();
   /** Resolves when the task is cancelled. */
   readonly cancelled = this.#cancelled.promise;
   readonly #clock: Pick<Clock, 'after'>;

@@ -3,7 +3,6 @@
  * Only the console's operator downloads, who may also read the pool's own files.
  */
 import * as v from 'valibot';
-import { Deferred } from '../../base/async/waiting.js';
 import { about, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
@@ -61,7 +60,7 @@ export async function openSelection(
     closer.abort();
     await held.catch(ignoreReportedElsewhere);
   };
-  const opened = new Deferred<OpenPoint>();
+  const opened = Promise.withResolvers<OpenPoint>();
   const held = backups.perform(closer.signal, (work) =>
     withPoint(backups, { name, point }, work, async (open) => {
       work.signal.throwIfAborted();

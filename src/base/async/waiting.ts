@@ -2,16 +2,6 @@
 import { reportIfBug } from '../bugs.js';
 import type { Cancel, Clock } from './clock.js';
 
-/** A promise that its owner settles. It stands in for `Promise.withResolvers`, which Node 20 lacks. */
-export class Deferred<T = void> {
-  resolve!: (value: T | Promise<T>) => void;
-  reject!: (error: Error) => void;
-  readonly promise = new Promise<T>((resolve, reject) => {
-    this.resolve = resolve;
-    this.reject = reject;
-  });
-}
-
 /**
  * A condition variable. It does not remember a notification, so a caller checks its state before it waits. The callers
  * bound the waiters.

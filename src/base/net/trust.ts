@@ -64,7 +64,7 @@ export function createTrustContext(given = NONE): SecureContext {
   if (trust !== undefined) return trust;
   trust = createSecureContext(own);
   contexts.set(own, trust);
-  // The option `ca` would replace Node's authorities, and Node 20 has no public call that adds one.
+  // The option `ca` would replace Node's authorities, and no public call adds one to a single context.
   for (const pem of (installed ??= readInstalled())) (trust.context as { addCACert(pem: string): void }).addCACert(pem);
   return trust;
 }
@@ -77,7 +77,7 @@ export interface ServerIdentity {
 }
 
 /**
- * In Debian 13's Node 20, and in some releases of Node 22 to 26, `checkServerIdentity` matches no IPv6 address
+ * In some releases of Node 26, `checkServerIdentity` matches no IPv6 address
  * (nodejs/node#64144). OpenSSL compares it here, and a mismatch gives the error that Node would.
  */
 function checkIPv6(host: string, certificate: PeerCertificate): Error | undefined {

@@ -2,7 +2,6 @@
  * Wraps the clients of a partition's stores, so that a replaced leader stops changing them (I9) and a dead store delays
  * no failover.
  */
-import { Deferred } from '../../base/async/waiting.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { ObjectClient } from '../../data/disk/object/object-client.js';
@@ -73,7 +72,7 @@ export function responsiveStores(
     addresses.map((disk) => [disk, new OperatingError('ETIMEDOUT', 'the store does not answer', { disk })]),
   );
   const asking = new Map<string, Promise<void>>();
-  const { promise: grace, resolve: endGrace } = new Deferred();
+  const { promise: grace, resolve: endGrace } = Promise.withResolvers<void>();
   const ask = (address: string): Promise<void> => {
     const asked = withStore(connect, address, (client) => client.list({ prefix: 'checkpoints/', limit: 1 }))
       .then(

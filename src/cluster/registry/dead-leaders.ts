@@ -6,7 +6,7 @@
 import { connect } from 'node:net';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { Deferred, within } from '../../base/async/waiting.js';
+import { within } from '../../base/async/waiting.js';
 import type { Log } from '../../base/log.js';
 import type { NodeAddress } from '../api/cluster-view.js';
 import type { KeyValueStore } from '../api/key-value.js';
@@ -48,7 +48,7 @@ export interface DeadLeaderOptions {
  */
 class Probe {
   state: 'waiting' | 'silent' | 'absent' | 'answered' = 'waiting';
-  readonly ended = new Deferred();
+  readonly ended = Promise.withResolvers<void>();
   readonly close: () => void;
 
   constructor({ host, port }: NodeRecord, clock: Clock, limitMs: number) {

@@ -4,7 +4,6 @@
  * reclaims the space of those that are deleted (I18).
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { Deferred } from '../../base/async/waiting.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { allSettled } from '../../base/errors.js';
 import type { Storage } from '../../data/storage/api/storage.js';
@@ -28,7 +27,7 @@ export interface SmallObject {
 }
 
 interface Batch {
-  readonly members: { readonly object: SmallObject; readonly stored: Deferred }[];
+  readonly members: { readonly object: SmallObject; readonly stored: PromiseWithResolvers<void> }[];
   bytes: number;
   readonly cancelTimer: Cancel;
 }
@@ -53,7 +52,7 @@ export class SharedBlobs {
       bytes: 0,
       cancelTimer: clock.after(SHARED_BLOB_WAIT_MS, () => void this.#start(storageClass)),
     };
-    const stored = new Deferred();
+    const stored = Promise.withResolvers<void>();
     batch.members.push({ object, stored });
     batch.bytes += object.data.length;
     this.#waiting.set(storageClass, batch);

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { readdir, readlink } from 'node:fs/promises';
-import { Deferred, within } from '../../base/async/waiting.js';
+import { within } from '../../base/async/waiting.js';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, OperatingError, orElse } from '../../base/errors.js';
@@ -103,8 +103,8 @@ class NativeMount implements Mount {
   readonly #entry: MountEntry | undefined;
   readonly #byHelper: boolean;
   readonly #clock: Clock;
-  readonly #aborted = new Deferred();
-  readonly #hurried = new Deferred();
+  readonly #aborted = Promise.withResolvers<void>();
+  readonly #hurried = Promise.withResolvers<void>();
   #isClosed = false;
 
   constructor(request: MountRequest, made: Made) {

@@ -6,7 +6,7 @@
  *   serving --stop()--> refusing --nothing in flight, handles released--> drained
  */
 import { failureLog, type FailureLog } from '../fuse/session/failure-log.js';
-import { ConditionVariable, Deferred } from '../../base/async/waiting.js';
+import { ConditionVariable } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, errnoNumber } from '../../base/errors.js';
@@ -76,7 +76,7 @@ interface Call<T> {
 const done = (): Values => [0];
 
 export class Server {
-  readonly #connected = new Deferred();
+  readonly #connected = Promise.withResolvers<void>();
   /** Resolves once the kernel has connected. */
   readonly connected = this.#connected.promise;
   readonly #library: Library;

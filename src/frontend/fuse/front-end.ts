@@ -14,7 +14,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { failureLog, type FailureLog } from './session/failure-log.js';
-import { ConditionVariable, Deferred } from '../../base/async/waiting.js';
+import { ConditionVariable } from '../../base/async/waiting.js';
 import { reportedBug, reportIfBug } from '../../base/bugs.js';
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { errnoNumber } from '../../base/errors.js';
@@ -141,7 +141,7 @@ export class FuseFrontEnd {
   readonly #state: MountState;
   readonly #resent: Map<number, FuseOperation>;
   #negotiated: Negotiated | undefined;
-  readonly #ready = new Deferred<Negotiated>();
+  readonly #ready = Promise.withResolvers<Negotiated>();
   readonly #drained = new ConditionVariable();
   #underWay = 0;
   /** Requests in flight that wait for the kernel or for a lock, and so perhaps for us to read more requests. */

@@ -9,7 +9,6 @@
  * large writes. That cuts their 99th-percentile latency about fivefold, and can slow a large write by 5 to 20%.
  */
 import { writeFile } from 'node:fs/promises';
-import { Deferred } from '../../base/async/waiting.js';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { asOperatingError, crashOnBug, errnoNumber, OperatingError } from '../../base/errors.js';
@@ -154,7 +153,7 @@ export class FuseMount implements Mount {
   /** Undefined if the mount had already been unmounted. */
   #entry: MountEntry | undefined;
   /** Resolves when the connection to the kernel has ended. */
-  readonly #ended = new Deferred();
+  readonly #ended = Promise.withResolvers<void>();
   readonly #byHelper: boolean;
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.

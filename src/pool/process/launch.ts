@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { entryPath, LOADER_OPTIONS, type EntryPoint } from '../../base/entry-points.js';
+import { entryPath, type EntryPoint } from '../../base/entry-points.js';
 import { OperatingError, asOperatingError, errnoName } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
@@ -194,14 +194,7 @@ export function daemonEnvironment(): NodeJS.ProcessEnv {
 
 /** Returns the command that starts a daemon of this installation: program, V8 options and main module. */
 export function daemonCommand(entry: EntryPoint = 'daemon'): string[] {
-  return [
-    process.execPath,
-    ...ownHeapOptions(),
-    ...HEAP_FLAGS,
-    ...KEEP_CODE_FLAGS,
-    ...LOADER_OPTIONS,
-    entryPath(entry),
-  ];
+  return [process.execPath, ...ownHeapOptions(), ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, entryPath(entry)];
 }
 
 /**

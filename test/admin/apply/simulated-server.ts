@@ -6,7 +6,6 @@ import { settleInterruptedApply } from '../../../src/admin/apply/interrupted.js'
 import { applyFile } from '../../../src/admin/apply/run.js';
 import type { AnswerOf, ControlRequest } from '../../../src/admin/operations.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
-import { Deferred } from '../../../src/base/async/waiting.js';
 import { uuid } from '../../../src/base/data/schemas.js';
 import { DAY_MS } from '../../../src/base/limits.js';
 import { createSchedules } from '../../../src/daemon/schedules.js';
@@ -99,7 +98,7 @@ export class SimulatedServer {
     const origin = { connection: new AbortController().signal, caller: undefined };
     const mode = { prune: false, dryRun: false, atStart: false, ...given };
 
-    const killed = new Deferred();
+    const killed = Promise.withResolvers<void>();
     let requests = 0;
     const earlier = this.onRequest;
     this.onRequest = (request) => {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { limitWait, systemClock, type Clock } from '../../../src/base/async/clock.js';
-import { ConditionVariable, Deferred, within } from '../../../src/base/async/waiting.js';
+import { ConditionVariable, within } from '../../../src/base/async/waiting.js';
 import { OperatingError } from '../../../src/base/errors.js';
 
 t.test('a condition wakes all who wait, and nobody who comes later', async (t) => {
@@ -24,7 +24,7 @@ t.test('a limited wait ends with the work or with its timer', async (t) => {
   await t.rejects(within(clock, 1, Promise.reject(new OperatingError('EIO', 'failed')), limitWait), { code: 'EIO' });
   await systemClock.yield();
   t.equal(timers.size, 0, 'no timer is left');
-  const late = within(clock, 1, new Deferred<number>().promise);
+  const late = within(clock, 1, Promise.withResolvers<number>().promise);
   for (const fire of timers) fire();
   t.equal(await late, undefined);
 });

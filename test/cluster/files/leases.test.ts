@@ -1,7 +1,6 @@
 /** Tests that a mount answers from its cache, and never with what an acknowledged change has replaced (I11). */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { Deferred } from '../../../src/base/async/waiting.js';
 import { LEASE_MS } from '../../../src/cluster/files/limits.js';
 import { KERNEL_VALIDITY_MS } from '../../../src/cluster/files/mount/kernel-caches.js';
 import { codeOf, O_RDWR, root, ROOT } from '../../engine/namespace/fixture.js';
@@ -59,7 +58,7 @@ void t.test('a change waits for the pages, but for a name only until its validit
   const reader = await b.open(file[0]);
   await b.read(reader);
   await b.namespace.lookup(ROOT, 'directory');
-  const unlocked = new Deferred<boolean>();
+  const unlocked = Promise.withResolvers<boolean>();
   b.namespace.shared.attach({
     dropInode: () => unlocked.promise,
     dropName: () => unlocked.promise,
@@ -96,7 +95,7 @@ void t.test('no notification makes the kernel ignore the size that a read depend
   await change('one');
   t.same(b.dropped, [], 'a kernel that has nothing of the file gets none');
 
-  const answered = new Deferred();
+  const answered = Promise.withResolvers<void>();
   const { direct } = b.namespace.partitions;
   const read = direct.read.bind(direct);
   direct.read = (...args) => answered.promise.then(() => read(...args));
@@ -155,7 +154,7 @@ void t.test('an answer that a recall has overtaken is not cached', async (t) => 
   const { namespace, index } = partition.pool;
   const { ino } = must(await namespace.mkdir(ROOT, 'directory', 0o755, root), 'it is made');
   const durable = index.durable.bind(index);
-  const released = new Deferred();
+  const released = Promise.withResolvers<void>();
   index.durable = () => released.promise;
   const early = mount.namespace.getattr(ino);
   await partition.advance(50);
@@ -176,7 +175,7 @@ void t.test('a read that the kernel would pad with zeros fails, and its repetiti
   const reader = await b.open(file[0]);
   await b.namespace.getattr(...reader);
 
-  const answered = new Deferred();
+  const answered = Promise.withResolvers<void>();
   const { direct } = b.namespace.partitions;
   const read = direct.read.bind(direct);
   direct.read = (...args) => answered.promise.then(() => read(...args));

@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { Deferred } from '../../../src/base/async/waiting.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
 import type { FileServer } from '../../../src/cluster/files/leader/file-server.js';
@@ -105,7 +104,7 @@ export class Partition {
   #server: FileServer | undefined;
   readonly #entries: Pool['log']['entries'][number][] = [];
   #epoch = 0;
-  #hanging: Deferred | undefined;
+  #hanging: PromiseWithResolvers<void> | undefined;
 
   private constructor(
     private readonly t: Test,
@@ -140,7 +139,7 @@ export class Partition {
 
   /** Lets the leader make changes, but answer none. */
   hang(): void {
-    const hanging = new Deferred();
+    const hanging = Promise.withResolvers<void>();
     hanging.promise.catch(() => undefined);
     this.#hanging = hanging;
     this.pool.index.durable = () => hanging.promise;

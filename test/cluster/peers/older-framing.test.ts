@@ -1,5 +1,5 @@
 /** Tests that a server understands a peer that begins with the older framing, and answers it with the current one. */
-import { Duplex, PassThrough } from 'node:stream';
+import { duplexPair } from 'node:stream';
 import { serialize } from 'node:v8';
 import t from 'tap';
 import { MessageStream } from '../../../src/base/async/message-stream.js';
@@ -7,14 +7,13 @@ import { CompatibleStream } from '../../../src/cluster/peers/older-framing.js';
 
 for (const headerBytes of [4, 8]) {
   t.test(`a header of ${headerBytes} bytes`, async (t) => {
-    const input = new PassThrough();
-    const output = new PassThrough();
-    const server = new CompatibleStream(Duplex.from({ readable: input, writable: output }), 1000, headerBytes as 4 | 8);
-    const peer = new MessageStream(Duplex.from({ readable: output, writable: input }), 1000);
+    const [near, far] = duplexPair();
+    const server = new CompatibleStream(near, 1000, headerBytes as 4 | 8);
+    const peer = new MessageStream(far, 1000);
     const payload = serialize({ name: 'accounts' });
 
     const header = Buffer.from([0, 0, 0, payload.length, 0, 0, 0, 9]).subarray(0, headerBytes);
-    input.write(Buffer.concat([header, payload]));
+    far.write(Buffer.concat([header, payload]));
     t.strictSame(await server.read(), { call: headerBytes === 8 ? 9 : 0, payload });
 
     await server.write({ call: 9, payload });

@@ -45,7 +45,7 @@ async function useFeatures(
   const { url, fields } = await createPresignedPost(s3, { Bucket, Key: 'form' });
   const form = new FormData();
   for (const [name, value] of Object.entries(fields)) form.set(name, value);
-  form.set('file', new Blob([bytesOf(300_000)]), 'form');
+  form.set('file', new Blob([Uint8Array.from(bytesOf(300_000))]), 'form');
   await fetch(url, { method: 'POST', body: form });
   await s3.putObject({ Bucket, Key: 'sealed', Body: bytesOf(200_000), ServerSideEncryption: 'AES256' });
   const upload = {

@@ -1,14 +1,15 @@
 /**
- * Builds the archive for arm64, runs it under qemu-user, and moves pools between the architectures. The Node is that of
- * Debian 13, whose libraries the emulator supplies.
+ * Builds the archive for arm64, runs it under qemu-user, and moves pools between the architectures. Debian has no Node
+ * that is new enough, so OSTRAKA_ARM64_NODE names the executable in Node's official archive for linux-arm64.
  */
-import { join } from 'node:path';
 import t from 'tap';
 import { bundlePath } from '../../../src/base/entry-points.js';
 import { unpackedFolder } from '../../../src/packaging/target.js';
 import { lacking } from '../../support/place.js';
 import { run } from '../../support/run.js';
 import { buildArchive, LIMIT_MS, PRIVATE, scratchFolder } from './builds.js';
+
+const NODE_FOR_ARM64 = process.env.OSTRAKA_ARM64_NODE;
 
 /** A user namespace has its own table of interpreters, so the machine's stays as it is. */
 const NAMESPACES = ['--user', '--map-root-user', ...PRIVATE];
@@ -64,6 +65,7 @@ const KINDS = {
 };
 
 async function cannotEmulate(): Promise<string | false> {
+  if (NODE_FOR_ARM64 === undefined) return 'OSTRAKA_ARM64_NODE is not set';
   if (process.arch !== 'x64') return 'this machine is not amd64';
   const { code } = await run('unshare', [...NAMESPACES, 'sh', '-c', MOUNT_TABLE], { mayFail: true });
   return code !== 0 && 'a private binfmt_misc needs user namespaces and Linux 6.7';
@@ -73,17 +75,16 @@ const skip = (await lacking('qemu-aarch64', 'aarch64-linux-gnu-g++', 'patchelf')
 
 t.test('the archive for arm64', { skip }, async (t) => {
   const out = await scratchFolder(t);
-  const system = unpackedFolder('arm64-node');
-  const archive = await buildArchive(out, join(system, 'usr/bin/node'));
+  const archive = await buildArchive(out, NODE_FOR_ARM64);
   t.match(archive.path, /-linux-arm64\.tar\.gz$/);
-  t.match(archive.notes, /not self-contained, because this Node needs libnode\.so\.\d+\. /);
+  t.notMatch(archive.notes, /not self-contained/);
   await run('tar', ['-xf', archive.path], { cwd: out });
   const env = {
     PATH: process.env.PATH,
     NODE: process.execPath,
     BUNDLE: bundlePath('ostraka'),
     ARCHIVE: out,
-    QEMU_LD_PREFIX: system,
+    QEMU_LD_PREFIX: unpackedFolder('arm64-libraries'),
     // The default processor authenticates pointers, which is slow to emulate.
     QEMU_CPU: 'cortex-a72',
   };

@@ -46,12 +46,7 @@ const installed = join(prefix, 'lib/node_modules/ostraka');
 async function withNpm(major: number): Promise<NodeJS.ProcessEnv> {
   const folder = join(scratch, `npm-${major}`);
   const options = { cwd: scratch, env: BUILD_ENV, limitMs: LIMIT_MS };
-  let nodePrefix = dirname(dirname(process.execPath));
-  // npm 12 does not run on Node 20.
-  if (major >= 12) {
-    nodePrefix = join(scratch, 'node');
-    await shell('micromamba create -y -q -p "$1" --override-channels -c conda-forge nodejs=24', [nodePrefix], options);
-  }
+  const nodePrefix = dirname(dirname(process.execPath));
   await shell('npm install --prefix "$1" "npm@$2"', [folder, String(major)], options);
   return {
     ...BUILD_ENV,
@@ -83,8 +78,7 @@ t.test('npm install -g', { skip: await lacking('git', 'npm', 'ccache') }, async 
   const [, , fromGit = ''] = await codeBlocks('docs/start/install.md', 'With npm', 'sh');
 
   for (const major of [12, 11, 10]) {
-    const skip = major >= 12 && (await lacking('micromamba'));
-    await t.test(`with npm ${major}`, { skip }, async (t) => {
+    await t.test(`with npm ${major}`, async (t) => {
       const env = await withNpm(major);
       const sh = async (script: string, cwd = scratch): Promise<string> =>
         (await shell(`exec 2>&1; ${script}`, [], { cwd, env, limitMs: LIMIT_MS })).stdout;

@@ -4,7 +4,7 @@
  */
 import { MessageStream } from '../../../base/async/message-stream.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { Deferred, within } from '../../../base/async/waiting.js';
+import { within } from '../../../base/async/waiting.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
@@ -332,7 +332,7 @@ export class LeaderLink {
   /** Waits until the next renewal is due, or the connection has ended. */
   async #pause({ channel: { socket } }: LinkConnection): Promise<void> {
     if (socket.destroyed) return;
-    const { promise, resolve } = new Deferred();
+    const { promise, resolve } = Promise.withResolvers<void>();
     const cancel = this.options.peers.clock.after(RENEWAL_MS, resolve);
     const wake = (): void => resolve();
     socket.once('close', wake);

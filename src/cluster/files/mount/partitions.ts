@@ -1,6 +1,5 @@
 /** Connects a mount with the partitions that it shows, each when it is first used. */
 import type { Clock } from '../../../base/async/clock.js';
-import { Deferred } from '../../../base/async/waiting.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import { BLOB_BYTES_MAX, FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
 import type { Log } from '../../../base/log.js';
@@ -41,7 +40,7 @@ export class MountedPartitions {
   readonly #partitions = new Map<number, RemotePartition>();
   readonly #buffers: BufferPool;
   readonly #readBuffers: BufferPool;
-  readonly #attached = new Deferred();
+  readonly #attached = Promise.withResolvers<void>();
   #kernel = NO_KERNEL;
 
   constructor(private readonly options: PartitionsOptions) {

@@ -1,5 +1,4 @@
 /** The locks of fcntl(2) and flock(2) on a mount, which the leaders keep. */
-import { Deferred } from '../../../base/async/waiting.js';
 import { refuse } from '../../../base/errors.js';
 import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { KernelNotifier, LockRequest, SharedFiles } from '../../../frontend/api/shared-files.js';
@@ -35,7 +34,7 @@ export class RemoteLocks implements SharedFiles {
     const { clock } = this.partitions;
     for (;;) {
       // The leader's notice may come before its answer.
-      const { promise: changed, resolve } = new Deferred();
+      const { promise: changed, resolve } = Promise.withResolvers<void>();
       const waiting = { ino, wake: (): void => resolve() };
       this.#waiting.add(waiting);
       interrupted?.addEventListener('abort', waiting.wake);

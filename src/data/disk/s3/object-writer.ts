@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
-import zlib from 'node:zlib';
+import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { computeMd5 } from '../../../base/crypto/md5.js';
@@ -63,8 +63,7 @@ export class ObjectWriter {
   /** @throws OperatingError with the status 412 if the object exists */
   async put(key: string, content: readonly Uint8Array[], options: WriteOptions = {}): Promise<IncomingHttpHeaders> {
     const nowMs = this.clock.monotonicMs();
-    // Node has CRC-32 since 20.15.
-    const large: Header[] = 'crc32' in (zlib as object) ? ['expect', 'crc32'] : ['expect'];
+    const large: Header[] = ['expect', 'crc32'];
     const wanted = [...(totalLength(content) < CONTINUE_BYTES_MIN ? [] : large), 'condition' as const].filter(
       (header) => nowMs - (this.#refusedMs.get(header) ?? -Infinity) >= REFUSED_HEADER_MS,
     );
@@ -101,7 +100,7 @@ export class ObjectWriter {
     const needsMd5 = (isLarge || options.needsChecksum === true) && !headers.has('crc32');
     const fields = {
       'content-type': 'application/octet-stream',
-      'x-amz-checksum-crc32': headers.has('crc32') ? checksumOf(content, zlib.crc32) : undefined,
+      'x-amz-checksum-crc32': headers.has('crc32') ? checksumOf(content, crc32) : undefined,
       'content-md5': needsMd5 ? await computeMd5(content, this.clock) : undefined,
       'if-none-match': headers.has('condition') ? '*' : undefined,
       expect: headers.has('expect') ? '100-continue' : undefined,

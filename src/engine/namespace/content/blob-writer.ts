@@ -3,7 +3,6 @@ import { asOperatingError, isErrno } from '../../../base/errors.js';
 import { COMPRESSION_LEVEL_DEFAULT } from '../../../base/values/compression.js';
 import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { Deferred } from '../../../base/async/waiting.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import type { RemoteContent } from '../../../data/storage/api/direct.js';
 import type { BlobProfile, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
@@ -66,7 +65,7 @@ export class BlobWriter {
   /** Resolves when no streamed store is queued or running, or at the latest after `limitMs`. */
   async drained(clock: Pick<Clock, 'after'>, limitMs: number): Promise<void> {
     if (this.#streamed === 0) return;
-    const { promise, resolve } = new Deferred();
+    const { promise, resolve } = Promise.withResolvers<void>();
     this.#onDrained.add(resolve);
     const cancel = clock.after(limitMs, resolve);
     await promise;

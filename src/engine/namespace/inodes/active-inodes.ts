@@ -7,7 +7,6 @@
  *      └──────last name gone, not open─────────────────────────▲
  */
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
-import { Deferred } from '../../../base/async/waiting.js';
 import { OperatingError } from '../../../base/errors.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import { type Supervisor, tryEach } from '../../../base/tasks/supervisor.js';
@@ -46,7 +45,7 @@ export class ActiveInodes {
   /** The kernel may know inodes below this number from an earlier daemon, whose lookup counts are gone. */
   #inheritedEnd = 0;
   /** Is set while unlinked inodes are kept in `#left`. */
-  #reopening: Deferred | undefined;
+  #reopening: PromiseWithResolvers<void> | undefined;
 
   constructor(metadataStore: MetadataStore, epoch: number, unsaved: UnsavedFiles, tasks: Supervisor) {
     this.#metadataStore = metadataStore;
@@ -91,7 +90,7 @@ export class ActiveInodes {
 
   /** Keeps all unlinked inodes until `endReopening`, because mounts on other nodes may have them open. */
   beginReopening(): void {
-    this.#reopening = new Deferred();
+    this.#reopening = Promise.withResolvers<void>();
   }
 
   endReopening(): void {

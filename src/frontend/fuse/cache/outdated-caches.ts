@@ -24,7 +24,6 @@
  * - OPEN of a replaced inode is answered with ESTALE too (`../session/retries.ts`).
  */
 import type { Buffer } from 'node:buffer';
-import { Deferred } from '../../../base/async/waiting.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoName, errnoNumber, OperatingError } from '../../../base/errors.js';
@@ -81,7 +80,7 @@ class Round {
   /** A name is removed when the kernel has dropped it. */
   readonly names = new Map<string, Name>();
   readonly inodes = new Map<Ino, Outdated['inodes'][number]>();
-  readonly done = new Deferred();
+  readonly done = Promise.withResolvers<void>();
 
   constructor(readonly area: 0 | 1) {
     this.done.promise.catch(ignoreReportedElsewhere);

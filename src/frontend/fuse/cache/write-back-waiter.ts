@@ -8,7 +8,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
-import { Deferred, within } from '../../../base/async/waiting.js';
+import { within } from '../../../base/async/waiting.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import { FUSE_BACKGROUND_MAX } from '../../limits.js';
 import { encodeRetrieve } from '../wire/encode.js';
@@ -35,7 +35,7 @@ export class WriteBackWaiter {
   #answered = 0;
   #nextNumber = FIRST_NUMBER;
   /** One for each caller of `wait`, by the number of its retrieval. */
-  readonly #markers = new Map<number, Deferred>();
+  readonly #markers = new Map<number, PromiseWithResolvers<void>>();
   #hasEnded = false;
 
   /** @param notify sends a notification from another thread, and resolves to an errno or 0 */
@@ -74,7 +74,7 @@ export class WriteBackWaiter {
   async #holdsNothingBack(ino: Ino): Promise<boolean> {
     const answeredBefore = this.#answered;
     const number = this.#nextNumber++;
-    const marker = new Deferred();
+    const marker = Promise.withResolvers<void>();
     this.#markers.set(number, marker);
     try {
       const errno = await this.#notify(encodeRetrieve(number, ino, 0, 0));

@@ -3,7 +3,7 @@
  * because that drops the PAX records in which MinIO's clients send an object's headers.
  */
 import type { Buffer } from 'node:buffer';
-import { Header } from 'tar/header';
+import { Header } from 'tar/core/raw';
 import type { Clock } from '../../../base/async/clock.js';
 import { crashOnBug } from '../../../base/errors.js';
 import { unreadableArchive } from './errors.js';

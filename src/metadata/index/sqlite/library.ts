@@ -38,7 +38,7 @@ export function hasCipher(open: Open): boolean {
   return cipher !== undefined;
 }
 
-/** A directory can be opened but not read. Only an uncorrected SQLite believes that it has read the header. */
+/** A directory can be opened but not read. Older versions of the cipher's layer believe that they have read it. */
 function hidesReadErrors(open: Open): boolean {
   try {
     open(import.meta.dirname, { readonly: true }).close();

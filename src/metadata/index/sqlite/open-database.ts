@@ -1,4 +1,5 @@
 /** Opens an SQLite file, plain or encrypted. */
+import { createRequire } from 'node:module';
 import Database from 'better-sqlite3';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../../base/errors.js';
@@ -31,8 +32,17 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
   return db;
 }
 
-const open = (path: string, options?: Database.Options): Database.Database =>
-  new Database(path, { nativeBinding: sqliteModulePath('better-sqlite3'), ...options, ...binding });
+/** The exports of the native module with which the library's JavaScript sets it up. */
+type NativeSetUp = Partial<Record<'initialize' | 'setErrorConstructor', unknown>>;
+
+function open(path: string, options?: Database.Options): Database.Database {
+  const nativeBinding = binding?.nativeBinding ?? options?.nativeBinding ?? sqliteModulePath('better-sqlite3');
+  // The new threads of a running daemon of 0.5.0 or earlier share its module, which is that of better-sqlite3 12.
+  const native = createRequire(import.meta.url)(nativeBinding) as NativeSetUp;
+  native.initialize ??= native.setErrorConstructor;
+  return new Database(path, { ...options, nativeBinding });
+}
+
 let verified = false;
 
 function openVerified(path: string, options: Database.Options, encrypted: boolean): Database.Database {

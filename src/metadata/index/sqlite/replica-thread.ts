@@ -7,7 +7,7 @@ import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../../../base/assert.js';
 import { isBug, reportIfBug } from '../../../base/bugs.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { entryPath, LOADER_OPTIONS } from '../../../base/entry-points.js';
+import { entryPath } from '../../../base/entry-points.js';
 import { OperatingError, type ErrorDetail } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type {
@@ -62,7 +62,7 @@ export class ReplicaThread {
       resourceLimits: HEAP_MIB,
       workerData,
       // Not the process's own flags: some of them are for its main module alone.
-      execArgv: [...LOADER_OPTIONS],
+      execArgv: [],
     });
     this.#worker.unref();
     this.#worker.on('message', (reply: ReplicaJobReply) => {
@@ -70,7 +70,7 @@ export class ReplicaThread {
     });
     this.#worker.on('error', (error) => {
       reportIfBug(error);
-      this.#end(error);
+      this.#end(error instanceof Error ? error : new Error(String(error)));
     });
     this.#worker.on('exit', () => {
       this.#end(new Error('it was stopped'));

@@ -1,7 +1,6 @@
 /** Tests what the reads from stores share: the headers of records, and pooled buffers. */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
-import { Deferred } from '../../../../src/base/async/waiting.js';
 import { FRAME_BYTES } from '../../../../src/base/limits.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
 import { Rig } from '../../storage/rig.js';
@@ -45,7 +44,7 @@ t.test('reads that overlap keep their own content', async (t) => {
   const { backend, rig } = await start(t);
   const contents = Array.from({ length: 6 }, () => rig.content(BLOB_BYTES));
   const blobs = await Promise.all(contents.map(async (data) => ({ data, location: await rig.put(data) })));
-  const slow = new Deferred();
+  const slow = Promise.withResolvers<void>();
   backend.store(1).fault = () => slow.promise;
   const reads: Promise<boolean>[] = [];
   for (const { data, location } of blobs) {

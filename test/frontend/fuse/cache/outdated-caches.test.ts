@@ -13,7 +13,7 @@ import { OutdatedRecords } from '../../../../src/frontend/fuse/session/outdated-
 import { Notify } from '../../../../src/frontend/fuse/wire/protocol.js';
 import type { ObjectChangeFeed, Outdated } from '../../../../src/engine/namespace/api/object-change-feed.js';
 
-const tick = (): Promise<void> => new Promise(setImmediate);
+const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const DIRECTORY = 5;
 const put = (name: string): Outdated => ({
   names: [{ parent: DIRECTORY, name }],

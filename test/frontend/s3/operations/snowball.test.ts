@@ -7,7 +7,6 @@ import { link, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
-import { Deferred } from '../../../../src/base/async/waiting.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
 import { until } from '../../../support/pool.js';
 import { run } from '../../../support/run.js';
@@ -67,7 +66,7 @@ async function stored(prefix: string): Promise<Files> {
   return files;
 }
 
-const holds = new Map<string, { reached: Deferred; release: Deferred }>();
+const holds = new Map<string, { reached: PromiseWithResolvers<void>; release: PromiseWithResolvers<void> }>();
 const storePut = rig.served.put.bind(rig.served);
 rig.served.put = async (bucket, key, ...rest) => {
   holds.get(key)?.reached.resolve();
@@ -76,9 +75,9 @@ rig.served.put = async (bucket, key, ...rest) => {
 };
 
 /** Keeps the PUT of a key from reaching the store until `release` is resolved. */
-function hold(key: string): { reached: Promise<void>; release: Deferred } {
-  const reached = new Deferred();
-  const release = new Deferred();
+function hold(key: string): { reached: Promise<void>; release: PromiseWithResolvers<void> } {
+  const reached = Promise.withResolvers<void>();
+  const release = Promise.withResolvers<void>();
   holds.set(key, { reached, release });
   return { reached: reached.promise, release };
 }

@@ -1,7 +1,4 @@
-/**
- * Tests that SQLite reports a failed read. The cipher's layer would hide it, unless native/sqlite.sh had corrected that
- * (I8).
- */
+/** Tests that SQLite reports a failed read, which older versions of the cipher's layer hide (I8). */
 import { closeSync, existsSync, openSync, readdirSync, readlinkSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
