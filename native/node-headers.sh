@@ -23,8 +23,8 @@ gyp() {
   if [ -x "$own_gyp" ]; then "$own_gyp" "$@"; else npm exec --no -c "node-gyp $*"; fi
 }
 
-# Prints the folder of a package that SQLite is built from. The tarball contains them. Otherwise, npm has put them inside this
-# package or next to it.
+# Prints the folder of a package that SQLite is built from. The tarball contains it. Otherwise, npm has put it inside
+# this package or next to it.
 sources_of() { # PACKAGE
   if [ -d "native/sqlite/$1" ]; then
     echo "$PWD/native/sqlite/$1"

@@ -65,6 +65,7 @@ export class Exerciser {
       const reason = error instanceof Error ? error.message : String(error);
       throw new Error(
         `${reason}\noperation ${this.operations} of a file of up to ${this.#sizeMax} bytes; the last ones:\n${this.#history.join('\n')}`,
+        { cause: error },
       );
     } finally {
       await this.#user.process.end();

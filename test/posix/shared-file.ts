@@ -139,7 +139,9 @@ export class SharedFile {
       this.#sizeAfterTurn = this.#model.size;
     } catch (error) {
       const history = this.#history.slice(-HISTORY_SHOWN).join('\n');
-      throw new Error(`${error instanceof Error ? error.message : String(error)}\nThe last calls:\n${history}`);
+      throw new Error(`${error instanceof Error ? error.message : String(error)}\nThe last calls:\n${history}`, {
+        cause: error,
+      });
     }
   }
 
@@ -163,7 +165,9 @@ export class SharedFile {
     } catch (error) {
       if (!(error instanceof Irregularity) || this.#target.mayRefuse !== true) throw error;
       const { error: syncError } = await this.#record(this.#user.fsync(this.#auditor));
-      if (!error.isReported && syncError === undefined) throw new Error(`${error.message}, and fsync reports no error`);
+      if (!error.isReported && syncError === undefined) {
+        throw new Error(`${error.message}, and fsync reports no error`, { cause: error });
+      }
       this.failures++;
       await this.#recover();
     }

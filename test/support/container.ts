@@ -196,7 +196,7 @@ export class Container {
     try {
       await until('the machine has booted', () => this.#hasBooted(untilUnit), BOOT_LIMIT_MS);
     } catch (error) {
-      throw new Error(`${String(error)}\n${this.#console}\n${await this.journal().catch(String)}`);
+      throw new Error(`${String(error)}\n${this.#console}\n${await this.journal().catch(String)}`, { cause: error });
     }
   }
 

@@ -12,7 +12,9 @@ t.test('random chunks and limits', async (t) => {
   const pieces: Buffer[] = [];
   for (let at = 0; at < content.length || queue.bytes > 0;) {
     for (let count = random.below(8); count > 0 && at < content.length; count--) {
-      const chunk = Buffer.from(content.subarray(at, at + 1 + random.below(65_536)));
+      const bytes = content.subarray(at, at + 1 + random.below(65_536));
+      // A socket's chunk has memory of its own, and no part of Node's pool.
+      const chunk = Buffer.from(Uint8Array.from(bytes).buffer);
       at += chunk.length;
       chunks.push(chunk);
       queue.push(chunk);

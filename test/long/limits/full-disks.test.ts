@@ -49,7 +49,7 @@ async function write(path: string, content: Buffer, sync: boolean): Promise<stri
     return undefined;
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    if (!FULL.has(code ?? '')) throw new Error(`${step} of ${path}: ${code ?? String(error)}`);
+    if (!FULL.has(code ?? '')) throw new Error(`${step} of ${path}: ${code ?? String(error)}`, { cause: error });
     return step;
   }
 }

@@ -105,7 +105,7 @@ const membersOf = (pool: Pool): string[] =>
 
 t.test('a disk is added to an open pool, and is there after the next start', async (t) => {
   const rig = await Rig.create(t);
-  let { pool, members } = await rig.open();
+  const { pool, members } = await rig.open();
   await write(pool, 'before');
   await mkdir(rig.disk(7));
   const member = await members.add({ directory: rig.disk(7), zone: undefined });
@@ -121,9 +121,9 @@ t.test('a disk is added to an open pool, and is there after the next start', asy
     t.equal(superblock.membership.epoch, pool.log.epoch);
   }
   await rig.close();
-  ({ pool, members } = await rig.open());
-  t.equal(membersOf(pool).length, 7);
-  t.ok((await reads(pool, 'before')) && (await reads(pool, 'after')));
+  const { pool: reopened } = await rig.open();
+  t.equal(membersOf(reopened).length, 7);
+  t.ok((await reads(reopened, 'before')) && (await reads(reopened, 'after')));
 });
 
 t.test('a disk that was drained and unplugged is missed by nobody, and can be removed', async (t) => {

@@ -57,7 +57,8 @@ export class RemoteLocks implements SharedFiles {
     // A child that has merely inherited the descriptor must be able to exit without a leader.
     let mayOwnLocks = false;
     for (const { lockOwners } of inode?.files ?? []) {
-      if (lockOwners === undefined || lockOwners.delete(owner)) mayOwnLocks = true;
+      mayOwnLocks ||= lockOwners?.has(owner) ?? true;
+      lockOwners?.delete(owner);
     }
     if (!mayOwnLocks || inode?.hasLocks !== true) return undefined;
     const range = { start: 0n, end: LAST_OFFSET };

@@ -7,7 +7,7 @@
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
-import { MiB } from '../../../base/limits.js';
+import { KiB, MiB } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { extentRange } from '../../../metadata/index/schema/tables.js';
@@ -36,13 +36,17 @@ const FILE_BYTES_MAX = EXTENT_CACHE_BYTES_MAX / 2;
  */
 const LARGE_EXTENT_BYTES = MiB;
 const CALM_SCANS = 4;
+const SMALL_BUFFER_BYTES = 8 * KiB;
 
 /** Copies inline data that is a view into a large log buffer, which the cache would otherwise keep alive. */
 function kept(extent: Extent): Extent {
-  if (extent.kind === 'blob' || extent.data.buffer.byteLength <= 2 * Math.max(extent.bytes, Buffer.poolSize)) {
+  if (extent.kind === 'blob' || extent.data.buffer.byteLength <= 2 * Math.max(extent.bytes, SMALL_BUFFER_BYTES)) {
     return extent;
   }
-  return { ...extent, data: Buffer.from(extent.data) };
+  // A copy in Node's pool would keep 64 KiB alive.
+  const data = Buffer.allocUnsafeSlow(extent.data.length);
+  data.set(extent.data);
+  return { ...extent, data };
 }
 
 /** The cached extents of some ranges of a content. */

@@ -150,7 +150,7 @@ export const blobKey = (blob: BlobId): Buffer => startKey(TABLES.blob).number(bl
 export const referencesKey = (blob: BlobId): Buffer => startKey(TABLES.references).number(blob).end();
 export const endangeredKey = (blob: BlobId): Buffer => startKey(TABLES.endangered).number(blob).end();
 /** Returns the blob id in a key of the blob, references or endangered table. */
-export const parseBlobKey: (key: Uint8Array) => BlobId = parseNumberKey;
+export const parseBlobKey = (key: Uint8Array): BlobId => parseNumberKey(key);
 
 /**
  * The key of a dropped location whose space is still to be freed. `serial` distinguishes the dropped locations of one
