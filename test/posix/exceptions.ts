@@ -50,9 +50,10 @@ export const ostrakaExceptions: readonly Exception[] = [
   {
     cases: /^fallocate: a punched hole frees its space/,
     says: /\d+ blocks became/,
+    dependsOnKernel: true,
     operation: '`st_blocks` of a file that is open for writing',
-    does: 'Is never 0, and is exact only after the close.',
-    reason: 'The kernel keeps the last value that it received until then.',
+    does: 'Is never 0, and may be inexact until the close.',
+    reason: 'Most kernels keep the last value that they received until then.',
   },
   {
     cases: /^long files: pwrite at 1 EiB/,

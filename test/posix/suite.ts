@@ -43,6 +43,8 @@ export interface Exception {
   readonly cases: RegExp;
   /** The message with which the case fails. */
   readonly says: RegExp;
+  /** The cases pass on some kernels. */
+  readonly dependsOnKernel?: boolean;
   /** The name, behaviour and reason in the README's list of differences. */
   readonly operation: string;
   readonly does: string;
@@ -161,6 +163,7 @@ function judge(t: Test, name: string, failure: string | undefined, needed: Neede
     return;
   }
   needed.set(exception, (needed.get(exception) ?? 0) + 1);
-  if (failure !== undefined && exception.says.test(failure)) t.pass(`${name} (differs: ${exception.does})`);
+  if (failure === undefined && exception.dependsOnKernel === true) t.pass(name);
+  else if (failure !== undefined && exception.says.test(failure)) t.pass(`${name} (differs: ${exception.does})`);
   else t.fail(`${name}: an exception says ${String(exception.says)}, but: ${failure ?? 'it is as stated'}`);
 }

@@ -22,12 +22,13 @@ if [ -f "$2" ]; then exec tar -xf "$2"; fi
 sh native/build.sh
 node_modules/.bin/tsc -p . --noCheck
 [ ! -f native/bundle.sh ] || sh native/bundle.sh
-tar -cf "$2.new" dist native/*/build
+tar -cf "$2.new" --exclude=dist/node_modules dist native/*/build
 mv "$2.new" "$2"`;
 
-/** The program looks here first. This checkout builds one SQLite module for both kinds of pool. */
+/** The program and its bundler look here first. This checkout builds one SQLite module for both kinds of pool. */
 const ADD_PACKAGES = `set -e
-mkdir "$1/dist/node_modules" && cd "$1/dist/node_modules" && shift
+ln -s ../dist/node_modules "$1/src/node_modules"
+mkdir -p "$1/dist/node_modules" && cd "$1/dist/node_modules" && shift
 ln -s ../../node_modules/better-sqlite3 better-sqlite3-multiple-ciphers
 for package; do
   mkdir -p "\${package%@*}"
@@ -54,10 +55,10 @@ export async function releasedProgram(
   t.teardown(() => rm(folder, { recursive: true, force: true }));
   await shell('git -C "$1" archive "$2" -- . ":!test" | tar -x -C "$3"', [packageRoot, commit, folder]);
   await symlink(join(packageRoot, 'node_modules'), join(folder, 'node_modules'));
+  await shell(ADD_PACKAGES, [folder, ...packages], { limitMs: BUILD_LIMIT_MS });
   await shell(BUILD, [folder, join(CACHE, `${commit}.tar`)], {
     limitMs: BUILD_LIMIT_MS,
   });
-  await shell(ADD_PACKAGES, [folder, ...packages], { limitMs: BUILD_LIMIT_MS });
   return { skip, program: programIn(folder) };
 }
 
@@ -72,7 +73,7 @@ export function release020(t: Teardown): ReturnType<typeof releasedProgram> {
 
 /** Builds release 0.5.0, unless OSTRAKA_RELEASE_0_5 names a directory with a build. */
 export function previousRelease(t: Teardown): ReturnType<typeof releasedProgram> {
-  return releasedProgram(t, 'ce833b7b', process.env.OSTRAKA_RELEASE_0_5);
+  return releasedProgram(t, 'ce833b7b', process.env.OSTRAKA_RELEASE_0_5, ['tar@7.5.23']);
 }
 
 /** Upgrades a cluster whose release is too old to run beside this one. */
