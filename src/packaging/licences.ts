@@ -38,6 +38,13 @@ export async function readLicenceNotice(subject: string, candidates: readonly st
   return notice(subject, await readFile(path, 'utf8'));
 }
 
+/** Returns the notice of Node. Without the file of its licence, the notice says where the terms are published. */
+export async function nodeNotice(version: string, licence: string | undefined): Promise<string> {
+  const address = `https://github.com/nodejs/node/blob/v${version}/LICENSE`;
+  const reference = `Copyright Node.js contributors. Its terms, and those of its parts, are at\n${address}`;
+  return notice(`Node.js ${version}`, licence === undefined ? reference : await readFile(licence, 'utf8'));
+}
+
 /** Returns the licence notice of the npm package in a folder. */
 export async function npmNotice(folder: string): Promise<string> {
   const { name, version, license = 'not stated' } = await readPackageManifest(folder);

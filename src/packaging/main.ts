@@ -12,7 +12,7 @@ import { Output } from '../cli/shared/output.js';
 import { ownFolders } from '../pool/config/folders.js';
 import { buildArchive } from './archive.js';
 import { buildPackage, describeRelease } from './debian-package.js';
-import { identifyNode, supportWarning, type PackagedNode } from './packaged-node.js';
+import { findNodeLicence, identifyNode, supportWarning, type PackagedNode } from './packaged-node.js';
 import { collectProgramFiles } from './program-files.js';
 
 const { out, only, revision, node, strict } = new Command('npm run package --')
@@ -29,8 +29,8 @@ const { out, only, revision, node, strict } = new Command('npm run package --')
     'the Node that they contain, such as bin/node of an official archive; it may be for arm64',
     process.execPath,
   )
-  .option('--strict', 'fail if that Node is not maintained, or needs files of the system', false)
-  .addHelpText('after', '\nExample:\n  npm run package -- --node /opt/node-24/bin/node --revision 2\n')
+  .option('--strict', 'fail if that Node is not maintained, lacks its licence, or needs files of the system', false)
+  .addHelpText('after', '\nExample:\n  npm run package -- --node /opt/node-26/bin/node --revision 2\n')
   .parse()
   .opts<{ out: string; only?: 'archive' | 'deb'; revision: string; node: string; strict: boolean }>();
 
@@ -44,6 +44,11 @@ function reportFlaw(message: string): void {
 
 async function build(packaged: PackagedNode, work: string, folder: string): Promise<void> {
   output.note(`Packaging Ostraka with Node ${packaged.version}…`);
+  if (findNodeLicence(packaged) === undefined) {
+    reportFlaw(
+      'this Node was installed without its licence, which you must pass on with the package. Choose an official build with "npm run package -- --node FILE".',
+    );
+  }
   const files = await collectProgramFiles(packaged, work);
   if (only !== 'deb') {
     if (files.external.length > 0) {

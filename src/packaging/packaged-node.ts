@@ -1,4 +1,5 @@
 /** Identifies the Node that goes into the package, and tells whether it still gets security updates. */
+import { existsSync } from 'node:fs';
 import { open, readFile, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { orElse, refuse } from '../base/errors.js';
@@ -25,6 +26,12 @@ const EM_AARCH64 = 183;
 
 /** Returns the folder that contains a Node's bin/ and include/. */
 export const nodePrefix = (path: string): string => dirname(dirname(path));
+
+/** Returns the file with a Node's licence. Some installers leave it out. */
+export function findNodeLicence({ path }: Pick<PackagedNode, 'path'>): string | undefined {
+  const names = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'];
+  return names.map((name) => join(nodePrefix(path), name)).find((file) => existsSync(file));
+}
 
 async function isForArm64(file: string): Promise<boolean> {
   const handle = await open(file);

@@ -8,8 +8,8 @@ import { packageRoot, packageVersion } from '../base/package-root.js';
 import { heapOptions, isHeapOption } from '../pool/config/memory.js';
 import { daemonCommand } from '../pool/process/launch.js';
 import { addLibraries, copyrightPath, type Libraries } from './libraries.js';
-import { BUNDLE_NOTICES, readLicenceNotice, sqliteNotices } from './licences.js';
-import { nodePrefix, type PackagedNode } from './packaged-node.js';
+import { BUNDLE_NOTICES, nodeNotice, readLicenceNotice, sqliteNotices } from './licences.js';
+import { findNodeLicence, type PackagedNode } from './packaged-node.js';
 import { nativeFiles, describeBuildTarget } from './target.js';
 import { runTool, PackageTree } from './tree.js';
 
@@ -59,11 +59,8 @@ async function addScripts(tree: PackageTree): Promise<void> {
  */
 export async function collectProgramFiles(node: PackagedNode, work: string): Promise<ProgramFiles> {
   const target = await describeBuildTarget(node);
-  const nodeLicences = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) =>
-    join(nodePrefix(node.path), path),
-  );
   const notices = [
-    await readLicenceNotice(`Node.js ${node.version}`, nodeLicences),
+    await nodeNotice(node.version, findNodeLicence(node)),
     await readLicenceNotice('xxHash, which is compiled into the native modules', [
       copyrightPath('libxxhash-dev', target),
     ]),

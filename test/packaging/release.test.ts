@@ -28,6 +28,14 @@ t.test('a strict build refuses a Node that is not maintained', async (t) => {
   await t.rejects(run(process.execPath, args), { message: /^ostraka: .*Node 26\.0\.0, which is not an LTS/m });
 });
 
+t.test('a strict build refuses a Node without its licence', async (t) => {
+  await mkdir(join(work, 'bare/bin'), { recursive: true });
+  const node = join(work, 'bare/bin/node');
+  await writeFile(node, `#!/bin/sh\nprintf '%s\\n' "$0" 27.0.0 Name\n`, { mode: 0o755 });
+  const args = [join(packageRoot, 'dist/src/packaging/main.js'), '--strict', '--node', node, '--out', work];
+  await t.rejects(run(process.execPath, args), { message: /^ostraka: this Node was installed without its licence/m });
+});
+
 t.test('the checksums name the files without their folder', async (t) => {
   const folder = join(work, 'release');
   const names = ['ostraka-1-linux-arm64.tar.gz', 'ostraka_1_amd64.deb'];
