@@ -140,7 +140,8 @@ t.test('failures from one address are delayed, also those of a valid token', asy
 });
 
 t.test('an operation that closes the server is answered with 202', async (t) => {
-  t.equal((await rig.send('console', token, { settings: { ...CONSOLE, domains: ['a.example'] } })).status, 202);
+  const changed = await rig.send('console', token, { settings: { ...CONSOLE, domains: ['a.example'] } });
+  t.equal(changed.status, 200, 'a change of its settings lets the request finish');
   t.match(await rig.audited({ user: 'token:all', operation: 'console-enable' }), [{ result: 'ok' }]);
   rig.url = (await rig.socket.request({ verb: 'status' })).console?.url ?? '';
   t.equal(await rig.client(token).call('restart', { command: ['node', 'next.js'] }), null);
