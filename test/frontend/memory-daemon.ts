@@ -135,6 +135,8 @@ try {
   say('closed', { ...mount.stats(), handles: namespace.openHandles });
   input.close();
   process.stdin.destroy();
+  // The daemon ends in this way too. Node's own clean-up would free buffers that libuv and libfuse still use.
+  process.once('beforeExit', () => process.exit());
 } catch (thrown) {
   const { code, message, hint } = thrown as { code?: string; message?: string; hint?: string };
   say('failed', { code, message, hint });

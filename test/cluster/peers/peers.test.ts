@@ -66,7 +66,7 @@ t.test('a node with the secret gets a stream with forward secrecy', async (t) =>
   const { peers } = peersOf(t, (await echoNode(t)).port);
   const stream = (await peers.connect(0, 'echo')) as TLSSocket;
   t.equal(stream.getProtocol(), 'TLSv1.3');
-  t.match(stream.getEphemeralKeyInfo(), { type: 'ECDH' });
+  t.match(stream.getEphemeralKeyInfo(), { name: /X25519/ });
   const data = Buffer.alloc(3 << 20, 'abcdefg');
   t.ok(
     Buffer.concat((await stream.end(data).toArray()) as Buffer[]).equals(data),
