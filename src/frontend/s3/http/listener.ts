@@ -180,7 +180,7 @@ class Listener<Settings extends ListenerSettings> implements S3Server<Settings> 
     this.#tcp = shared
       ? new Acceptor({ ...shared, socketOptions, connect, clock, log })
       : createServer({ noDelay: true, ...socketOptions }, connect);
-    // Node drops further headers silently. It keeps one too many, so that the dispatcher can refuse the request.
+    // Some releases of Node drop further headers silently. One too many lets the dispatcher refuse the request.
     this.#http.maxHeadersCount = HEADERS_MAX + envelopes + 1;
     this.#http.on('request', (request, response) => this.#accept(request, response, false));
     this.#http.on('checkContinue', (request, response) => this.#accept(request, response, true));

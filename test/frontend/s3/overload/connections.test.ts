@@ -224,13 +224,15 @@ t.test('through the server', async (t) => {
     const short = await gated.connect();
     const request = rig.head('GET', '/b/k');
     short.socket.write(request.subarray(0, -2));
-    // Short lines reach the bound with the fewest bytes.
-    const lines = 8000;
-    const fitting = Math.floor(limits.UNVERIFIED_BYTES_MAX / (lines * (limits.HEADER_LINE_OVERHEAD_BYTES + 5) + 100));
+    // The headers stay just within the limits of one request.
+    const lines = 250;
+    const line = `a:${'b'.repeat(124)}\r\n`;
+    const heldBytes = lines * (limits.HEADER_LINE_OVERHEAD_BYTES + line.length) + 100;
+    const fitting = Math.floor(limits.UNVERIFIED_BYTES_MAX / heldBytes);
     const all: RawConnection[] = [];
     while (all.length < fitting + 3) {
       all.push(await rig.connect());
-      all.at(-1)?.socket.write(`GET / HTTP/1.1\r\n${'a:b\r\n'.repeat(lines)}`);
+      all.at(-1)?.socket.write(`GET / HTTP/1.1\r\n${line.repeat(lines)}`);
     }
     await until(() => gated.refusals.memory === 3);
     t.equal(rig.server.load.connections, fitting + 1);
