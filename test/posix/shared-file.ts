@@ -152,7 +152,8 @@ export class SharedFile {
     // The read may also tell the kernel a size that does not last.
     this.#sizeAfterTurn = -1;
     const { error, call } = await this.#rival.pread(this.#rivalFd, 1, offset);
-    if (error !== undefined) throw new Error(`${call}: got ${error}`);
+    // The other host may be truncating the file.
+    if (error !== undefined && error !== 'EINTR') throw new Error(`${call}: got ${error}`);
   }
 
   async end(): Promise<void> {

@@ -26,8 +26,18 @@ import { sleep, until, type Teardown } from './pool.js';
 import { run, type RunResult } from './run.js';
 
 /** Increase this when the list of packages changes. */
-const TREE_VERSION = 1;
-const PACKAGES = ['systemd', 'systemd-sysv', 'dbus', 'fuse3', 'libisal2', 'libzstd1', 'libstdc++6', 'mount'];
+const TREE_VERSION = 2;
+const PACKAGES = [
+  'systemd',
+  'systemd-sysv',
+  'dbus',
+  'fuse3',
+  'libisal2',
+  'libzstd1',
+  'libstdc++6',
+  'libatomic1',
+  'mount',
+];
 const PROGRAMS = ['debootstrap', 'systemd-nspawn', 'nsenter', 'unshare'];
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** The control-group hierarchies that nspawn may use, in the hybrid or the unified layout. */

@@ -7,18 +7,18 @@ import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
+import { findNodeLicence } from '../../../src/packaging/packaged-node.js';
 import { codeBlocks } from '../../support/code-blocks.js';
 import { run } from '../../support/run.js';
 import { ADDED_BYTES_MAX, BASE, BUILD_LIMIT_MS, Engine, IMAGE, lacksEngine } from './engine.js';
 
 const prefix = dirname(dirname(process.execPath));
-const licence = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright']
-  .map((path) => join(prefix, path))
-  .find(existsSync);
+const licence = findNodeLicence({ path: process.execPath });
 
 /** Lays Node out as in the official image. The stage reaches npm's registry as the host does. */
 const NODE_TREE = `mkdir -p "$1"/{bin,include,lib/node_modules} && cd "$1"
-cp "$2/bin/node" bin && cp -rL "$2/include/node" include && cp -r "$2/lib/node_modules/npm" lib/node_modules && cp "$3" LICENSE
+cp "$2/bin/node" bin && cp -rL "$2/include/node" include && cp -r "$2/lib/node_modules/npm" lib/node_modules
+[ -z "$3" ] || cp "$3" LICENSE
 ln -s ../lib/node_modules/npm/bin/npm-cli.js bin/npm
 cat /etc/ssl/certs/ca-certificates.crt \${NODE_EXTRA_CA_CERTS:+"$NODE_EXTRA_CA_CERTS"} >authorities.crt`;
 

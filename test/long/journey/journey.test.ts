@@ -16,7 +16,7 @@ const SCRUB = 'ostraka-scrub@nas.service';
 const COMPARE = 'rsync -aHAX --checksum --dry-run --itemize-changes files /srv/nas';
 
 async function install(t: Test, server: Server): Promise<void> {
-  const [file] = await Promise.all([server.buildPackage(packageRoot, '/packages', '--only=deb'), server.boot()]);
+  const [file] = await Promise.all([server.buildPackage(packageRoot, '/packages', ['--only=deb']), server.boot()]);
   t.match(await server.shell('cat /etc/debian_version'), /^13\./);
   t.equal(await server.shell('command -v node cc || true'), '');
   await server.shell(`apt-get install -y ${file}`);

@@ -68,16 +68,17 @@ export class Server {
   }
 
   /** Builds the Debian package of a checkout into a directory of this machine, and returns its path there. */
-  async buildPackage(checkout: string, directory: string, ...flags: string[]): Promise<string> {
+  async buildPackage(
+    checkout: string,
+    directory: string,
+    flags: readonly string[],
+    node = process.execPath,
+  ): Promise<string> {
     const out = this.container.file(directory);
-    const { stdout } = await run(
-      process.execPath,
-      [join(checkout, 'dist/src/packaging/main.js'), '--out', out, ...flags],
-      {
-        env: { ...process.env, DPKG_DEB_COMPRESSOR_TYPE: 'none' },
-        limitMs: LIMIT_MS,
-      },
-    );
+    const { stdout } = await run(node, [join(checkout, 'dist/src/packaging/main.js'), '--out', out, ...flags], {
+      env: { ...process.env, DPKG_DEB_COMPRESSOR_TYPE: 'none' },
+      limitMs: LIMIT_MS,
+    });
     return join(directory, basename(stdout.trim()));
   }
 

@@ -3,7 +3,7 @@
  * over S3. OSTRAKA_RELEASE_0_4 can name a directory with a build of the release.
  */
 import { randomBytes } from 'node:crypto';
-import { open, readFile, writeFile } from 'node:fs/promises';
+import { copyFile, mkdir, open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
@@ -70,6 +70,15 @@ async function enableS3(t: Test, server: Server): Promise<S3> {
   return s3;
 }
 
+/** The release packages only a Node that has a file for its licence, which this machine's may lack. */
+async function copyNode(prefix: string): Promise<string> {
+  const node = join(prefix, 'bin/node');
+  await mkdir(join(prefix, 'bin'), { recursive: true });
+  await copyFile(process.execPath, node);
+  await writeFile(join(prefix, 'LICENSE'), 'This copy of Node is only for a test.\n');
+  return node;
+}
+
 const { skip, program } =
   lacksMachine === false
     ? await releasedProgram(t, 'bf91a231', process.env.OSTRAKA_RELEASE_0_4)
@@ -82,8 +91,8 @@ t.test('the package of 0.4.0 is upgraded under load', { skip }, async (t) => {
   const { container } = server;
   const { mails } = await server.startMailProvider(t);
   const [released, current] = await Promise.all([
-    server.buildPackage(release, '/released'),
-    server.buildPackage(packageRoot, '/current', '--only=deb'),
+    server.buildPackage(release, '/released', [], await copyNode(join(release, 'node'))),
+    server.buildPackage(packageRoot, '/current', ['--only=deb']),
     server.boot(),
   ]);
   await server.shell(`apt-get install -y ${released}`);
