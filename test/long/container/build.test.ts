@@ -27,8 +27,10 @@ t.test('the image is built from the sources', { skip: await lacksEngine() }, asy
   await run('bash', ['-euc', NODE_TREE, 'bash', engine.at('node', 'tree'), prefix, licence ?? '']);
   const registry = (await run('npm', ['config', 'get', 'registry'])).stdout.trim();
   const variables = `NODE_EXTRA_CA_CERTS=/usr/local/authorities.crt npm_config_registry=${registry} npm_config_update_notifier=false`;
-  await writeFile(engine.at('node', 'Containerfile'), `FROM ${BASE}\nCOPY tree /usr/local\nENV ${variables}\n`);
-  await engine.podman(['build', '--pull=never', '-t', 'localhost/node', engine.at('node')]);
+  const libraries = 'apt-get update -q && apt-get install -q -y libatomic1';
+  const steps = `FROM ${BASE}\nRUN ${libraries}\nCOPY tree /usr/local\nENV ${variables}\n`;
+  await writeFile(engine.at('node', 'Containerfile'), steps);
+  await engine.podman(['build', '--pull=never', '--network=host', '-t', 'localhost/node', engine.at('node')]);
 
   const commit = (await run('sh', ['native/commit.sh'], { cwd: packageRoot })).stdout.trim();
   const [command = ''] = await codeBlocks('docs/start/container.md', 'Building the image', 'sh');
