@@ -58,7 +58,7 @@ export async function npmNotice(folder: string): Promise<string> {
 }
 
 /**
- * Returns the licence notices of SQLite and its ciphers, from their source. The npm package of SQLite3 Multiple Ciphers
+ * Returns the licence notices of what is compiled into the SQLite module. The npm package of SQLite3 Multiple Ciphers
  * states its copyrights and licences only in comments.
  */
 export async function sqliteNotices(): Promise<string> {
@@ -74,6 +74,7 @@ export async function sqliteNotices(): Promise<string> {
   ];
   return (
     notice('SQLite, which is compiled into better-sqlite3', 'SQLite is in the public domain.') +
-    notice('SQLite3 Multiple Ciphers, which encrypts the index', ciphers.join('\n\n'))
+    notice('SQLite3 Multiple Ciphers, which encrypts the index', ciphers.join('\n\n')) +
+    (await npmNotice(join(packageRoot, 'node_modules/node-addon-api')))
   );
 }
