@@ -57,7 +57,8 @@ gyp rebuild --release --silent >/dev/null
 # A running daemon keeps the file that it has loaded. The test uses the copy, because the temporary folder may be
 # mounted with noexec.
 mkdir -p "$(dirname "$output")"
-install -m 644 build/Release/better_sqlite3.node "$output.new"
-mv "$output.new" "$output"
+staged=${output%.node}.new.node
+install -m 644 build/Release/better_sqlite3.node "$staged"
 # A module for another architecture cannot be tested here.
-[ -n "${OSTRAKA_CROSS_NODE:-}" ] || is_correct "$output"
+[ -n "${OSTRAKA_CROSS_NODE:-}" ] || is_correct "$staged"
+mv "$staged" "$output"
