@@ -73,7 +73,7 @@ export async function addLibraries(
       } else if (!files.has(copy)) {
         await tree.copy(findLibrary(name, target), copy);
         files.add(copy);
-        notices += await readLicenceNotice(`${name}, from Debian`, [copyrightPath(debianPackage, target)]);
+        notices += await readLicenceNotice(`${name}, from Debian`, copyrightPath(debianPackage, target));
       }
     }
     if (needed.some((name) => name in MOVABLE)) {

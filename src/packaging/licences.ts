@@ -25,14 +25,13 @@ function notice(subject: string, text: string): string {
 }
 
 /**
- * Returns a notice with the text of the first candidate file that exists.
- * @throws OperatingError ENOENT if none of the files exists
+ * Returns a notice with the text of a file.
+ * @throws OperatingError ENOENT if it does not exist
  */
-export async function readLicenceNotice(subject: string, candidates: readonly string[]): Promise<string> {
-  const path = candidates.find((each) => existsSync(each));
-  if (path === undefined) {
+export async function readLicenceNotice(subject: string, path: string): Promise<string> {
+  if (!existsSync(path)) {
     throw new OperatingError('ENOENT', `the licence of ${subject} was not found`, {
-      hint: `It belongs in ${candidates.join(' or ')}.`,
+      hint: `It belongs in ${path}.`,
     });
   }
   return notice(subject, await readFile(path, 'utf8'));

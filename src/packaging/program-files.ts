@@ -61,9 +61,10 @@ export async function collectProgramFiles(node: PackagedNode, work: string): Pro
   const target = await describeBuildTarget(node);
   const notices = [
     await nodeNotice(node.version, findNodeLicence(node)),
-    await readLicenceNotice('xxHash, which is compiled into the native modules', [
+    await readLicenceNotice(
+      'xxHash, which is compiled into the native modules',
       copyrightPath('libxxhash-dev', target),
-    ]),
+    ),
     await sqliteNotices(),
     await readFile(BUNDLE_NOTICES, 'utf8'),
   ];
