@@ -3,6 +3,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { LEASE_MS } from '../../../src/cluster/files/limits.js';
 import { KERNEL_VALIDITY_MS } from '../../../src/cluster/files/mount/kernel-caches.js';
+import { finishRestore } from '../../../src/engine/durability/recover/restore.js';
 import { codeOf, O_RDWR, root, ROOT } from '../../engine/namespace/fixture.js';
 import { O_APPEND, Partition, type TestMount } from './partition.js';
 
@@ -145,6 +146,18 @@ void t.test('a new leader waits for the leases of the last one', async (t) => {
   b.cut();
   await partition.replaceLeader();
   t.ok((await duration(partition, a.namespace.mkdir(ROOT, 'two', 0o755, root))) >= LEASE_MS);
+  await partition.pass(b.namespace.close());
+});
+
+void t.test('a leader waits for the leases that a recovered index does not know', async (t) => {
+  const partition = await Partition.create(t);
+  const a = await partition.mount();
+  const b = await partition.mount();
+  b.cut();
+  await finishRestore(partition.pool.index, 1);
+  await partition.replaceLeader();
+  t.ok((await duration(partition, a.namespace.mkdir(ROOT, 'one', 0o755, root))) >= LEASE_MS);
+  t.ok((await duration(partition, a.namespace.mkdir(ROOT, 'two', 0o755, root))) < LEASE_MS / 2, 'only once');
   await partition.pass(b.namespace.close());
 });
 

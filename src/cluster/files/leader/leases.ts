@@ -138,6 +138,14 @@ export class Leases {
     }
   }
 
+  /** Assumes that an earlier leader has just granted a lease to a mount that the index does not know. */
+  inheritUnknown(clock: Clock): void {
+    const lease = new MountLease(clock, () => false);
+    this.all.add(lease);
+    lease.inherit();
+    void Promise.all(lease.recalls).then(() => this.all.delete(lease));
+  }
+
   recallEverything(): void {
     this.#count++;
     this.#forgottenCount = this.#count;

@@ -5,6 +5,7 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { within } from '../../../base/async/waiting.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 import type { Log } from '../../../base/log.js';
+import { undecidedEpoch } from '../../../engine/durability/space/older-index.js';
 import type { PoolNamespace } from '../../../engine/filesystem/pool-namespace.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import {
@@ -54,6 +55,9 @@ export class MountSessions {
       session.isAwaited = true;
       session.lease.inherit();
     }
+    // A recovery has ended the sessions, but a mount that is cut off has kept its lease.
+    const recoveryEpoch = await undecidedEpoch(namespace.metadataStore.index);
+    if (recoveryEpoch > 0) this.leases.inheritUnknown(clock);
   }
 
   #loadRow(row: MountRow): void {
