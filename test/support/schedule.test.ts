@@ -75,6 +75,13 @@ t.test('the expected times fit', async (t) => {
   );
 });
 
+t.test('no test fails in CI because it waits for a variable', async (t) => {
+  const reasons = files.flatMap(({ text }) => text.match(/OSTRAKA_\w+ is not set/g) ?? []);
+  const failing = reasons.filter((reason) => !isUnavoidable(reason));
+  t.ok(reasons.length > 0);
+  t.same(failing, []);
+});
+
 t.test('a long run gets its programs, and a missing one is noticed', async (t) => {
   const find = (name: string): TestRun | undefined => all.find((run) => run.long && run.name === name);
   t.has(find('long/backups/systemd'), { hasContainer: true, needs: ['service', 'backup'] });

@@ -56,7 +56,7 @@ export function skipReasons(tap: string): string[] {
   return [...new Set([...skips].map(([, reason = '']) => reason || 'no reason given'))];
 }
 
-/** The tier, the kernel, the machine's permissions or a shallow clone cause these skips. */
+/** The tier, the kernel, the machine's permissions, a shallow clone or a program without a package cause these. */
 const UNAVOIDABLE = [
   /^long tier only$/,
   /^root may write everywhere$/,
@@ -67,6 +67,8 @@ const UNAVOIDABLE = [
   /^needs systemd-analyze$/,
   // Debian 12 and conda-forge have only etcd 3.4.
   /^OSTRAKA_NEWER_ETCDS is not set$/,
+  // Neither of them has Node 26 for arm64.
+  /^OSTRAKA_ARM64_NODE is not set$/,
   /knows no immutable files$/,
   /^other users cannot (run|mount) this checkout$/,
   /^this checkout does not have commit/,
