@@ -29,6 +29,7 @@ import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js'
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
 import type { Takeover } from '../../pool/process/takeover.js';
 import { MountTakeover } from '../files/mount/takeover.js';
+import { MountMembership } from './mount-membership.js';
 import { continueMount, openMountMemory, removeMountMemory, type MountMemory } from './mount-memory.js';
 import { ensureFolder, type PoolIdentity } from '../../pool/config/folders.js';
 import type { MountOptions } from '../../pool/config/mount-options.js';
@@ -158,9 +159,11 @@ export class NodeMount {
     this.#closers.push(() => kv.close());
     const view = await this.#retryIfUnattended(() => watchCluster(kv, systemClock));
     this.#closers.push(() => view.close());
-    const peers = this.#peersOf(view);
+    const membership = new MountMembership(view, cluster);
+    membership.check();
+    const peers = this.#peersOf(view, membership);
     const attempt = (partition: number, service: string): Promise<Socket> => {
-      this.#checkMember(view);
+      membership.check();
       return peers.attempt(partition, service);
     };
     // A core dump would hold content and the keys of blobs (I13).
@@ -277,31 +280,15 @@ export class NodeMount {
     partitions.inodes.journal.place = { folder, cipher: createCipher('mount-journal', { keys, random: systemRandom }) };
   }
 
-  #isMember({ registry }: WatchedCluster): boolean {
-    const { node } = this.#options.cluster;
-    return registry.nodes.get(node.name)?.id === node.id;
-  }
-
-  /** @throws OperatingError EPERM */
-  #checkMember(view: WatchedCluster): void {
-    if (this.#isMember(view)) return;
-    throw new OperatingError('EPERM', `this machine is no longer a node of cluster "${this.#options.cluster.name}"`);
-  }
-
-  /** A mount on a machine that has left the cluster does not adopt the cluster's next secret. */
-  #peersOf(view: WatchedCluster): Peers {
+  #peersOf(view: WatchedCluster, membership: MountMembership): Peers {
     const { folders, cluster } = this.#options;
-    const isMember = (): boolean => this.#isMember(view);
-    this.#checkMember(view);
-    let secret = view.secret;
     return new Peers({
       view,
       self: cluster.node.name,
       socketOf: (partition, service) =>
         serviceSocket(partitionFolders(folders), partitionName(cluster.name, partition), service),
       get secret() {
-        if (isMember()) secret = view.secret;
-        return secret;
+        return membership.secret;
       },
     });
   }

@@ -41,6 +41,8 @@ export interface Leader extends LeaderRecord {
 /** A cluster's configuration, nodes and leaders, as etcd has them at one revision. */
 export interface ClusterRegistry {
   readonly revision: number;
+  /** The revision that created the cluster, or that of its last recovery. */
+  readonly createRevision: number;
   readonly config: ClusterConfig;
   /** By name, in the order of the names. */
   readonly nodes: ReadonlyMap<string, NodeRecord>;
@@ -85,6 +87,7 @@ export async function findRegistry(kv: KeyValueStore): Promise<ClusterRegistry |
   const placement = all.find(({ key }) => key === PLACEMENT_KEY);
   return {
     revision,
+    createRevision: stored.createRevision,
     config,
     nodes: new Map(below(NODES_PREFIX).map(([name, value]) => [name, decodeRegistryRecord(nodeSchema, value)])),
     alive: new Map(below(ALIVE_PREFIX).map(([name, value]) => [name, decodeRegistryRecord(aliveSchema, value)])),
