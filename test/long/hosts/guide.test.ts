@@ -2,10 +2,12 @@
  * Runs the cluster's guides as they are printed, and loses, replaces, adds and retires hosts under load.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
+import { existsSync } from 'node:fs';
 import { cp, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ListBucketsCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
@@ -48,6 +50,25 @@ async function shellsOn(t: Teardown, machines: Machines): Promise<Record<string,
   return shells;
 }
 
+/**
+ * Runs the next commands of a host's shell in one mount namespace, so that they see the mount of an earlier one.
+ * Returns the function that unmounts the cluster and ends this.
+ */
+async function logIn(machines: Machines, shells: Record<string, Machine>, host: string): Promise<() => Promise<void>> {
+  const shell = must(shells[host], 'the host has a shell');
+  const ready = join(machines.folder(host), 'logged-in');
+  const session = machines.start(host, `touch ${ready}; exec sleep infinity`);
+  await until('the namespace exists', async () => existsSync(ready), 200_000);
+  const { launcher } = shell;
+  const enter = `exec nsenter --target ${session.pid} --mount bash -c "$SCRIPT"`;
+  shell.launcher = ['sh', '-c', `SCRIPT=$2 exec ${machines.root}/on-${host} '${enter}'`];
+  return async () => {
+    await shell.shell('ostraka unmount big');
+    shell.launcher = launcher;
+    session.kill();
+  };
+}
+
 t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }, async (t) => {
   const machines = await Machines.create(t, HOSTS.length);
   const shells = await shellsOn(t, machines);
@@ -65,9 +86,14 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
 
   const setUpCommands = await commandsOf(SET_UP_PAGE);
   const allCommands = await Promise.all([SET_UP_PAGE, OPERATION_PAGE, RECOVERY_PAGE].map(commandsOf));
-  t.ok(setUpCommands.length <= 5, 'at most five commands');
+  const firstMount = setUpCommands.findIndex((command) => command.includes('ostraka mount'));
+  t.ok(firstMount > 0 && firstMount <= 5, 'at most five commands set up S3');
   t.notMatch(JSON.stringify(allCommands), /etcdctl/);
+  await setUp.runUntil('ostraka mount');
+  const logOuts = [await logIn(machines, shells, 'h1'), await logIn(machines, shells, 'h2')];
+  await shells.h2?.shell('echo meow >cat.jpg');
   await setUp.finish();
+  for (const logOut of logOuts) await logOut();
   const { printed } = setUp;
   t.match(printed, /1 TB of data takes 2\.25 TB.*Any 1 of the 3 hosts may fail\. So may 1 disk/s);
   const nextCommand = setUpCommands[1]?.replace('h2', 'HOST').replace('/mnt/{a,b,c}', '/mnt/a /mnt/b /mnt/c');
