@@ -10,37 +10,41 @@ export class MountMembership {
   /** The revision that created the last registry with this node. */
   #listedIn: number;
   #secret: Uint8Array;
+  /** A removal lasts until the node is listed again, also through a recovery. */
+  #isRemoved = false;
 
   constructor(
-    private readonly view: Pick<WatchedCluster, 'registry' | 'secret'>,
+    private readonly view: Pick<WatchedCluster, 'registry' | 'secret' | 'onChange'>,
     private readonly cluster: ClusterSettings,
   ) {
     this.#listedIn = view.registry.createRevision;
     this.#secret = view.secret;
+    view.onChange(() => this.#followRegistry());
   }
 
   /** A mount on a machine that has left the cluster does not adopt the cluster's next secret. */
   get secret(): Uint8Array {
-    if (this.#isListed()) this.#adoptRegistry();
+    this.#followRegistry();
     return this.#secret;
   }
 
   /** @throws OperatingError EPERM if the node was removed */
   check(): void {
-    if (this.#isListed()) {
-      this.#adoptRegistry();
-    } else if (this.#listedIn === this.view.registry.createRevision) {
+    this.#followRegistry();
+    if (this.#isRemoved) {
       throw new OperatingError('EPERM', `this machine is no longer a node of cluster "${this.cluster.name}"`);
     }
   }
 
-  #isListed(): boolean {
+  #followRegistry(): void {
+    const { nodes, createRevision } = this.view.registry;
     const { name, id } = this.cluster.node;
-    return this.view.registry.nodes.get(name)?.id === id;
-  }
-
-  #adoptRegistry(): void {
-    this.#listedIn = this.view.registry.createRevision;
-    this.#secret = this.view.secret;
+    if (nodes.get(name)?.id === id) {
+      this.#listedIn = createRevision;
+      this.#secret = this.view.secret;
+      this.#isRemoved = false;
+    } else if (this.#listedIn === createRevision) {
+      this.#isRemoved = true;
+    }
   }
 }

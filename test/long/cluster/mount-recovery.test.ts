@@ -1,14 +1,13 @@
 /** Tests that a mount waits while its cluster is recovered from the loss of etcd, and its node joins again. */
 import { readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { clusterPrefix, NODES_PREFIX } from '../../../src/cluster/api/keys.js';
 import { LEASE_MS } from '../../../src/cluster/files/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
-import { until } from '../../support/pool.js';
+import { sleep, until } from '../../support/pool.js';
 import { freePort } from '../../support/ports.js';
 
 void t.test('a mount tells a recovery from a removal', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
