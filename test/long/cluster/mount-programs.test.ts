@@ -5,6 +5,10 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
+import { MAP_SHARED, PAGE, PROT_READ, PROT_WRITE } from '../../posix/constants.js';
+import { outcome, Process, ROOT } from '../../posix/process.js';
+import { buildAgent } from '../../posix/targets.js';
+import { User } from '../../posix/user.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { FileProcess, lacksFileProcess, LOCK_KINDS } from '../../support/cluster/files/file-process.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
@@ -40,7 +44,7 @@ async function inSqlite(file: string, expression: string, sql: string): Promise<
 }
 
 /** Waits until a process waits for the answer of a mount, or its call has ended. */
-function untilBlocked({ pid }: FileProcess, call: Promise<unknown>): Promise<void> {
+function untilBlocked({ pid }: FileProcess | Process, call: Promise<unknown>): Promise<void> {
   const ended = call.then(
     () => true,
     () => true,
@@ -137,6 +141,36 @@ void t.test('programs on three nodes', { skip, timeout: 1_800_000 }, async (t) =
     for (const pid of mountPids) kill(pid, 'SIGCONT');
     t.equal(await read, 'new');
     await other.call('close', fd);
+  });
+
+  await t.test('two nodes truncate a file at once, and both keep the changes in their mappings', async (t) => {
+    const agent = await buildAgent(t);
+    const changePage = async (node: LoopbackNode, offset: number): Promise<{ user: User; fd: number }> => {
+      const user = new User(new Process(agent, ROOT));
+      t.teardown(() => user.process.end());
+      const { value: fd } = await user.open(at(node, 'mapped'), O_RDWR);
+      const { value: mapping } = await user.mmap(fd, PAGE, PROT_READ | PROT_WRITE, MAP_SHARED, offset);
+      await user.poke(mapping, node.name);
+      return { user, fd };
+    };
+    await writeFile(at(a, 'mapped'), Buffer.alloc(2 * PAGE));
+    const early = await changePage(c, 0);
+    const late = await changePage(b, PAGE);
+
+    // The stop keeps the first truncation in progress until the second one has begun.
+    for (const pid of mountPids) kill(pid, 'SIGSTOP');
+    const truncations = [];
+    for (const { user, fd } of [early, late]) {
+      const truncation = user.ftruncate(fd, 3 * PAGE);
+      truncations.push(truncation.then(outcome));
+      await untilBlocked(user.process, truncation);
+    }
+    for (const pid of mountPids) kill(pid, 'SIGCONT');
+    t.same(await Promise.all(truncations), ['ok', 'ok']);
+
+    for (const { user, fd } of [early, late]) t.equal(outcome(await user.fsync(fd)), 'ok');
+    const expected = c.name.padEnd(PAGE, '\0') + b.name.padEnd(2 * PAGE, '\0');
+    for (const node of nodes) t.equal(await readFile(at(node, 'mapped'), 'latin1'), expected);
   });
   for (const node of nodes) t.notMatch(await node.logs(), /internal error/);
 });
