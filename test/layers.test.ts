@@ -76,7 +76,7 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   protobufjs: ['cluster'],
   commander: ['cli', 'packaging'],
   'cli-progress': ['cli'],
-  'string-width': ['cli'],
+  'fast-string-width': ['cli'],
   pino: ['pool/process'],
   'prom-client': ['admin/monitoring'],
   preact: ['web'],

@@ -1,6 +1,6 @@
 /** Shows the progress of long work on standard error: as a bar on a terminal, and otherwise as an occasional line. */
 import { SingleBar } from 'cli-progress';
-import stringWidth from 'string-width';
+import stringWidth from 'fast-string-width';
 import { systemClock } from '../../base/async/clock.js';
 import { printable } from '../../base/printable.js';
 import { formatDuration } from '../../base/values/duration.js';

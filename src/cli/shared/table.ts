@@ -3,7 +3,7 @@
  * which repeats the first column. A first column that takes more than half of the width is printed above the rest of
  * its row, as df(1) once did.
  */
-import stringWidth from 'string-width';
+import stringWidth from 'fast-string-width';
 import { splitToWidth, wrapWords } from './terminal.js';
 
 const GAP = '  ';

@@ -1,5 +1,5 @@
 /** What the command knows about the stream that it prints to: its width, its colours, and which text is safe on it. */
-import stringWidth from 'string-width';
+import stringWidth from 'fast-string-width';
 import { printable } from '../../base/printable.js';
 
 /** The part of an output stream that the command uses. */
