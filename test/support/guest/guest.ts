@@ -26,7 +26,7 @@ import { askMonitor, type MonitorCommand } from './monitor.js';
 const QEMU = 'qemu-system-x86_64';
 const SYSTEM_DISK_BYTES = 16 * GiB;
 const MEMORY_MIB = 3072;
-/** Emulation is about ten times slower than the host, which other tests keep busy. */
+/** Emulation is up to 50 times slower than the host, which other tests keep busy. */
 const LIMIT_MS = 3_000_000;
 /** The image tracks blocks of 4 KiB, and one table covers 1 GiB. QEMU writes the map whenever it adds a table. */
 const IMAGE_OPTIONS = 'extended_l2=on,cluster_size=128k';
