@@ -106,7 +106,8 @@ void t.test('a store without room', { skip }, async (t) => {
 
   await t.test('a backup', async (t) => {
     const old = await describeTree(source.mountpoint);
-    await run('fallocate', ['-l', '120M', join(small, 'ballast')]);
+    // MinIO names the cause only if much of an object is left to write, so several whole packs must not fit.
+    await run('fallocate', ['-l', '145M', join(small, 'ballast')]);
     await randomFile(source.at('second'), 64 * MiB);
     await fails(t, pair, 'ENOSPC', /the store is full/);
     await pair.hasCopy(t, old);

@@ -55,7 +55,7 @@ const FULL = /^(?:XMinioStorageFull|XMinioAdminBucketQuotaExceeded|QuotaExceeded
 /** MinIO's SlowDownRead and SlowDownWrite mean that it has lost too many disks. */
 const THROTTLED = /^(?:SlowDown$|Throttling|TooManyRequests|RequestLimitExceeded)/;
 /** The request was damaged or delayed on its way, or met another one for the same key. */
-const REPEATABLE = /^(?:RequestTimeout|BadDigest|IncompleteBody|ConditionalRequestConflict|OperationAborted)$/;
+const REPEATABLE = /^(?:RequestTimeout|BadDigest|ConditionalRequestConflict|OperationAborted)$/;
 const WRONG_REGION = /^(?:PermanentRedirect|AuthorizationHeaderMalformed|IllegalLocationConstraintException)$/;
 const UNSUPPORTED = /^(?:NotImplemented|NotSupported|Unsupported)/;
 const UNREACHABLE =
@@ -150,6 +150,10 @@ export function describeStoreRefusal(
     return fail('EIO', 'the store has archived the object', {
       hint: 'Restore it there, and remove the rule that archives it.',
     });
+  }
+  // A request may have been cut short on its way, but MinIO also answers so if its disk fills up near an object's end.
+  if (name === 'IncompleteBody') {
+    return fail('EIO', 'the store failed, and may be full', { hint: 'Check its free space.', transience: 'failed' });
   }
   if (status === 408 || REPEATABLE.test(name) || (status >= 500 && status !== 501) || status < 300) {
     return fail('EIO', 'the store failed', { transience: 'failed' });

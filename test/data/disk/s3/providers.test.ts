@@ -10,6 +10,7 @@ import { MigrationSource } from '../../../../src/copies/migration/source.js';
 import { ReplicationDestination } from '../../../../src/copies/targets/destination.js';
 import { tryStore } from '../../../../src/data/disk/object/store-trial.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
+import { describeStoreRefusal, isTransient } from '../../../../src/data/disk/s3/failures.js';
 import type { VersionCursor, VersionedClient } from '../../../../src/data/disk/s3/versioned-client.js';
 import { KEY, ServerRig } from '../../../frontend/s3/server-rig.js';
 import { type Answer, type Exchange, FaultyProxy, s3Error } from './faulty-proxy.js';
@@ -200,6 +201,12 @@ t.test("Backblaze's caps are not blamed on the credentials", async (t) => {
   proxy.next(denial('Cannot upload files, storage cap exceeded.'), denial('Download bandwidth cap exceeded.'));
   await t.rejects(client.create('a', [LARGE]), { code: 'ENOSPC', hint: /Raise the cap/ });
   await t.rejects(client.read('a'), { code: 'EACCES', hint: /Raise the cap/ });
+});
+
+t.test('a store that keeps reporting an incomplete body may be full', async (t) => {
+  const refusal = describeStoreRefusal(400, 'IncompleteBody', 'You did not provide the number of bytes.', 'store');
+  t.match(refusal, { code: 'EIO', message: /may be full \(IncompleteBody/, hint: /free space/ });
+  t.ok(isTransient(refusal), 'the request is repeated');
 });
 
 /** Lists pairs of a key and a generation, three on a page. */
