@@ -18,6 +18,7 @@ import { ProcessorMeter } from './usage.js';
 
 export const BUCKET = 'bench';
 const START_LIMIT_MS = 180_000;
+const WARM_UP_OBJECTS = 64;
 /** SeaweedFS also listens this far above each of its ports. */
 const GRPC_OFFSET = 10_000;
 const PORTS = 9;
@@ -104,19 +105,26 @@ export class Peer {
     });
   }
 
-  /** Waits until the server stores an object. SeaweedFS creates a bucket's volumes then. */
+  /** Waits until the server stores many objects at once. SeaweedFS creates volumes then, and may fail meanwhile. */
   async client(): Promise<BenchClient> {
     const client = new BenchClient(this.port, this.credentials);
-    const sample = { key: 'first', number: 0, bytes: 4096 };
+    const samples = Array.from({ length: WARM_UP_OBJECTS }, (_, number) => ({
+      key: `first-${number}`,
+      number,
+      bytes: 4096,
+    }));
     const stores = async (): Promise<boolean> => {
       await client.createBucket(BUCKET).catch(() => undefined);
-      await client.put(BUCKET, sample);
+      const puts = samples.map((sample) => client.put(BUCKET, sample));
+      // A late request of a failed attempt would restore an object after its deletion.
+      await Promise.allSettled(puts);
+      await Promise.all(puts);
       return true;
     };
-    await until('the server stores an object', stores, START_LIMIT_MS).catch(async (error: unknown) => {
+    await until('the server stores objects', stores, START_LIMIT_MS).catch(async (error: unknown) => {
       throw new Error(`${String(error)}\n${(await readFile(join(this.place.root, 'log'), 'utf8')).slice(-2000)}`);
     });
-    await client.delete(BUCKET, sample);
+    for (const sample of samples) await client.delete(BUCKET, sample);
     return client;
   }
 }
