@@ -47,6 +47,8 @@ export interface MountHello {
 /** What a leader says of a session. One of the last release has none. */
 export interface SessionTerms {
   readonly generation: number;
+  /** The epoch of the index's last recovery, or 0. */
+  readonly restoredEpoch: number;
   /** The most bytes in a batch. */
   readonly batchBytes: number;
   /** In an encrypted cluster, the key with which this mount seals its journal. */

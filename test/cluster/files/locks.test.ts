@@ -128,7 +128,6 @@ void t.test('a recovery of the index ends all locks, and their owners learn of i
   const a = await partition.mount();
   const b = await partition.mount();
   const file = await a.create('lock');
-  const other = await b.open(file[0], O_RDWR);
   await a.lock(file);
   a.cut();
   b.cut();
@@ -137,6 +136,7 @@ void t.test('a recovery of the index ends all locks, and their owners learn of i
   a.heal();
   b.heal();
   await partition.advance(2 * RENEWAL_MS);
+  const other = await partition.pass(b.open(file[0], O_RDWR));
   t.equal(await partition.pass(codeOf(() => b.lock(other))), 'none');
   t.equal(await partition.pass(codeOf(() => a.write(file, 0, 'bad'))), 'EIO');
 });

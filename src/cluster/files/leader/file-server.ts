@@ -5,6 +5,7 @@ import * as v from 'valibot';
 import { PendingWork } from '../../../base/async/in-flight.js';
 import { within } from '../../../base/async/waiting.js';
 import { asOperatingError } from '../../../base/errors.js';
+import { restoredEpoch } from '../../../metadata/index/schema/pool-rows.js';
 import { CompatibleStream } from '../../peers/older-framing.js';
 import { listenLocally } from '../../peers/wire.js';
 import { CallChannel, type ReceivedCall } from '../call-channel.js';
@@ -82,11 +83,12 @@ class Connection {
       this.#mount = new OlderMount(hello, services);
       return { writable: this.#mount.isWritable };
     }
+    const recovery = await restoredEpoch(services.namespace.metadataStore.index);
     const session = await services.sessions.connect(hello.mount, this.#channel);
     this.#mount = new ConnectedMount(hello, services, session, this.#channel);
     const batchBytes = services.namespace.objects.blobBytesMax;
     const journalKey = services.keys?.derive('mount-journal', Buffer.from(String(session.id)));
-    const terms = { generation: session.row.generation, batchBytes, journalKey };
+    const terms = { generation: session.row.generation, restoredEpoch: recovery, batchBytes, journalKey };
     return { writable: !hello.readOnly, session: terms };
   }
 }

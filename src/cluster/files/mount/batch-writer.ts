@@ -16,6 +16,7 @@ import type { SentBatch } from '../protocol.js';
 import { Batch, type FileWrite } from './batch.js';
 import type { DirectData } from './direct-data.js';
 import type { RemotePartition } from './remote-partition.js';
+import type { LostWrites } from './write-errors.js';
 import type { JournaledBatch, WriteJournal } from './write-journal.js';
 
 const SECTOR_BYTES = 512;
@@ -46,7 +47,7 @@ export class BatchWriter {
     private readonly ino: Ino,
     private readonly partition: RemotePartition,
     private readonly resources: WriterResources,
-    private readonly onLoss: (error: OperatingError, hasLostTruncation: boolean) => void,
+    private readonly onLoss: (lost: LostWrites, hasLostTruncation: boolean) => void,
   ) {}
 
   get isDirty(): boolean {
@@ -140,9 +141,10 @@ export class BatchWriter {
       else await this.#commit(batch, ranges);
     } catch (thrown) {
       const hasLostTruncation = this.#batches.some(({ empties }) => empties);
+      const ends = this.#batches.filter(({ last }) => !last.appends).map((lost) => lost.sizeAfter(0));
       this.drop();
       this.#lastError = asOperatingError(thrown);
-      this.onLoss(this.#lastError, hasLostTruncation);
+      this.onLoss({ error: this.#lastError, end: Math.max(0, ...ends) }, hasLostTruncation);
     }
     this.#batches = this.#batches.filter((each) => each !== batch);
     this.resources.journal.remove(this.ino, batch.id);

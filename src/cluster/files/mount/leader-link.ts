@@ -51,7 +51,9 @@ export interface LinkUser {
   dropCache(): Promise<void>;
   /** Returns true if programs believe that they hold locks in this partition. */
   hasLocks(): boolean;
-  onLocksLost(): void;
+  /** Returns true if files of this partition are open for writing. */
+  hasWriters(): boolean;
+  onSessionLost(): void;
   /** Reports the inodes on which the leader has locks of this mount. */
   onResumed(lockedInodes: readonly Ino[]): void;
 }
@@ -160,7 +162,7 @@ export class LeaderLink {
   /**
    * Makes a change exactly once.
    * @param id identifies the change
-   * @throws OperatingError the leader's error; EIO if no leader answers, or if the mount has lost locks meanwhile
+   * @throws OperatingError the leader's error; EIO if no leader answers, or if the mount has lost its session meanwhile
    */
   change<Name extends keyof ChangingCalls>(
     id: string,
@@ -175,7 +177,7 @@ export class LeaderLink {
         const code = header === undefined ? 'EROFS' : 'EIO';
         refuse(code, `the leader of partition ${this.options.partition} runs an earlier release`);
       }
-      if (header === undefined && losses !== this.#losses) refuse('EIO', 'the mount has lost its locks');
+      if (header === undefined && losses !== this.#losses) refuse('EIO', 'the mount has lost its session');
       header ??= { id, slot, generation: session.generation };
       return this.#send(channel, name, given, header, onSuccess);
     };
@@ -285,9 +287,9 @@ export class LeaderLink {
       await this.#reopenForReading(channel);
       return undefined;
     }
-    if (session.generation !== record.generationOf(partition) && this.user.hasLocks()) {
+    if (session.generation !== record.generationOf(partition) && this.#reliesOnOldSession(session)) {
       this.#losses++;
-      this.user.onLocksLost();
+      this.user.onSessionLost();
     }
     record.setGeneration(partition, session.generation);
     const files = this.user.openFiles();
@@ -296,6 +298,12 @@ export class LeaderLink {
     }
     this.user.onResumed(await this.#control(channel, 'resume'));
     return session;
+  }
+
+  /** A recovery may have undone writes that were acknowledged. A process that has taken over assumes one. */
+  #reliesOnOldSession({ restoredEpoch }: SessionTerms): boolean {
+    const wasRecovered = restoredEpoch !== this.#connection?.session?.restoredEpoch;
+    return this.user.hasLocks() || (wasRecovered && this.user.hasWriters());
   }
 
   /** A file that a leader of the last release cannot open fails when it is used. */

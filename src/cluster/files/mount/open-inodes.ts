@@ -10,6 +10,7 @@ import type { ReopenedFile } from '../protocol.js';
 import { BatchWriter, type WriterResources } from './batch-writer.js';
 import { localIno } from './inode-numbers.js';
 import type { RemotePartition } from './remote-partition.js';
+import { WriteErrors, type LostWrites } from './write-errors.js';
 import { LOSS_ID, type WriteJournal } from './write-journal.js';
 
 /** One result of open(2), or a hold. */
@@ -19,9 +20,7 @@ export interface MountedFile extends Omit<ReopenedFile, 'ino'> {
   readonly pid: number;
   /** The owners that have asked for a lock of fcntl(2) through it. It is undefined after a takeover. */
   lockOwners: Set<bigint> | undefined;
-  /** The error of lost writes that the next write has to report, and the one for the next `fsync` or `close`. */
-  writeError: OperatingError | undefined;
-  saveError: OperatingError | undefined;
+  readonly errors: WriteErrors;
   /** Every further write fails with this. */
   lost: OperatingError | undefined;
   /** Every further read fails with this, because a lock on the file is lost. */
@@ -39,11 +38,19 @@ export interface OpenInode {
   hasLocks: boolean;
   /** Writes or locks have been lost since it was opened. */
   hasLoss: boolean;
+  /** The loss that no `fsync` has reported. As on Linux, a file that is opened later reports it too. */
+  unsyncedError: OperatingError | undefined;
   /** The group whose members keep its set-group-id bit when they write, if it has that bit. */
   setGroup: number | undefined;
 }
 
 export const isWriter = ({ flags }: MountedFile): boolean => flags !== undefined && opensForWrite(flags);
+
+/** A reader gets the error too, because `fsync` of any descriptor vouches for the whole file. */
+function addErrors(inode: OpenInode, lost: LostWrites): void {
+  inode.unsyncedError = lost.error;
+  for (const { errors } of inode.files) errors.add(lost);
+}
 
 export class OpenInodes {
   /** The requests whose writes an earlier process has accepted. The kernel may send them again. */
@@ -95,8 +102,8 @@ export class OpenInodes {
 
   add(partition: RemotePartition, { ino, ...opened }: ReopenedFile, pid: number): MountedFile {
     const inode = this.#inodes.get(ino) ?? this.#newInode(partition, ino);
-    const errors = { writeError: undefined, saveError: undefined, lost: undefined, unlocked: undefined };
-    const file = { ...opened, inode, pid, lockOwners: new Set<bigint>(), ...errors };
+    const errors = new WriteErrors(inode.unsyncedError);
+    const file = { ...opened, inode, pid, lockOwners: new Set<bigint>(), errors, lost: undefined, unlocked: undefined };
     inode.files.add(file);
     this.#files.set(file.handle, file);
     return file;
@@ -126,12 +133,15 @@ export class OpenInodes {
   }
 
   /** Fails the files that had locks in a partition, and all writers, because a lock may protect any file. */
-  loseLocks(partition: RemotePartition): void {
-    const error = new OperatingError('EIO', 'the mount has lost its locks in a long outage or a recovery');
+  loseSession(partition: RemotePartition): void {
+    const error = new OperatingError('EIO', 'a long outage or a recovery has ended the locks and writes of the mount');
     this.log('error', `${error.message}; the files that are open for writing must be opened again`);
     for (const inode of this.#inodes.values()) {
       const hadLocks = inode.hasLocks && inode.partition === partition;
-      if (inode.writer.isDirty) inode.partition.kernel.doubtPages(inode.ino);
+      if (inode.writer.isDirty) {
+        inode.partition.kernel.doubtPages(inode.ino);
+        addErrors(inode, { error, end: 0 });
+      }
       if ([...inode.files].some(isWriter)) this.#markLoss(inode);
       inode.writer.drop();
       for (const file of inode.files) {
@@ -143,16 +153,15 @@ export class OpenInodes {
   }
 
   /** Records that written data of a file is lost (I8). */
-  loseWrites(inode: OpenInode, error: OperatingError, isLasting: boolean): void {
+  loseWrites(inode: OpenInode, lost: LostWrites, isLasting: boolean): void {
+    const { error } = lost;
     const { ino, partition, files } = inode;
     this.log('error', `data written to inode ${ino} is lost: ${error.message}`, { ino, code: error.code });
     this.#markLoss(inode);
     void partition.kernel.recallInode(ino);
+    addErrors(inode, lost);
     for (const file of files) {
-      if (!isWriter(file)) continue;
-      file.writeError = error;
-      file.saveError = error;
-      if (isLasting) file.lost = error;
+      if (isLasting && isWriter(file)) file.lost = error;
     }
   }
 
@@ -163,8 +172,8 @@ export class OpenInodes {
 
   #newInode(partition: RemotePartition, ino: Ino): OpenInode {
     // Writes that follow a lost truncation would be mixed with the old content.
-    const writer = new BatchWriter(ino, partition, this.#resources, (error, hasLostTruncation) =>
-      this.loseWrites(inode, error, hasLostTruncation),
+    const writer = new BatchWriter(ino, partition, this.#resources, (lost, hasLostTruncation) =>
+      this.loseWrites(inode, lost, hasLostTruncation),
     );
     const locking = new Mutex();
     const inode: OpenInode = {
@@ -175,6 +184,7 @@ export class OpenInodes {
       locking,
       hasLocks: false,
       hasLoss: false,
+      unsyncedError: undefined,
       setGroup: undefined,
     };
     this.#inodes.set(ino, inode);

@@ -12,7 +12,7 @@ import { PARTITION_INODES, partitionOfInode } from './inode-numbers.js';
 import { KernelCaches } from './kernel-caches.js';
 import { LeaderLink, type LeaderLinkOptions, type LinkUser } from './leader-link.js';
 import type { MountRecord } from './mount-record.js';
-import { OpenInodes } from './open-inodes.js';
+import { isWriter, OpenInodes } from './open-inodes.js';
 import { RemotePartition } from './remote-partition.js';
 import { WriteJournal } from './write-journal.js';
 
@@ -146,7 +146,8 @@ export class MountedPartitions {
       openFiles: () => inodes.listOpen(partition()),
       dropCache: () => partition().dropCache(),
       hasLocks: () => inodes.all.some((inode) => inode.hasLocks && inode.partition === partition()),
-      onLocksLost: () => inodes.loseLocks(partition()),
+      hasWriters: () => inodes.all.some((inode) => inode.partition === partition() && [...inode.files].some(isWriter)),
+      onSessionLost: () => inodes.loseSession(partition()),
       onResumed: (lockedInodes) => {
         const locked = new Set(lockedInodes.map((ino) => partition().mountIno(ino)));
         for (const inode of inodes.all) {

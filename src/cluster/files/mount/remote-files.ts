@@ -176,11 +176,16 @@ export class MountedFiles {
     const bypassesPages = caller.writesDirectly === true && appends(file.flags ?? 0);
     if (!bypassesPages) partition.kernel.addPages(ino);
     const mustConfirm = hasLocks && !partition.link.isSessionCertain;
-    const bytes = mustConfirm ? Buffer.from(data) : data;
+    const isAppend = caller.appends === true;
+    const mayLeaveGap = file.errors.mayLeaveGap && !isAppend && caller.writesFromCache !== true;
+    const bytes = mustConfirm || mayLeaveGap ? Buffer.from(data) : data;
     if (mustConfirm) await this.#confirmLocks(file);
+    if (mayLeaveGap) {
+      const { size } = await this.attributes(ino);
+      file.errors.refuseGap(offset, size);
+    }
     // The kernel would report the failure of a mapping's page to nobody.
     if (caller.writesFromCache !== true || file.lost !== undefined) this.#reportToWriter(file);
-    const isAppend = caller.appends === true;
     const sent = sentCaller(caller, setGroup);
     const request = caller.number?.();
     if (this.#wasAccepted(request)) return data.length;
@@ -202,7 +207,7 @@ export class MountedFiles {
     return data.length;
   }
 
-  /** Handles `close` and `fsync`. Each close reports lost writes until a write or `fsync` has, as may one more. */
+  /** Handles `close` and `fsync`. */
   async save(file: MountedFile, isSync: boolean): Promise<void> {
     const { ino, partition, writer, files } = file.inode;
     if (!isSync && !isWriter(file)) return;
@@ -210,9 +215,9 @@ export class MountedFiles {
     await partition.awaitRecalls();
     // Another file of this mount may be mapped.
     if (files.size > 1 && !isControlInode(ino)) await partition.kernel.renewPages(ino);
-    const error = file.saveError ?? file.lost;
-    if (isSync) file.writeError = undefined;
-    if (file.writeError === undefined) file.saveError = undefined;
+    if (isSync) file.inode.unsyncedError = undefined;
+    const owed = isSync ? file.errors.takeForSync() : file.errors.takeForClose();
+    const error = owed ?? file.lost;
     if (error !== undefined) throw error;
   }
 
@@ -250,8 +255,7 @@ export class MountedFiles {
   }
 
   #reportToWriter(file: MountedFile): void {
-    const error = file.writeError ?? file.lost;
-    file.writeError = undefined;
+    const error = file.errors.takeForWrite() ?? file.lost;
     if (error !== undefined) throw error;
   }
 }

@@ -96,7 +96,9 @@ export class RemoteNamespace implements Namespace {
 
   async setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Promise<Attributes> {
     const attributes = await this.#setAttributes(ino, change, caller, handle);
-    if (change.size !== undefined) this.partitions.of(ino).kernel.sizes.noteCertain(ino, attributes.size);
+    if (change.size === undefined) return attributes;
+    this.partitions.of(ino).kernel.sizes.noteCertain(ino, attributes.size);
+    for (const { errors } of this.partitions.inodes.inode(ino)?.files ?? []) errors.acceptGap();
     return attributes;
   }
 

@@ -83,6 +83,6 @@ export class MountTakeover {
     const inode = inodes.inode(ino);
     if (inode === undefined || ![...inode.files].some(isWriter)) return;
     inode.writer.drop();
-    inodes.loseWrites(inode, lostWrites(), true);
+    inodes.loseWrites(inode, { error: lostWrites(), end: 0 }, true);
   }
 }

@@ -153,7 +153,7 @@ export async function hasHadLoans(diskSet: DiskSet): Promise<boolean> {
 
 /**
  * Ends the sessions of a cluster's mounts, because an older index lacks their later locks and receipts. A mount that is
- * still running then gets a new session, and so learns that it has lost its locks.
+ * still running then gets a new session, and so learns that it has lost its locks and writes.
  */
 async function endMountSessions(index: IndexStore): Promise<void> {
   for await (const rows of pages(index, tableRange(TABLES.mount, CHANGE_STEP_ROWS))) {
