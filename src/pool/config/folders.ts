@@ -94,11 +94,11 @@ export async function renameDurably(from: string, to: string): Promise<void> {
 /**
  * Replaces a file atomically and durably with one that only its owner can read. The caller keeps other writers away.
  */
-export async function replacePrivateFile(path: string, text: string): Promise<void> {
+export async function replacePrivateFile(path: string, content: string | Uint8Array): Promise<void> {
   const temporary = `${path}.new`;
   const file = await createTemporary(temporary, 0o600);
   try {
-    await file.writeFile(text);
+    await file.writeFile(content);
     await file.sync();
   } finally {
     await file.close();

@@ -1,19 +1,26 @@
-/** Makes the cluster's authority, a host's certificate and the list of revoked ones, with openssl(1). */
+/**
+ * Makes the cluster's authority, a host's certificate and the list of revoked ones, with openssl(1).
+ *
+ * openssl exits with 0 even if a full disk has cut its output file short. No file that it writes is therefore read:
+ * each result comes from its standard output, and this module writes the file.
+ */
+import type { Buffer } from 'node:buffer';
 import { execFile } from 'node:child_process';
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { asOperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { existsOrThrow } from '../../../base/owned-files.js';
-import { renameDurably, replacePrivateFile } from '../../../pool/config/folders.js';
+import { replacePrivateFile } from '../../../pool/config/folders.js';
 import { alternativeName, type Host } from './host.js';
 import { AUTHORITY_MS, BACKDATE_MS, CERTIFICATE_MS } from './limits.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 
 type Signer = Pick<Host, 'files'>;
-type Openssl = (...words: string[]) => Promise<void>;
+/** The contents of the files in openssl's working directory, by name. */
+type Inputs = Readonly<Record<string, string | Buffer>>;
 
 const configuration = (hosts: readonly string[]): string => `
 [ca]
@@ -48,35 +55,35 @@ const timeOf = (ms: number): string => new Date(ms).toISOString().replace(/[-:T]
 /** openssl wants whole bytes without leading zeros, which an id may have. */
 const serialOf = (id: string): string => `01${id.toUpperCase()}`;
 
-/** Runs `work` in a directory that has the files of `openssl ca`, and then moves its file `out` to `path`. */
-async function produce(
-  { files }: Signer,
-  path: string,
-  inputs: Record<string, string>,
-  work: (openssl: Openssl) => Promise<void>,
-): Promise<void> {
+/** Runs openssl in a temporary directory that holds `inputs`, and returns its standard output. */
+async function runOpenssl({ files }: Signer, inputs: Inputs, words: readonly string[]): Promise<Buffer> {
   const cwd = await mkdtemp(join(files.folder, 'signing-'));
   try {
-    const contents = { index: '', config: configuration(['localhost']), ...inputs };
-    for (const [name, text] of Object.entries(contents)) {
-      await writeFile(join(cwd, name), text);
+    for (const [name, content] of Object.entries(inputs)) {
+      await writeFile(join(cwd, name), content);
     }
 
-    await work(async (...words) => {
-      await promisify(execFile)('openssl', words, { cwd }).catch((thrown: unknown) => {
-        const { code, message } = asOperatingError(thrown);
-        if (code === 'ENOENT') {
-          refuse(code, 'the program openssl is not installed', 'On Debian, run: apt install openssl');
-        }
-        refuse('EIO', `a certificate could not be made: ${message.replace(/\s+/g, ' ')}`);
-      });
-    });
-
-    const output = await readFile(join(cwd, 'out'));
-    await writeFile(`${path}.new`, output, { mode: 0o600, flush: true });
-    await renameDurably(`${path}.new`, path);
+    const { stdout } = await promisify(execFile)('openssl', words, { cwd, encoding: 'buffer' }).catch(refuseForOpenssl);
+    return stdout;
   } finally {
     await rm(cwd, { recursive: true, force: true });
+  }
+}
+
+function refuseForOpenssl(thrown: unknown): never {
+  const { code, message } = asOperatingError(thrown);
+  if (code === 'ENOENT') refuse(code, 'the program openssl is not installed', 'On Debian, run: apt install openssl');
+  refuse('EIO', message.replace(/\s+/g, ' ').trim());
+}
+
+/** Replaces the file at `path` with what `make` returns. @throws OperatingError, and then the old file stays */
+async function produce(path: string, make: () => Promise<Buffer>): Promise<void> {
+  try {
+    const content = await make();
+    await replacePrivateFile(path, content);
+  } catch (thrown) {
+    const { code, message, hint } = asOperatingError(thrown);
+    throw new OperatingError(code, `${path} could not be made: ${message}`, { hint, cause: thrown });
   }
 }
 
@@ -137,11 +144,14 @@ async function certify(host: Host, kind: 'authority' | 'host', nowMs: number): P
   const { files } = host;
   const { path, key, name, serial, lifeMs, issuer } = kind === 'host' ? hostProfile(host) : authorityProfile(host);
   await ensureKey(key);
-  await produce(host, path, { config: configuration(namesOf(host)), serial: `${serial}\n` }, async (openssl) => {
-    await openssl('req', '-config', 'config', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', 'request');
-    const dates = ['-startdate', timeOf(nowMs - BACKDATE_MS), '-enddate', timeOf(nowMs + lifeMs)];
-    const signing = [...issuer, '-keyfile', files.authorityKey, '-extensions', kind, ...dates];
-    await openssl('ca', '-config', 'config', '-batch', '-notext', ...signing, '-in', 'request', '-out', 'out');
+  const config = configuration(namesOf(host));
+  const requesting = ['req', '-config', 'config', '-new', '-key', key, '-subj', `/CN=${name}`];
+  const dates = ['-startdate', timeOf(nowMs - BACKDATE_MS), '-enddate', timeOf(nowMs + lifeMs)];
+  const signing = [...issuer, '-keyfile', files.authorityKey, '-extensions', kind, ...dates];
+  await produce(path, async () => {
+    const request = await runOpenssl(host, { config }, requesting);
+    const inputs = { config, request, index: '', serial: `${serial}\n` };
+    return runOpenssl(host, inputs, ['ca', '-config', 'config', '-batch', '-notext', ...signing, '-in', 'request']);
   });
 }
 
@@ -177,9 +187,11 @@ export function revokeHosts(signer: Signer, ids: readonly string[], nowMs: numbe
   // A line of openssl's database has the state, expiry, revocation (with a two-digit year), serial, file and subject.
   const revokedAt = timeOf(nowMs).slice(2);
   const index = ids.map((id) => `R\t99991231235959Z\t${revokedAt}\t${serialOf(id)}\tunknown\t/CN=${id}\n`).join('');
-  return produce(signer, files.revoked, { index }, async (openssl) => {
-    const signing = ['-cert', files.authority, '-keyfile', files.authorityKey];
-    await openssl('ca', '-config', 'config', '-gencrl', '-crldays', '36500', ...signing, '-out', 'list');
-    await openssl('crl', '-in', 'list', '-outform', 'DER', '-out', 'out');
+  const inputs = { config: configuration(['localhost']), index };
+  const signing = ['-cert', files.authority, '-keyfile', files.authorityKey];
+  const listing = ['ca', '-config', 'config', '-gencrl', '-crldays', '36500', ...signing];
+  return produce(files.revoked, async () => {
+    const list = await runOpenssl(signer, inputs, listing);
+    return runOpenssl(signer, { list }, ['crl', '-in', 'list', '-outform', 'DER']);
   });
 }
