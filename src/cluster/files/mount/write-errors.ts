@@ -1,6 +1,6 @@
 /**
- * What one open file has yet to report of lost writes (I8). A report to one kind of call does not spare another, because
- * a program may repeat a failed `write`, and a child that inherits the descriptor ignores the result of its `close`.
+ * What one open file has yet to report of lost writes (I8). `fsync` reports them even if another call has, because a
+ * program may repeat a failed `write`, and a child that inherits the descriptor ignores the result of its `close`.
  */
 import type { OperatingError } from '../../../base/errors.js';
 
