@@ -45,6 +45,7 @@ export interface OpenInode {
 }
 
 export const isWriter = ({ flags }: MountedFile): boolean => flags !== undefined && opensForWrite(flags);
+export const hasWriter = ({ files }: OpenInode): boolean => [...files].some(isWriter);
 
 /** A reader gets the error too, because `fsync` of any descriptor vouches for the whole file. */
 function addErrors(inode: OpenInode, lost: LostWrites): void {
@@ -142,7 +143,7 @@ export class OpenInodes {
         inode.partition.kernel.doubtPages(inode.ino);
         addErrors(inode, { error, end: 0 });
       }
-      if ([...inode.files].some(isWriter)) this.#markLoss(inode);
+      if (hasWriter(inode)) this.#markLoss(inode);
       inode.writer.drop();
       for (const file of inode.files) {
         if (hadLocks || isWriter(file)) file.lost = error;

@@ -12,7 +12,7 @@ import { PARTITION_INODES, partitionOfInode } from './inode-numbers.js';
 import { KernelCaches } from './kernel-caches.js';
 import { LeaderLink, type LeaderLinkOptions, type LinkUser } from './leader-link.js';
 import type { MountRecord } from './mount-record.js';
-import { isWriter, OpenInodes } from './open-inodes.js';
+import { hasWriter, OpenInodes } from './open-inodes.js';
 import { RemotePartition } from './remote-partition.js';
 import { WriteJournal } from './write-journal.js';
 
@@ -146,7 +146,7 @@ export class MountedPartitions {
       openFiles: () => inodes.listOpen(partition()),
       dropCache: () => partition().dropCache(),
       hasLocks: () => inodes.all.some((inode) => inode.hasLocks && inode.partition === partition()),
-      hasWriters: () => inodes.all.some((inode) => inode.partition === partition() && [...inode.files].some(isWriter)),
+      hasWriters: () => inodes.all.some((inode) => inode.partition === partition() && hasWriter(inode)),
       onSessionLost: () => inodes.loseSession(partition()),
       onResumed: (lockedInodes) => {
         const locked = new Set(lockedInodes.map((ino) => partition().mountIno(ino)));

@@ -10,7 +10,7 @@ import { isControlInode } from '../../../frontend/fuse/session/control-directory
 import type { SentCaller } from '../protocol.js';
 import type { ReadBytes } from './direct-data.js';
 import { localIno } from './inode-numbers.js';
-import { isWriter, type MountedFile } from './open-inodes.js';
+import { hasWriter, isWriter, type MountedFile } from './open-inodes.js';
 import type { MountedPartitions } from './partitions.js';
 
 const NO_BYTES = Buffer.alloc(0);
@@ -35,7 +35,7 @@ export class MountedFiles {
   async attributes(ino: Ino): Promise<Attributes> {
     const inode = this.partitions.inodes.inode(ino);
     const partition = this.partitions.of(ino);
-    const isWritten = inode !== undefined && (inode.writer.isDirty || [...inode.files].some(isWriter));
+    const isWritten = inode !== undefined && (inode.writer.isDirty || hasWriter(inode));
     const attributes = await (isWritten ? inode.writer.attributes() : partition.getattr(ino));
     if (inode !== undefined) inode.setGroup = findSetGroup(attributes);
     return attributes;

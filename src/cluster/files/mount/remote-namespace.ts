@@ -25,7 +25,7 @@ import { HOLD_ATTEMPTS_MAX, RETRY_HOLD_MS } from '../limits.js';
 import type { ChangingCalls, FileCalls, SentCaller } from '../protocol.js';
 import { ClusterTree } from './cluster-tree.js';
 import { localIno } from './inode-numbers.js';
-import { isWriter, type MountedFile } from './open-inodes.js';
+import { hasWriter, type MountedFile } from './open-inodes.js';
 import { MountedPartitions, type PartitionsOptions } from './partitions.js';
 import { MountedFiles, sentCaller, findSetGroup } from './remote-files.js';
 import { RemoteLocks } from './remote-locks.js';
@@ -255,7 +255,7 @@ export class RemoteNamespace implements Namespace {
 
   openForWriting(ino: Ino): boolean {
     const inode = this.partitions.inodes.inode(ino);
-    return inode !== undefined && [...inode.files].some(isWriter);
+    return inode !== undefined && hasWriter(inode);
   }
 
   /** The inodes that are open for writing. */

@@ -9,7 +9,7 @@ import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import type { TakenOverFile } from '../../../engine/namespace/files/files.js';
 import { KERNEL_VALIDITY_MS } from './kernel-caches.js';
 import type { MountRecord } from './mount-record.js';
-import { isWriter } from './open-inodes.js';
+import { hasWriter } from './open-inodes.js';
 import type { MountedPartitions } from './partitions.js';
 import { LOSS_ID, type JournaledBatch } from './write-journal.js';
 
@@ -81,7 +81,7 @@ export class MountTakeover {
   loseWrites(ino: Ino): void {
     const { inodes } = this.partitions;
     const inode = inodes.inode(ino);
-    if (inode === undefined || ![...inode.files].some(isWriter)) return;
+    if (inode === undefined || !hasWriter(inode)) return;
     inode.writer.drop();
     inodes.loseWrites(inode, { error: lostWrites(), end: 0 }, true);
   }
