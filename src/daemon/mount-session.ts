@@ -145,7 +145,7 @@ export class MountSession {
     isRestoring: () => boolean,
   ): Promise<Mount> {
     const { folders, definition, mountOptions, log } = this.#options;
-    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, writeThrough } = mountOptions;
+    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap } = mountOptions;
     const options = {
       mountpoint,
       namespace: pool.namespace,
@@ -159,7 +159,6 @@ export class MountSession {
       setId,
       devices,
       idMap,
-      writeThrough,
       readCacheBytes: pool.settings.readCacheBytes,
       ...(allowOther !== undefined && { allowOther }),
       busyWord: nativeIo().busyWord,

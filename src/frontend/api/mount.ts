@@ -35,8 +35,6 @@ export interface MountRequest {
   readonly devices?: boolean;
   /** Allows id-mapped mounts. Only requests that create an inode then identify their caller. */
   readonly idMap?: boolean;
-  /** The kernel sends each write before it returns. */
-  readonly writeThrough?: boolean;
   /** Mounts and unmounts through fusermount3. The default is true unless the process runs as root. */
   readonly byHelper?: boolean;
   /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */

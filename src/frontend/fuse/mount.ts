@@ -246,7 +246,6 @@ export class FuseMount implements Mount {
       validity: { entrySeconds: seconds, attributeSeconds: seconds, isOpenForWriting, onlyDirectoryNames },
       shared,
       idMap: options.idMap,
-      writeThrough: options.writeThrough,
       readCacheBytes: options.readCacheBytes,
       clock,
       log,
@@ -584,7 +583,7 @@ export async function mountFuse(options: FuseMountOptions): Promise<FuseMount> {
     throw new OperatingError('EPROTO', `${mountpoint}: ${String(thrown)}`, { path: mountpoint, cause: thrown });
   }
   if (mount.connection().isKernelTested === false) {
-    options.log?.('warn', 'this kernel is older than Linux 6.1, so the mount does not use its write-back cache');
+    options.log?.('warn', 'this kernel is older than Linux 6.1, the oldest that Ostraka is tested on');
   }
   await mount.tune(options.readAheadBytes ?? FUSE_READAHEAD_BYTES, options.dirtyBytesMax ?? FUSE_DIRTY_BYTES_MAX);
   return mount;

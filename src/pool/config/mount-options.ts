@@ -21,8 +21,6 @@ export interface MountOptions {
   readonly devices: boolean;
   /** Directories of the mount can be the source of id-mapped mounts. */
   readonly idMap: boolean;
-  /** Each write reaches the daemon before it returns. */
-  readonly writeThrough: boolean;
   /** The FUSE binding, which carries requests between the kernel and the daemon. */
   readonly binding: Binding;
   /** The key file of an encrypted pool. The command reads it, not the daemon. */
@@ -33,10 +31,10 @@ const BINDING = 'binding=';
 const KEY_FILE = /^key[-_]?file=(?:"(.+)"|(.+))$/s;
 
 const EFFECTIVE =
-  /^(ro|rw|nonempty|salvage|idmap|writethrough|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
+  /^(ro|rw|nonempty|salvage|idmap|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
 /** Options that ask for what is always so. */
 const ALWAYS_SO =
-  /^(defaults|default_permissions|async|acl|user_xattr|barrier(=1)?|no(relatime|strictatime|diratime|lazytime|iversion|mand|discard))$/;
+  /^(defaults|default_permissions|async|acl|user_xattr|writethrough|barrier(=1)?|no(relatime|strictatime|diratime|lazytime|iversion|mand|discard))$/;
 /** Options for mount(8), systemd and other programs that read fstab(5). */
 const FOR_OTHERS =
   /^((no)?auto|nofail|_netdev|no(users?|owner|group)|silent|loud|(user|u?helper|comment)=.*|[xX]-[\w.-]+(=.*)?)$/;
@@ -62,7 +60,7 @@ const REFUSED: readonly (readonly [RegExp, string])[] = [
 
 /** The supported options, as a text for the user. */
 export const mountOptionNames =
-  'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, idmap, writethrough, salvage, binding=NAME, key-file=FILE';
+  'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, idmap, salvage, binding=NAME, key-file=FILE';
 
 /** Splits lists into single options. As in fstab(5), a comma between double quotes belongs to the value. */
 export function splitMountOptions(lists: readonly string[]): string[] {
@@ -121,7 +119,6 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
     setId: either('suid', 'nosuid') ?? false,
     devices: either('dev', 'nodev') ?? false,
     idMap: names.includes('idmap'),
-    writeThrough: names.includes('writethrough'),
     binding:
       BINDINGS.find((binding) => `${BINDING}${binding}` === names.findLast((name) => name.startsWith(BINDING))) ??
       'channel',
@@ -141,9 +138,7 @@ export function mountOptionWarnings(
   const reasonFor = (name: string): string | undefined => {
     if (!root && ((name === 'suid' && setId) || (name === 'dev' && devices))) return 'only root can turn it on';
     if (name === 'acl' && binding === 'fuse-native') return 'the binding fuse-native has no ACLs';
-    if (['idmap', 'writethrough'].includes(name) && binding === 'fuse-native') {
-      return 'the binding fuse-native does not support it';
-    }
+    if (name === 'idmap' && binding === 'fuse-native') return 'the binding fuse-native does not support it';
     if (name === 'idmap' && release().localeCompare('6.12', 'en', { numeric: true }) < 0) return 'it needs Linux 6.12';
     if (!byMount8 && /^[xX]-mount\./.test(name)) return 'only mount(8) acts on it';
     return WITHOUT_EFFECT.find(([pattern]) => pattern.test(name))?.[1];

@@ -7,7 +7,6 @@ t.test('mount options', async (t) => {
     readOnly: false,
     salvage: false,
     idMap: false,
-    writeThrough: false,
     nonEmpty: false,
     noExec: false,
     noAtime: true,

@@ -104,7 +104,6 @@ async function mountDifference(
     if (isWanted === shown.includes(option)) return false;
     return isWanted ? option : opposite;
   };
-  const cachesWrites = status?.front_end?.flags.includes('WRITEBACK_CACHE');
   const admitsOthers = wanted.allowOther ?? (!user && wanted.binding === 'channel');
   const lacking = present(
     lackOf(wanted.readOnly, 'ro', 'rw'),
@@ -112,8 +111,6 @@ async function mountDifference(
     lackOf(user || !wanted.setId, 'nosuid', 'suid'),
     lackOf(user || !wanted.devices, 'nodev', 'dev'),
     lackOf(admitsOthers, 'allow_other', 'noallow_other'),
-    wanted.writeThrough && cachesWrites === true && 'writethrough',
-    !wanted.writeThrough && wanted.binding === 'channel' && cachesWrites === false && 'the write-back cache',
   );
   return lacking.length === 0 ? undefined : `is mounted without ${lacking.join(', ')}`;
 }

@@ -9,7 +9,7 @@ import type { InitFlagName } from './protocol.js';
 const TESTED_MINOR_MIN = 37;
 
 export interface KernelFeatures {
-  /** The kernel may use its write-back cache. An untested one sends each write at once, and accepts our sizes. */
+  /** Linux 6.1 or later. */
   readonly isTested: boolean;
   /** The write-back cache is on, so the kernel keeps the sizes and times of files, and ignores ours. */
   readonly ownsSizes: boolean;

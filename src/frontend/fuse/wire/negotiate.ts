@@ -30,7 +30,6 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'DONT_MASK',
   'DO_READDIRPLUS',
   'READDIRPLUS_AUTO',
-  'WRITEBACK_CACHE',
   'PARALLEL_DIROPS',
   'POSIX_ACL',
   'ABORT_ERROR',
@@ -45,13 +44,11 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
 ]);
 
 /**
- * On a mount whose files change on other machines too, the kernel owns neither their sizes nor their locks. It checks a
- * file's attributes before it uses the cached pages.
+ * On a mount whose files change on other machines too, the kernel does not own their locks. It checks a file's
+ * attributes before it uses the cached pages.
  */
 const WANTED_SHARED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
-  ...[...WANTED].filter(
-    (name) => !['WRITEBACK_CACHE', 'EXPLICIT_INVAL_DATA', 'DO_READDIRPLUS', 'READDIRPLUS_AUTO'].includes(name),
-  ),
+  ...[...WANTED].filter((name) => !['EXPLICIT_INVAL_DATA', 'DO_READDIRPLUS', 'READDIRPLUS_AUTO'].includes(name)),
   'AUTO_INVAL_DATA',
   'POSIX_LOCKS',
   'FLOCK_LOCKS',
@@ -119,14 +116,13 @@ function agreed(
 }
 
 /** The options of a mount that change its flags and limits. See `FuseMountOptions`. */
-export type FlagOptions = Readonly<Partial<Record<'isShared' | 'idMap' | 'writeThrough', boolean | undefined>>> & {
+export type FlagOptions = Readonly<Partial<Record<'isShared' | 'idMap', boolean | undefined>>> & {
   readonly readCacheBytes?: number | undefined;
 };
 
 function wantedFlags(kernel: KernelFeatures, options: FlagOptions): Set<InitFlagName> {
   const wanted = new Set(options.isShared === true ? WANTED_SHARED : WANTED);
   if (options.idMap === true) wanted.add('ALLOW_IDMAP');
-  if (options.writeThrough === true || !kernel.isTested) wanted.delete('WRITEBACK_CACHE');
   if (!kernel.sendsContexts) wanted.delete('SECURITY_CTX');
   return wanted;
 }
