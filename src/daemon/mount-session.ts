@@ -104,7 +104,9 @@ export class MountSession {
    * Maps the mount's shared state, once the pool's log is recovered. An inherited mount that cannot be continued loses
    * its connection here, and `mountAt` replaces it.
    */
-  async openState(recovered: RecoveredState): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'inherited'>> {
+  async openState(
+    recovered: RecoveredState,
+  ): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'journal' | 'inherited'>> {
     const { folders, definition, log, keys } = this.#options;
     const outdated = recovered.lostChanges || (await viewChanged(folders, definition, recovered));
     const open = (): Promise<MountState | undefined> =>
@@ -126,11 +128,11 @@ export class MountSession {
     }
 
     if (this.#state === undefined) return {};
-    const { unsaved, written } = this.#state;
-    if (this.#takeover === undefined) return { unsaved, written };
+    const { unsaved, written, journal } = this.#state;
+    if (this.#takeover === undefined) return { unsaved, written, journal };
     const inherited = { ...this.#state.inherited(), ghosts: await takeGhosts(folders, definition, keys) };
     this.#lost = inherited.unsaved.map(({ ino }) => ino);
-    return { unsaved, written, inherited };
+    return { unsaved, written, journal, inherited };
   }
 
   /**
@@ -186,8 +188,8 @@ export class MountSession {
         // Count this daemon as an early death until it has run for `SETTLED_MS`.
         if (!takeover.planned) state.hastyDeaths++;
       };
-      const loseWrite = (ino: number, end: number): void => {
-        pool.namespace.takeover.loseWrite(ino, end);
+      const loseWrite = (ino: number): void => {
+        pool.namespace.takeover.loseWrite(ino);
       };
       const failsResent = state.hastyDeaths >= HASTY_DEATHS_MAX;
       const takeoverOptions = { ...options, state, restore };

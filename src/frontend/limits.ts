@@ -59,11 +59,6 @@ export const FUSE_TICK_MICROSECONDS = 1500;
  */
 export const FUSE_VALIDITY_SECONDS = 7 * DAY_SECONDS;
 /**
- * How long the kernel may cache the attributes of a file that is open for writing. It accepts writes into its cache
- * without asking for that long, even after the daemon has died.
- */
-export const FUSE_WRITER_VALIDITY_SECONDS = 1;
-/**
  * The kernel's read-ahead: four of its largest READs, so that a blob's disks stay busy while the previous READ is
  * copied.
  */

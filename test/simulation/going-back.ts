@@ -21,7 +21,7 @@ import { ExportReader, exportRows } from '../../src/metadata/index/export.js';
 import { KeyReader } from '../../src/metadata/index/kv/keys.js';
 import type { InodeRow } from '../../src/metadata/index/schema/inode-row.js';
 import { blobKey, tableRange, TABLES } from '../../src/metadata/index/schema/tables.js';
-import { sameTime } from '../../src/engine/namespace/api/file-clock.js';
+import { sameTime } from '../../src/engine/namespace/api/file-times.js';
 import { expect } from './violation.js';
 import { onCopy } from './world/diverged-copy.js';
 import type { World } from './world/world.js';

@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import type { LostExtent, LostFile } from '../../engine/durability/recover/lost-file.js';
 import type { InodeRow } from '../../metadata/index/schema/inode-row.js';
-import { sameTime } from '../../engine/namespace/api/file-clock.js';
+import { sameTime } from '../../engine/namespace/api/file-times.js';
 import { FILE_RANGE_BYTES_MAX, type MissingFile } from '../../engine/namespace/api/missing-files.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { OffsetSpan } from '../../engine/namespace/content/saved-ranges.js';

@@ -58,6 +58,13 @@ export const NAME_NOTIFICATIONS_MAX = 16;
 
 /** The writes to a file that stays open are sent after this time. */
 export const BATCH_MS = 1000;
+/** A new writer is granted this much room, so that a small file needs no further call. */
+export const FIRST_GRANT_BYTES = 1 * MiB;
+/** Each further claim of a writer is this many times what it has written, up to two blobs for each direct write. */
+export const GRANT_GROWTH = 8;
+export const GRANT_BYTES_MAX = 48 * MiB;
+/** A mount stops using a grant after this time, so that its batches arrive before the leader takes the room back. */
+export const GRANT_USE_MS = 3000;
 /** The separate ranges of one batch. One transaction can write them all. */
 export const BATCH_RANGES_MAX = 256;
 /** Writers wait while a mount has this much unsaved data. */

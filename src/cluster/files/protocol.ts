@@ -26,7 +26,7 @@ export const FILES_SERVICE = 'files';
 export const FILES_VERSION = 1;
 
 /** What a mount tells the leader about the process that has made a call. */
-export interface SentCaller extends Pick<FileCaller, 'uid' | 'gid' | 'pid' | 'umask' | 'contexts' | 'writesFromCache'> {
+export interface SentCaller extends Pick<FileCaller, 'uid' | 'gid' | 'pid' | 'umask' | 'contexts' | 'writesMapping'> {
   /** The supplementary groups that decide whether a set-group-id bit stays. */
   readonly groups?: readonly number[];
 }
@@ -69,6 +69,8 @@ export interface SentBatch {
   readonly empties: boolean;
   readonly appends: boolean;
   readonly time: WriteBatch['time'];
+  readonly isAccepted?: boolean | undefined;
+  readonly returnedBytes?: number | undefined;
   readonly ranges: readonly {
     readonly offset: number;
     readonly bytes: number;
@@ -145,6 +147,8 @@ export interface SessionCalls {
   testLock(lock: FileLock): FileLock | undefined;
   /** Works like `read`, but may say where the bytes are instead. */
   locate(handle: OpenHandle, offset: number, bytes: number): Buffer | LocatedBytes[];
+  /** Claims room for writes that the mount will accept, and returns the bytes granted. */
+  claim(handle: OpenHandle, bytes: number, returnedBytes: number): number;
   /** Stores a blob by means of `encode` and `write`. After false, the bytes must be sent. */
   stage(handle: OpenHandle, blob: number, bytes: number): boolean;
   discard(blobs: readonly number[]): undefined;
@@ -230,7 +234,7 @@ export interface Success<Result = unknown> {
   readonly changed?: readonly Attributes[];
   /** Other mounts may not know of the change yet. */
   readonly hasRecalls?: boolean;
-  /** See `RemoteFiles.roomBytes`. */
+  /** The room that is granted to a new writer, as by `claim`. */
   readonly roomBytes?: number;
   /** The directory has further entries in other partitions. */
   readonly split?: SplitPath;

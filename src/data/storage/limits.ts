@@ -41,6 +41,12 @@ export function reserveBytes(totalBytes: number): number {
   return Math.floor(Math.min(DISK_RESERVE_BYTES_MAX, Math.max(totalBytes / 50, small)));
 }
 
+/**
+ * The fractions of the reserve that an overwrite leaves, and that a page of a mapping leaves. Both keep clear of the
+ * half that the index needs for deletions.
+ */
+export const OVERWRITE_RESERVE_LEFT = 0.8125;
+export const MAPPING_RESERVE_LEFT = 0.625;
 /** The fraction of the reserve that a repack leaves for the log, the replica and an index backup. */
 export const REPACK_RESERVE_LEFT = 0.25;
 /**

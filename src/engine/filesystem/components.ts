@@ -12,7 +12,6 @@ import { Pins } from '../../base/data/pins.js';
 import { Committer, type CommitterOptions } from '../namespace/write/commits.js';
 import { Directories } from '../namespace/tree/directories.js';
 import { Fetcher } from '../namespace/read/fetcher.js';
-import { FileClock } from '../namespace/api/file-clock.js';
 import { PoolClasses } from '../rewriting/classes/pool-classes.js';
 import { Files } from '../namespace/files/files.js';
 import { RemoteFiles } from '../namespace/files/remote-files.js';
@@ -82,15 +81,14 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const pins = new Pins();
   const gate = new PoolGate(metadataStore, options.readOnly);
   const tasks = new Supervisor({ clock, log, gate });
-  const space = new PoolSpace(index, storage, clock, metadataStore.classes);
+  const space = new PoolSpace(index, storage, clock, metadataStore.classes, metadataStore.claims);
   const budget = new MemoryBudget(settings.writeBackBytesMax);
-  const unsaved = new UnsavedFiles(options.unsaved, options.written);
+  const unsaved = new UnsavedFiles(options.unsaved, options.written, options.journal);
   const activeInodes = new ActiveInodes(metadataStore, epoch, unsaved, tasks);
   const windows = windowPool(options);
   const memory = new ChunkMemory(budget, windows);
   const writer = new BlobWriter(storage, metadataStore, space, windows);
-  const fileClock = new FileClock(clock);
-  const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, tasks, unsaved };
+  const common = { metadataStore, storage, writer, space, clock, epoch, tasks, unsaved };
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
   const kept = new KeptBlobs({ ...common, backedUpBelow: options.backedUpBelow ?? 0 });
   const meter = new UsageMeter({ ...common, stopped, previousEpoch: options.previousEpoch });
@@ -110,15 +108,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const reader = new FileDataReader(metadataStore, new Manifests(index), fetcher, pins);
   const linkedLocks = new LinkedLocks(index, clock, metadataStore.clockWatch);
   metadataStore.hooks.guardLocks = lockGuard(metadataStore, linkedLocks);
-  const lockedFiles = new LockedFiles({
-    metadataStore,
-    activeInodes,
-    writeBack,
-    committer,
-    reader,
-    clock,
-    onInvalidate,
-  });
+  const lockedFiles = new LockedFiles({ metadataStore, activeInodes, committer });
   const files = new Files({
     index,
     clock,
@@ -127,11 +117,13 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     committer,
     reader,
     lockedFiles,
-    now: () => fileClock.now(),
+    space,
+    unsaved,
+    checkWritable,
     settings,
   });
-  const directories = new Directories(metadataStore, activeInodes, fileClock);
-  const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
+  const directories = new Directories(metadataStore, activeInodes, clock);
+  const xattrs = new Xattrs(metadataStore, activeInodes, clock);
   const activity = new Activity(clock);
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = {
@@ -164,7 +156,11 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     beforeFeature,
   });
   const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
-  writeBack.commitOverwrites = () => scheduler.commitOverwrites(activeInodes.all());
+  writeBack.commit = (active) => committer.commit(active);
+  writeBack.poolRoom.commitOverwrites = () =>
+    scheduler.commitOverwrites(activeInodes.all(), metadataStore.preallocations);
+  writeBack.poolRoom.commitAll = () =>
+    scheduler.commitAll(activeInodes.all().filter(({ top, restoring }) => top !== undefined && !restoring));
   const { changes, buckets, keyTree } = objects;
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });
   const quotas = new QuotaKeeper({
@@ -194,7 +190,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     checkWritable,
     readOnly: options.readOnly,
   });
-  const renames = new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock);
+  const renames = new Renames(metadataStore, activeInodes, directories, linkedLocks, clock);
   return {
     objects,
     outbox,
@@ -253,9 +249,9 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     }),
     remoteFiles: new RemoteFiles({ ...common, writeBack, files, lockedFiles, activity, checkWritable }),
     renames,
-    attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
+    attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, clock),
     xattrs,
-    takeover: new NamespaceTakeover(options, { metadataStore, activeInodes, files, writeBack }),
+    takeover: new NamespaceTakeover(options, { activeInodes, files, writeBack, clock }),
   };
 }
 

@@ -4,7 +4,7 @@
  */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { DecodeError } from '../../base/data/bytes.js';
-import { asOperatingError, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
 import { type Committed, readOnlyError } from '../../metadata/index/api/index-store.js';
 import { type InodeRow, ROOT_INO } from '../../metadata/index/schema/inode-row.js';
@@ -28,10 +28,9 @@ import type {
   Namespace,
   OpenFileOffset,
   RenameFlags,
-  StaleFile,
 } from '../namespace/api/namespace.js';
 import { createComponents, type Components } from './components.js';
-import { statAttributes, type ActiveInode } from '../namespace/inodes/active-inode.js';
+import type { ActiveInode } from '../namespace/inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
 import { readPlacementPage, type Placement } from '../namespace/read/placement.js';
 import type { ReadResult } from '../namespace/read/reader.js';
@@ -41,9 +40,6 @@ import { REOPEN_MS } from '../namespace/limits.js';
 import { buildStatfs } from '../namespace/content/space.js';
 import { PublicComponents } from './public-components.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
-
-/** The pauses before each request to the kernel to forget a file whose size it has wrong. */
-const FORGET_AFTER_MS = [1, 5, 50, 500];
 
 /** The namespace's current figures, for the status report and tests. */
 export interface NamespaceStatus extends Counters {
@@ -162,7 +158,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   #made(change: () => Awaitable<Committed<InodeRow>>): Awaitable<Attributes> {
     this.#checkWritable();
     return when(this.#components.writeBack.room(), () =>
-      when(this.#settled(change), (row) => statAttributes(row, this.#components.activeInodes.get(row.ino))),
+      when(this.#settled(change), (row) => this.#components.activeInodes.attributes(row)),
     );
   }
 
@@ -180,7 +176,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     };
   }
 
-  /** Returns the inodes that are open for writing, of which the kernel may hold unsaved pages. */
+  /** Returns the inodes that are open for writing, whose mappings may hold unsaved pages. */
   writers(): Ino[] {
     const open = this.#components.activeInodes.all().filter((active) => active.handles.some(({ writes }) => writes));
     return open.map(({ ino }) => ino);
@@ -240,8 +236,8 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return readPlacementPage(this.metadataStore, this.#components.activeInodes, ino, from);
   }
 
-  getattr(ino: Ino, handle?: OpenHandle): Awaitable<Attributes> {
-    return this.#components.files.attributes(ino, handle);
+  getattr(ino: Ino): Awaitable<Attributes> {
+    return this.#components.files.attributes(ino);
   }
 
   setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes> {
@@ -254,13 +250,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
         () => this.getattr(ino),
       );
     }
-    const admits = lockedFiles.admits(ino, change, handle);
-    if (admits === true) return attributes.set(ino, change, caller, handle);
-    return when(admits, (admitted) => (admitted ? attributes.set(ino, change, caller, handle) : this.getattr(ino)));
+    return when(lockedFiles.checkAttributes(ino, change), () => attributes.set(ino, change, caller, handle));
   }
 
   forget(ino: Ino, count: number, delivered = true): void {
-    if (this.#components.activeInodes.forget(ino, count, delivered)) this.#components.writeBack.staleSizes.forget(ino);
+    this.#components.activeInodes.forget(ino, count, delivered);
   }
 
   hold(ino: Ino): Promise<() => Promise<void>> {
@@ -383,7 +377,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
         handle = this.#components.files.created(row, flags);
       },
     );
-    return { attributes: statAttributes(value, this.#components.activeInodes.get(value.ino)), handle };
+    return { attributes: this.#components.activeInodes.attributes(value), handle };
   }
 
   read(ino: Ino, handle: OpenHandle, offset: number, bytes: number): Awaitable<ReadResult> {
@@ -395,13 +389,6 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
-    try {
-      this.#checkWritable();
-    } catch (error) {
-      const active = this.#components.files.active(ino, handle);
-      this.#components.writeBack.refused(active, offset + data.length, asOperatingError(error), caller);
-      throw error;
-    }
     return this.activity.during(() => this.#components.files.write(ino, handle, offset, data, caller));
   }
 
@@ -414,25 +401,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   release(ino: Ino, handle: OpenHandle): Awaitable<void> {
-    const staleTimes = this.#components.activeInodes.get(ino)?.staleTimes === true;
-    return when(this.#components.files.release(ino, handle), () => {
-      if (staleTimes || this.#components.writeBack.staleSizes.has(ino)) {
-        void this.tasks.finish(() => this.#haveForgotten(ino, staleTimes));
-      }
-    });
-  }
-
-  /**
-   * Asks the kernel to forget the wrong size or times of a closed file. The kernel still holds the file for a moment
-   * after a RELEASE.
-   */
-  async #haveForgotten(ino: Ino, staleTimes: boolean): Promise<void> {
-    for (const afterMs of FORGET_AFTER_MS) {
-      await this.#options.clock.sleep(afterMs);
-      const open = (this.#components.activeInodes.get(ino)?.handles.length ?? 0) > 0;
-      if (open || this.#closing || !(staleTimes || this.#components.writeBack.staleSizes.has(ino))) return;
-      this.#options.onInvalidate?.(ino);
-    }
+    return this.#components.files.release(ino, handle);
   }
 
   openForWriting(ino: Ino): boolean {
@@ -440,16 +409,12 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   distrustsCache(ino: Ino): boolean {
-    return this.#components.lockedFiles.distrustsCache(ino) || this.#components.writeBack.staleSizes.has(ino);
-  }
-
-  staleFile(ino: Ino): StaleFile | undefined {
-    return this.#components.files.staleFile(ino);
+    return this.#components.lockedFiles.distrustsCache(ino);
   }
 
   /** True if a write would probably be refused now for lack of space. */
   get full(): boolean {
-    return this.#components.writeBack.full;
+    return !this.#components.writeBack.poolRoom.has(1);
   }
 
   async seek(ino: Ino, handle: OpenHandle, offset: number, whence: 'data' | 'hole'): Promise<number> {
@@ -516,21 +481,22 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
     const { quotas, classes, counters } = this.metadataStore;
     const row = quotas.size > 0 || classes.areUsed ? await this.#components.activeInodes.row(ino) : undefined;
-    const pool = buildStatfs(
-      await this.space.capacity(row && inodeStorageClass(row)),
-      this.#components.budget.usedBytes,
-      counters.inodes,
-    );
+    const pool = buildStatfs(await this.space.capacity(row && inodeStorageClass(row)), counters.inodes);
     return row === undefined || quotas.size === 0 ? pool : quotas.statusBelow(row.quota, pool);
   }
 
-  /** @param unlinkedToo also commits unlinked files, which only a takeover of the mount needs */
+  /**
+   * @param unlinkedToo also commits unlinked files, which only a takeover of the mount needs
+   * @throws OperatingError ENOSPC if written data still waits for room
+   */
   async syncAll(unlinkedToo = false): Promise<void> {
     const changed = this.#components.activeInodes
       .all()
       .filter((active) => active.top !== undefined && !active.restoring && (unlinkedToo || active.row.links > 0));
     await this.#components.scheduler.commitAll(changed);
     if (!this.#options.readOnly) await this.#options.index.durable();
+    const stalled = changed.find((active) => this.#components.writeBack.poolRoom.stalled.has(active));
+    if (stalled?.lastError !== undefined) throw stalled.lastError;
   }
 
   /** Resolves when no background work is running. */

@@ -70,15 +70,15 @@ class ServedNamespace extends PoolNamespace {
     );
   }
 
-  override getattr(ino: Ino, handle?: OpenHandle): Awaitable<Attributes> {
+  override getattr(ino: Ino): Awaitable<Attributes> {
     const saved = this.oldState.filesOf(ino);
-    if (!this.showsOldState && saved === undefined) return super.getattr(ino, handle);
+    if (!this.showsOldState && saved === undefined) return super.getattr(ino);
     return when(
       this.oldState.treeOf(ino),
       (tree) =>
         tree?.getattr(ino) ??
         saved?.getattr(ino).then((attributes) => ({ ...attributes, links: 0 })) ??
-        super.getattr(ino, handle),
+        super.getattr(ino),
     );
   }
 
@@ -190,12 +190,7 @@ class ServedNamespace extends PoolNamespace {
 
   override setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes> {
     if (!this.#isGuarded) return super.setattr(ino, change, caller, handle);
-    // The kernel repeats the times of a file that has lost a name outside the mirror. The guard refuses them if they
-    // differ.
-    const repeatsTimes =
-      change.ctime !== undefined &&
-      [change.size, change.mode, change.uid, change.gid, change.atime].every((field) => field === undefined);
-    return when(repeatsTimes ? undefined : this.#checkOutside(ino), () => super.setattr(ino, change, caller, handle));
+    return when(this.#checkOutside(ino), () => super.setattr(ino, change, caller, handle));
   }
 
   override unlink(parent: Ino, name: string, caller?: FileCaller): Awaitable<void> {

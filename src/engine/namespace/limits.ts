@@ -72,12 +72,16 @@ export const WINDOW_PIECES_MAX = 64;
 export const COMMITS_IN_FLIGHT_MAX = 4;
 /** The size of a file. Offsets, sizes and their sums stay exact in a double. */
 export const FILE_BYTES_MAX = 2 ** 52;
-/** The kernel's file clock is at most one tick ahead of ours. A larger lead means that the clock was set back. */
-export const FILE_CLOCK_AHEAD_SECONDS = 1;
 /** A batch of writes that is dated further from our clock gets our time, so that a wrong clock misdates no file. */
 export const BATCH_SKEW_SECONDS = 30;
-/** The files for which the last ctime from the kernel is remembered. An overtaken ctime is only milliseconds late. */
-export const KERNEL_CTIMES_MAX = 1024;
+/** What one range of a write buffer adds to the log: its extent, the rest of one that it splits, and their usage. */
+export const RANGE_INDEX_BYTES = 256;
+/** A writer that empties a file keeps room for this much new content. A larger claim would withhold freed space. */
+export const REPLACEMENT_BYTES_MAX = 1 * MiB;
+/** Pages of mappings may exceed a quota by this much. It is four times what the kernel keeps dirty for root's mounts. */
+export const MAPPING_QUOTA_RESERVE_BYTES = 64 * MiB;
+/** The files that have a preallocation. Each takes about 300 bytes of memory. */
+export const PREALLOCATIONS_MAX = 100_000;
 /**
  * The extents that are read ahead for a new sequential reader, and how many more each full extent that it reads allows.
  */

@@ -21,7 +21,7 @@ import {
 import { xattrKey } from '../../metadata/index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../metadata/index/schema/version-rows.js';
 import { ACCESS_ACL } from '../namespace/api/acl.js';
-import { sameTime } from '../namespace/api/file-clock.js';
+import { sameTime } from '../namespace/api/file-times.js';
 import { isDirectory, isRegular, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';

@@ -2,7 +2,7 @@
 import type { Ino, OpenHandle } from '../../engine/namespace/api/namespace.js';
 import type { FileLock } from '../../metadata/index/schema/mount-rows.js';
 
-/** How long the kernel may cache attributes that are neither `fleeting` nor `provisional`, and a directory's name. */
+/** How long the kernel may cache attributes that are not `provisional`, and a directory's name. */
 export const SHARED_VALIDITY_SECONDS = 1;
 
 /** Makes the kernel drop what it has cached. A call never rejects, and resolves with false if there was nothing. */

@@ -42,7 +42,6 @@ import { MountState } from './session/mount-state.js';
 import { negotiate, type Negotiated, type FlagOptions } from './wire/negotiate.js';
 import { ReplyOutbox, type ReplyChannel } from './session/outbox.js';
 import { Priming } from './cache/priming.js';
-import { StaleFiles } from './cache/stale-files.js';
 import { WriteBackWaiter } from './cache/write-back-waiter.js';
 import { NO_KERNEL_FEATURES, type KernelFeatures } from './wire/kernel-features.js';
 import { rangeOperations } from './operations/range-operations.js';
@@ -126,7 +125,6 @@ export const BRIEF_REQUESTS_MAX = 4;
 export class FuseFrontEnd {
   /** Resolves when the protocol has been negotiated, and rejects if the kernel is too old. */
   readonly ready: Promise<Negotiated>;
-  readonly staleFiles: StaleFiles;
   readonly #options: FrontEndOptions;
   readonly #channel: RequestChannel;
   readonly #outbox: ReplyOutbox;
@@ -169,12 +167,6 @@ export class FuseFrontEnd {
     this.#priming = new Priming(options.namespace, this.#outbox, this.#meters);
     const { notify = async () => ENOTCONN } = options;
     this.#writeBackWaiter = new WriteBackWaiter(notify, options.clock);
-    this.staleFiles = new StaleFiles({
-      namespace: options.namespace,
-      clock: options.clock,
-      notify,
-      kernelOwnsSizes: () => this.kernel.ownsSizes,
-    });
     this.ready = this.#ready.promise;
     this.#report = failureLog(options.clock, options.log);
     const context: FuseContext = {
@@ -185,7 +177,6 @@ export class FuseFrontEnd {
       state: this.#state,
       retries: this.#retries,
       priming: this.#priming,
-      staleFiles: this.staleFiles,
       outdated: options.outdated ?? { inUse: false, has: () => false, renamed: () => undefined },
       describe: options.describe,
       shared: options.shared,
@@ -193,7 +184,7 @@ export class FuseFrontEnd {
       writing: (bytes) => {
         this.#writeBytes += bytes;
       },
-      writebackFailed: options.invalidate,
+      invalidate: options.invalidate,
       awaitsInvalidation: options.awaitsInvalidation ?? (() => false),
       dropPages: (ino) => this.#waitForKernel(options.dropPages, ino),
       awaitWriteBack: (ino) => this.#waitForKernel((file) => this.awaitWriteBack(file), ino),
@@ -292,7 +283,6 @@ export class FuseFrontEnd {
       return;
     }
     this.#requests++;
-    request.datesContent = this.kernel.ownsSizes;
     const operation = this.#operations[request.opcode];
     if (operation !== undefined) {
       if (request.isResent()) this.#serveAgain(operation, memory.subarray(start, start + length));
@@ -314,7 +304,6 @@ export class FuseFrontEnd {
   /** A resent request may wait before it uses its message, so the message is copied. */
   #serveAgain(operation: FuseOperation, message: Buffer): void {
     const request = new FuseRequest(Buffer.from(message), 0, message.length);
-    request.datesContent = this.kernel.ownsSizes;
     this.#serve(this.#resent.get(request.opcode) ?? operation, request);
   }
 

@@ -32,13 +32,7 @@ import {
 import { appArmorHint } from './apparmor.js';
 import { ControlDirectory, isControlInode, type ControlFile } from './session/control-directory.js';
 import { ControlNamespace } from './session/control-namespace.js';
-import {
-  encodeExtension,
-  encodeInvalidateEntry,
-  encodeInvalidateInode,
-  encodePrune,
-  encodeResend,
-} from './wire/encode.js';
+import { encodeExtension, encodeInvalidateEntry, encodeInvalidateInode, encodeResend } from './wire/encode.js';
 import { FuseFrontEnd } from './front-end.js';
 import { Invalidations } from './cache/invalidations.js';
 import type { MountState } from './session/mount-state.js';
@@ -155,21 +149,8 @@ export class FuseMount implements Mount {
   /** Resolves when the connection to the kernel has ended. */
   readonly #ended = Promise.withResolvers<void>();
   readonly #byHelper: boolean;
-  readonly #invalidations = new Invalidations(async (ino) => {
-    // A mount that has ended has nothing cached.
-    await this.invalidateInode(ino, true).catch(ignoreDisconnect);
-    if (this.#frontEnd.kernel.prunes) {
-      await this.#notifications.send(encodePrune(ino)).catch(ignoreDisconnect);
-    } else if (this.#namespace.staleFile?.(ino) !== undefined) {
-      this.#evictions.add(ino);
-    }
-  });
-  /**
-   * The evictions of inodes by name. They have their own queue, because the search for a file's hard links may take
-   * long.
-   */
-  readonly #evictions = new Invalidations((ino) => this.#evictByName(ino).catch(ignoreDisconnect));
-  readonly #namespace: FuseMountOptions['namespace'];
+  /** A mount that has ended has nothing cached. */
+  readonly #invalidations = new Invalidations((ino) => this.invalidateInode(ino, true).catch(ignoreDisconnect));
   readonly #outdated: OutdatedCaches | undefined;
   #isClosed = false;
   /**
@@ -183,7 +164,6 @@ export class FuseMount implements Mount {
   constructor(mountpoint: string, entry: MountEntry | undefined, fd: number, options: FuseMountOptions) {
     this.mountpoint = mountpoint;
     this.#fd = fd;
-    this.#namespace = options.namespace;
     this.#state = options.state;
     this.#recordEntry(entry);
     this.#byHelper = options.byHelper ?? !mayMount();
@@ -238,12 +218,10 @@ export class FuseMount implements Mount {
     });
     const seconds = shared === undefined ? FUSE_VALIDITY_SECONDS : SHARED_VALIDITY_SECONDS;
     const onlyDirectoryNames = shared !== undefined;
-    const namespace = withControl(options, clock);
-    const isOpenForWriting = (ino: Ino): boolean => namespace.openForWriting(ino);
     this.#frontEnd = new FuseFrontEnd({
-      namespace,
+      namespace: withControl(options, clock),
       channel: this.#channel,
-      validity: { entrySeconds: seconds, attributeSeconds: seconds, isOpenForWriting, onlyDirectoryNames },
+      validity: { entrySeconds: seconds, attributeSeconds: seconds, onlyDirectoryNames },
       shared,
       idMap: options.idMap,
       readCacheBytes: options.readCacheBytes,
@@ -430,25 +408,9 @@ export class FuseMount implements Mount {
     );
   }
 
-  /**
-   * Asks the kernel to write back and drop an inode's cached pages and attributes soon, and the inode itself if it is
-   * unused.
-   */
+  /** Asks the kernel to write back and drop an inode's cached pages and attributes soon. */
   forget(ino: Ino): void {
-    this.#frontEnd.staleFiles.raiseSize(ino);
     this.#invalidations.add(ino);
-  }
-
-  /**
-   * Before Linux 6.18, the kernel drops an inode only with its last cached name. That is worth its cost only for a
-   * wrong size.
-   */
-  async #evictByName(ino: Ino): Promise<void> {
-    const names = (await this.#namespace.staleFile?.(ino)?.namesIfClosed()) ?? [];
-    for (const { parent, name } of names) {
-      if (this.#handedOver || this.#isClosed) return;
-      await this.#notifications.send(encodeInvalidateEntry(parent, name, false));
-    }
   }
 
   async forgotten(): Promise<void> {

@@ -12,7 +12,7 @@ import { journalFolder, type Folders, type PoolIdentity } from './folders.js';
 
 /** The kinds of file that a pool keeps in shared memory. */
 export type SharedKind =
-  'journal' | 'mount' | 'written' | 'outdated' | 'ghosts' | 'view' | 'working' | 'session' | 'batches';
+  'journal' | 'mount' | 'written' | 'writes' | 'outdated' | 'ghosts' | 'view' | 'working' | 'session' | 'batches';
 
 const KEY_BYTES = 8;
 

@@ -16,6 +16,11 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, errnoName, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import {
+  WRITE_JOURNAL_BYTES,
+  WRITE_JOURNAL_BYTES_MIN,
+  WriteJournal,
+} from '../../engine/namespace/inodes/write-journal.js';
+import {
   MOUNT_STATE_BYTES,
   MOUNT_STATE_BYTES_MIN,
   MountState,
@@ -155,14 +160,17 @@ export async function openMountState(
     if (bytesMin < bytes) return map(file, bytesMin);
     throw new OperatingError(errnoName(-memory), 'the state of the mount cannot be mapped into memory', { path: file });
   };
-  // Map the fixed-size files first, because the last one can fall back to a smaller size.
+  // Map the fixed-size files first, because the others can fall back to a smaller size.
   const written = map(await adoptSharedPath(folders, pool, 'written'), WRITTEN_BYTES);
   const outdated = map(await adoptSharedPath(folders, pool, 'outdated'), OUTDATED_BYTES);
+  const state = map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN);
+  const journal = map(await sharedPath(folders, pool, 'writes'), WRITE_JOURNAL_BYTES, WRITE_JOURNAL_BYTES_MIN);
   return new MountState(
-    map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN),
+    state,
     !inherited,
     written,
     new OutdatedRecords(outdated, stateCipher(keys)),
+    new WriteJournal(journal, stateCipher(keys)),
   );
 }
 
@@ -175,7 +183,7 @@ function stateCipher(keys: PoolKeys | undefined): MessageCipher | undefined {
 
 /** Deletes the shared state of a mount that has ended. */
 export async function removeMountState(folders: Folders, pool: PoolIdentity): Promise<void> {
-  for (const kind of ['mount', 'written', 'outdated', 'ghosts', 'view'] as const) {
+  for (const kind of ['mount', 'written', 'writes', 'outdated', 'ghosts', 'view'] as const) {
     await rm(await adoptSharedPath(folders, pool, kind), { force: true });
   }
 }

@@ -379,6 +379,8 @@ export class MemoryStorage implements Storage {
     return {
       usableBytes: this.capacityBytes,
       usableFreeBytes,
+      overwriteFreeBytes: usableFreeBytes,
+      mappingFreeBytes: usableFreeBytes,
       refusal: undefined,
       rawTotalBytes: this.capacityBytes * 1.5,
       rawFreeBytes: usableFreeBytes * 1.5,

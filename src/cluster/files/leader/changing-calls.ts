@@ -1,7 +1,7 @@
 /** Carries out the calls of a mount that change files, and answers those that were made before from their receipts. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { isErrno, refuse } from '../../../base/errors.js';
-import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../engine/namespace/api/modes.js';
+import { opensForWrite, S_IFDIR, S_IFLNK, S_IFREG } from '../../../engine/namespace/api/modes.js';
 import type {
   Attributes,
   FileCaller,
@@ -62,7 +62,7 @@ export function changingCalls(context: ChangeContext): Changes {
           ? await namespace.createUnnamed(parent, mode, flags, by(caller))
           : await namespace.create(parent, name, mode, flags, by(caller));
       await files.keep(namespace, chosen, [attributes.ino, handle], flags);
-      notes.roomBytes = pool.remoteFiles.roomBytes(attributes.ino, handle);
+      notes.roomBytes = opensForWrite(flags) ? files.grantFirst(pool.remoteFiles, chosen) : 0;
       return showLookedUp(context, attributes);
     },
     allocate: (chosen, offset, bytes, mode, caller) => {

@@ -22,7 +22,7 @@ import { snapshotCalls } from './snapshot-calls.js';
 import { StagedBlobs } from './staged-blobs.js';
 
 /** The calls whose answers say nothing about the files. */
-const UNCONFIRMED: ReadonlySet<string> = new Set(['reopen', 'stage', 'discard', 'awaitRecalls']);
+const UNCONFIRMED: ReadonlySet<string> = new Set(['reopen', 'claim', 'stage', 'discard', 'awaitRecalls']);
 
 /** The result of a call, and the count of changes before it was read. */
 interface Outcome {

@@ -8,7 +8,9 @@ import { refuse } from '../../../base/errors.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 import { opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Ino, Namespace, OpenHandle } from '../../../engine/namespace/api/namespace.js';
-import { OPEN_FILES_MAX } from '../limits.js';
+import type { RemoteFiles } from '../../../engine/namespace/files/remote-files.js';
+import type { Grant } from '../../../engine/namespace/write/grant.js';
+import { FIRST_GRANT_BYTES, OPEN_FILES_MAX } from '../limits.js';
 
 /** An open file, or an inode that is only held. */
 interface Open {
@@ -23,6 +25,7 @@ interface Open {
 export class SessionFiles {
   readonly #open = new Map<OpenHandle, Open & { endUse(): void }>();
   readonly #inodes = new UseCounts<Ino>();
+  readonly #grants = new Map<Ino, Grant>();
 
   get handles(): OpenHandle[] {
     return [...this.#open.keys()];
@@ -50,6 +53,20 @@ export class SessionFiles {
     return open?.handle === undefined ? refuse('ESTALE', 'the file is no longer open') : [open.ino, open.handle];
   }
 
+  /** Returns the room that the mount has for a file, which all its handles share. */
+  grant(remoteFiles: RemoteFiles, chosen: OpenHandle): Grant {
+    const [ino, handle] = this.file(chosen);
+    const grant = this.#grants.get(ino) ?? remoteFiles.newGrant(ino, handle);
+    this.#grants.set(ino, grant);
+    return grant;
+  }
+
+  /** Gives a new writer some room, unless the mount has some for the file. Returns the bytes granted. */
+  grantFirst(remoteFiles: RemoteFiles, chosen: OpenHandle): number {
+    const grant = this.grant(remoteFiles, chosen);
+    return grant.isEmpty ? grant.add(FIRST_GRANT_BYTES) : 0;
+  }
+
   /** Returns false if the handle is open already. @throws OperatingError ENFILE */
   isNew(chosen: OpenHandle): boolean {
     if (this.has(chosen)) return false;
@@ -68,8 +85,13 @@ export class SessionFiles {
   async release(chosen: OpenHandle): Promise<void> {
     const open = this.#open.get(chosen);
     this.#open.delete(chosen);
-    open?.endUse();
-    await open?.release();
+    if (open === undefined) return;
+    open.endUse();
+    if (!this.hasInode(open.ino)) {
+      this.#grants.get(open.ino)?.end();
+      this.#grants.delete(open.ino);
+    }
+    await open.release();
   }
 
   /** No call of the mount may be running. */

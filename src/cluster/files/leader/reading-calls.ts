@@ -68,7 +68,7 @@ export function readingCalls(context: CallContext, describe: Describe): Served<R
         await files.keep(namespace, chosen, [ino, handle], flags);
       }
       notes.shown.push(ino);
-      if (opensForWrite(flags)) notes.roomBytes = pool.remoteFiles.roomBytes(...files.file(chosen));
+      if (opensForWrite(flags)) notes.roomBytes = files.grantFirst(pool.remoteFiles, chosen);
     },
     hold: async (chosen, ino) => {
       if (files.isNew(chosen)) await files.hold(namespace, chosen, ino);

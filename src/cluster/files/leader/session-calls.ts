@@ -4,6 +4,7 @@ import { opensForWrite } from '../../../engine/namespace/api/modes.js';
 import { CAPABILITY } from '../../../engine/namespace/api/acl.js';
 import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import { isControlInode } from '../../../frontend/fuse/session/control-directory.js';
+import { GRANT_BYTES_MAX } from '../limits.js';
 import type { ChangingCalls, ReopenedFile, RepeatableCalls, Served, SessionCalls } from '../protocol.js';
 import { receivedCaller, type CallContext } from './call-context.js';
 import type { ChangeContext } from './changing-calls.js';
@@ -76,6 +77,12 @@ export function sessionCalls(
       const located = isLive ? await pool.remoteFiles.locate(ino, handle, offset, bytes) : undefined;
       return located ?? readOpenFile(context, chosen, offset, bytes);
     },
+    claim: (chosen, bytes, returnedBytes) => {
+      context.checkWritable();
+      const grant = files.grant(pool.remoteFiles, chosen);
+      grant.subtract(returnedBytes);
+      return grant.add(Math.min(bytes, GRANT_BYTES_MAX));
+    },
     stage: (chosen, blob, bytes) => {
       context.checkWritable();
       return staged.stage(files.file(chosen), blob, bytes);
@@ -88,7 +95,7 @@ export function sessionChanges(
   context: ChangeContext,
   { services, session, staged }: Connected,
 ): Served<Pick<ChangingCalls, 'commit' | 'setLock'>> {
-  const { pool, files, notes, recordChange } = context;
+  const { pool, files, recordChange } = context;
   const { locks } = services.sessions;
   return {
     commit: async (chosen, sent, caller) => {
@@ -97,9 +104,9 @@ export function sessionChanges(
         const batch = staged.resolve(sent);
         await context.alone(file[0], async () => {
           await removeCapabilities(context, file[0]);
-          await pool.remoteFiles.write(...file, batch, { ...receivedCaller(caller), recordChange });
+          const writer = { ...receivedCaller(caller), recordChange };
+          await pool.remoteFiles.write(...file, batch, writer, files.grant(pool.remoteFiles, chosen));
         });
-        notes.roomBytes = pool.remoteFiles.roomBytes(...file);
       } finally {
         await staged.discard(sent.ranges.map(({ content }) => content).filter((each) => typeof each === 'number'));
       }

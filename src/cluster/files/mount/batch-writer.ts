@@ -8,13 +8,14 @@ import { Mutex } from '../../../base/async/mutex.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { asOperatingError, isErrno, type OperatingError } from '../../../base/errors.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
-import { laterThan } from '../../../engine/namespace/api/file-clock.js';
+import { laterThan } from '../../../engine/namespace/api/file-times.js';
 import { privilegesLost } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, Ino } from '../../../engine/namespace/api/namespace.js';
 import { BATCH_MS } from '../limits.js';
 import type { SentBatch } from '../protocol.js';
 import { Batch, type FileWrite } from './batch.js';
 import type { DirectData } from './direct-data.js';
+import { GrantedRoom } from './granted-room.js';
 import type { RemotePartition } from './remote-partition.js';
 import type { LostWrites } from './write-errors.js';
 import type { JournaledBatch, WriteJournal } from './write-journal.js';
@@ -33,8 +34,7 @@ export interface WriterResources {
 }
 
 export class BatchWriter {
-  /** What the pool and the quotas had room for at the leader's last answer. */
-  roomBytes = Infinity;
+  readonly room: GrantedRoom;
   /** The oldest comes first. Only the last may still take writes. */
   #batches: Batch[] = [];
   #open: { readonly batch: Batch; readonly cancelTimer: Cancel } | undefined;
@@ -48,22 +48,15 @@ export class BatchWriter {
     private readonly partition: RemotePartition,
     private readonly resources: WriterResources,
     private readonly onLoss: (lost: LostWrites, hasLostTruncation: boolean) => void,
-  ) {}
+  ) {
+    this.room = new GrantedRoom(partition.link, resources.clock);
+  }
 
   get isDirty(): boolean {
     return this.#batches.length > 0;
   }
 
-  /**
-   * True if the unsaved writes may not fit, so that the program should wait for the leader's answer. A file that is
-   * being replaced does not, because a failure then keeps its old content.
-   */
-  get mayLackRoom(): boolean {
-    const bytes = this.#batches.reduce((sum, batch) => sum + batch.bytes, 0);
-    return bytes > this.roomBytes && !this.#batches.some(({ empties }) => empties);
-  }
-
-  /** Copies the bytes. */
+  /** Copies the bytes. The caller has taken their room. */
   add(given: Omit<FileWrite, 'time'>): void {
     const { clock, buffers } = this.resources;
     const { batchBytes } = this.partition.link;
@@ -80,6 +73,24 @@ export class BatchWriter {
     this.#open.batch.add(write);
     this.resources.countUnsaved(write.data.length);
     if (this.#open.batch.bytes >= batchBytes) this.send();
+  }
+
+  /**
+   * Sends a write for which no room was granted, behind the earlier ones. The leader decides whether it fits.
+   * @param id identifies the change
+   * @throws the leader's refusal, which affects no other write; the error with which earlier writes were lost
+   */
+  async sendAlone(id: string, { handle, offset, data, appends, caller }: Omit<FileWrite, 'time'>): Promise<void> {
+    const errorBefore = this.#lastError;
+    this.send();
+    await this.#commits.enqueue(async () => {
+      if (this.#lastError !== errorBefore) throw must(this.#lastError, 'a batch has failed');
+      this.room.expire();
+      this.#lastTime = laterThan(this.#lastTime, this.resources.clock.now());
+      const ranges = [{ offset, bytes: data.length, content: data }];
+      const batch = { empties: false, appends, time: this.#lastTime, ranges, returnedBytes: this.room.takeExpired() };
+      await this.partition.change(id, 'commit', [handle, batch, caller]);
+    });
   }
 
   /** Begins to send the batch that is still taking writes. */
@@ -155,9 +166,9 @@ export class BatchWriter {
   async #commit(batch: Batch, ranges: SentBatch['ranges']): Promise<void> {
     const { handle, appends, caller, time } = batch.last;
     const commit = async (sent: SentBatch['ranges']): Promise<void> => {
-      const given = { empties: batch.empties, appends, time, ranges: sent };
-      const { roomBytes = this.roomBytes } = await this.partition.change(batch.id, 'commit', [handle, given, caller]);
-      this.roomBytes = roomBytes;
+      const returnedBytes = this.room.takeExpired();
+      const given = { empties: batch.empties, appends, time, ranges: sent, isAccepted: true, returnedBytes };
+      await this.partition.change(batch.id, 'commit', [handle, given, caller]);
     };
     try {
       await commit(ranges);

@@ -67,7 +67,7 @@ export class MountedFiles {
       file =
         partitions.inodes.find(handle) ??
         partitions.inodes.add(partition, { handle, ino, flags, isUnnamed: false }, caller.pid);
-      if (roomBytes !== undefined) file.inode.writer.roomBytes = roomBytes;
+      file.inode.writer.room.start(roomBytes ?? 0);
     };
     if (flags === undefined) {
       await partition.link.ask('hold', [handle, localIno(ino)], add);
@@ -111,7 +111,7 @@ export class MountedFiles {
           { handle, ino, flags, isUnnamed: name === undefined },
           caller.pid,
         );
-        inode.writer.roomBytes = answer.roomBytes ?? Infinity;
+        inode.writer.room.start(answer.roomBytes ?? 0);
         inode.setGroup = findSetGroup(answer.ok);
         if (answer.roomBytes !== undefined) partition.kernel.created(ino);
       },
@@ -177,32 +177,42 @@ export class MountedFiles {
     if (!bypassesPages) partition.kernel.addPages(ino);
     const mustConfirm = hasLocks && !partition.link.isSessionCertain;
     const isAppend = caller.appends === true;
-    const mayLeaveGap = file.errors.mayLeaveGap && !isAppend && caller.writesFromCache !== true;
-    const bytes = mustConfirm || mayLeaveGap ? Buffer.from(data) : data;
+    const isMapping = caller.writesMapping === true;
+    const mayLeaveGap = file.errors.mayLeaveGap && !isAppend && !isMapping;
+    const request = caller.number?.();
+    const wasAccepted = this.#wasAccepted(request);
+    // An earlier process may have sent the write alone, and only the same id finds its receipt.
+    const mayClaim = !wasAccepted && caller.isResent?.() !== true;
+    const hasRoom = mayClaim && writer.room.take(data.length);
+    const bytes = mustConfirm || mayLeaveGap || !hasRoom ? Buffer.from(data) : data;
+    const isGranted = hasRoom || (mayClaim && (await writer.room.claim(file.handle, data.length)));
     if (mustConfirm) await this.#confirmLocks(file);
     if (mayLeaveGap) {
       const { size } = await this.attributes(ino);
       file.errors.refuseGap(offset, size);
     }
     // The kernel would report the failure of a mapping's page to nobody.
-    if (caller.writesFromCache !== true || file.lost !== undefined) this.#reportToWriter(file);
-    const sent = sentCaller(caller, setGroup);
-    const request = caller.number?.();
-    if (this.#wasAccepted(request)) return data.length;
-    writer.add({ handle: file.handle, offset, data: bytes, appends: isAppend, empties: false, caller: sent, request });
+    if (!isMapping || file.lost !== undefined) this.#reportToWriter(file);
+    if (wasAccepted) return data.length;
+    const sent = { ...sentCaller(caller, setGroup), writesMapping: isMapping };
+    const write = {
+      handle: file.handle,
+      offset,
+      data: bytes,
+      appends: isAppend,
+      empties: false,
+      caller: sent,
+      request,
+    };
+    if (isGranted) writer.add(write);
+    else await writer.sendAlone(this.partitions.changeId('commit', caller), write);
     // An append may end up at another offset than the kernel's.
     if (isAppend || bypassesPages) partition.kernel.doubtPages(ino);
     // Linux 6.1 leaves the last page alone, and a mapping would write its zeros over the new bytes.
     const dropping = bypassesPages ? partition.kernel.renewPages(ino) : undefined;
-    const { mayLackRoom } = writer;
     const { inodes, record } = this.partitions;
-    const waits = mayLackRoom || inodes.isFull || dropping !== undefined;
-    if (request !== undefined && waits) record.noteRequest(request);
+    if (request !== undefined && (inodes.isFull || dropping !== undefined)) record.noteRequest(request);
     if (dropping !== undefined) await dropping;
-    if (mayLackRoom) {
-      await writer.save();
-      this.#reportToWriter(file);
-    }
     await inodes.room();
     return data.length;
   }

@@ -31,7 +31,7 @@ export interface BlobProfile {
   readonly m: number;
   /** The zstd level, or 0 for no compression. */
   readonly compressionLevel: number;
-  /** The blob may use most of the disks' reserve, because storing it lets the caller free more space than it takes. */
+  /** The blob may use most of the disks' reserve, because its data was accepted, or its caller frees more than it takes. */
   readonly usesReserve?: boolean;
 }
 
@@ -189,6 +189,9 @@ export interface PoolCapacity {
   /** The amount of user data that all disks together can hold in the class that was asked for, by default class 0. */
   readonly usableBytes: number;
   readonly usableFreeBytes: number;
+  /** The free space together with the share of the reserve that overwrites may use, and that mappings may use. */
+  readonly overwriteFreeBytes: number;
+  readonly mappingFreeBytes: number;
   /** The raw space that compaction can free, on disks whose file systems cannot punch holes. */
   readonly rawDeadBytes?: number;
   /** The raw space that is missing from the reserves of the disks. Freed space goes there first. */

@@ -11,9 +11,16 @@ import { plural } from '../../../base/plural.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import type { DiskSet, SetMember } from '../../disk/disk-set.js';
 import { type SizedDisk, usableBytes } from './capacity.js';
-import { shardsThatFit, zoneLimit, type ShardTarget } from './placement.js';
+import { shardsThatFit, zoneLimit, type ShardTarget, type Zoned } from './placement.js';
 import type { ClassLayout, PoolCapacity } from '../api/storage.js';
-import { CAPACITY_TIMEOUT_MS, REPACK_RESERVE_LEFT, reserveBytes, SEGMENT_RESERVE_SHARE } from '../limits.js';
+import {
+  CAPACITY_TIMEOUT_MS,
+  MAPPING_RESERVE_LEFT,
+  OVERWRITE_RESERVE_LEFT,
+  REPACK_RESERVE_LEFT,
+  reserveBytes,
+  SEGMENT_RESERVE_SHARE,
+} from '../limits.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
 
 /** How many times a disk is queried for its first figures. A query can fail for lack of memory. */
@@ -222,7 +229,7 @@ export class DiskSpace {
     const limit = zoneLimit(zoned, k, m);
     const usable = (disks: readonly SizedDisk[]): number => usableBytes(disks, { k, m }, limit);
     const all: SizedDisk[] = [];
-    const free: SizedDisk[] = [];
+    const writable: (Zoned & { readonly known: Known })[] = [];
     let rawTotalBytes = 0;
     let rawFreeBytes = 0;
     let rawOverdrawnBytes = 0;
@@ -234,11 +241,17 @@ export class DiskSpace {
       if (!disk || readOnly) continue;
       rawTotalBytes += known.totalBytes;
       rawFreeBytes += Math.max(0, known.freeBytes);
-      const roomBytes = known.freeBytes - this.#unusedBytes(known, 1);
-      free.push({ ...place, bytes: Math.max(0, roomBytes) });
-      rawOverdrawnBytes += Math.max(0, -roomBytes);
+      writable.push({ ...place, known });
+      rawOverdrawnBytes += Math.max(0, this.#unusedBytes(known, 1) - known.freeBytes);
     }
-    const there = shardsThatFit(free, limit);
+    const usableFree = (reserveLeft: number): number =>
+      usable(
+        writable.map(({ known, ...place }) => ({
+          ...place,
+          bytes: Math.max(0, known.freeBytes - this.#unusedBytes(known, reserveLeft)),
+        })),
+      );
+    const there = shardsThatFit(writable, limit);
     const refusal =
       there < k
         ? tooFewDisks(
@@ -251,7 +264,9 @@ export class DiskSpace {
       rawFreeBytes,
       rawTotalBytes,
       usableBytes: usable(all),
-      usableFreeBytes: usable(free),
+      usableFreeBytes: usableFree(1),
+      overwriteFreeBytes: usableFree(OVERWRITE_RESERVE_LEFT),
+      mappingFreeBytes: usableFree(MAPPING_RESERVE_LEFT),
       refusal,
     };
   }

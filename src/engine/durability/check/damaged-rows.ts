@@ -77,6 +77,7 @@ const RULES: Partial<Record<TableName, Rule>> = {
   setting,
   quota: QUOTA_LOST,
   ownerQuota: QUOTA_LOST,
+  preallocation: 'the row is removed, and the file loses the space that fallocate had promised to it',
   quotaWalk: 'the row is removed, and quota usage is checked next',
   bucket: 'the bucket is removed and its files stay; publish them again with "ostraka bucket create --path"',
   user: (key) =>

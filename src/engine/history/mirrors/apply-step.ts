@@ -14,7 +14,7 @@ import { xattrRange } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { decodePosixAcl, isAcl } from '../../namespace/api/acl.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { fileType, isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { NamePlace, NodeAttributes, NodeId, ShareChange, VersionPlace } from '../../namespace/api/tree-changes.js';

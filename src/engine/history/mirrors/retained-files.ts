@@ -8,7 +8,7 @@ import { MiB } from '../../../base/limits.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { fileType, isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';

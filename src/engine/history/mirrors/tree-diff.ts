@@ -11,7 +11,7 @@ import { KeyReader } from '../../../metadata/index/kv/keys.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { TablesWith } from '../../../metadata/index/schema/traits.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { isDirectory, isRegular, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';

@@ -12,7 +12,7 @@ import { decodeBytes, decodeDirent, type DirentRow } from '../../../metadata/ind
 import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
 import { direntKey, symlinkKey } from '../../../metadata/index/schema/tables.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { hasLock, inodeLock, explainProtection } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
 import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';

@@ -7,7 +7,7 @@ import { KeyReader } from '../../../metadata/index/kv/keys.js';
 import { INODE_LOCK_FLAGS, ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { parseNumberKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { DIFF_SEARCHED_FILES_MAX, ROLLBACK_NAMES_MAX } from '../limits.js';

@@ -11,7 +11,7 @@ import {
 } from '../../../metadata/index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { symlinkKey } from '../../../metadata/index/schema/tables.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { hasLock, inodeLock } from '../../namespace/api/locks.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';

@@ -2,7 +2,7 @@
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { refuse } from '../../../base/errors.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { symlinkKey } from '../../../metadata/index/schema/tables.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { fileType, S_IFDIR } from '../../namespace/api/modes.js';
 import type { FileVersion } from '../../namespace/api/path-history.js';
 import type { States } from '../../namespace/transactions/timeline.js';

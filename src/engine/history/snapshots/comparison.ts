@@ -9,7 +9,7 @@ import { pages } from '../../../metadata/index/kv/pages.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
 import { parseXattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from '../../namespace/api/modes.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { summariseObject } from '../../objects/key-lookup.js';

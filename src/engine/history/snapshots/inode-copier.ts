@@ -17,7 +17,7 @@ import {
 import { objectKey, objectPartsKey } from '../../../metadata/index/schema/object-rows.js';
 import { orphanKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { fileType, isDirectory, S_IFLNK } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { allocateInode, withExtents, withXattr } from '../../namespace/inodes/inode-writer.js';

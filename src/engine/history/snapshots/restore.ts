@@ -15,7 +15,7 @@ import {
   type InodeRow,
   hasName,
 } from '../../../metadata/index/schema/inode-row.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { hasLock } from '../../namespace/api/locks.js';
 import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
 import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';

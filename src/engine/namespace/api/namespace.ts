@@ -24,21 +24,8 @@ export interface FileCaller {
   readonly umask?: number;
   /** Tests for a supplementary group. The namespace calls it only to decide whether a set-group-id bit stays. */
   inGroup?(gid: number): boolean;
-  /**
-   * True if the caller timestamps content changes itself and sends the times by setattr before it flushes, as the
-   * kernel does with its write-back cache. `write`, `allocate` and `copyRange` then leave the times alone.
-   */
-  readonly datesContent?: boolean;
-  /**
-   * True if a write carries pages that the kernel has already accepted from a program. Only fsync or close can then
-   * report an error.
-   */
-  readonly writesFromCache?: boolean;
-  /**
-   * True if the program waits for this write, and gets its error. Despite `datesContent`, the kernel has not dated it
-   * if a daemon of an earlier release opened the file with FOPEN_DIRECT_IO.
-   */
-  readonly writesThrough?: boolean;
+  /** True if a write carries pages that a program has changed through a mapping. Refusing it loses them. */
+  readonly writesMapping?: boolean;
   /**
    * Makes the kernel send an inode's dirty pages and drop its cache of the inode. `setattr` calls it before it locks an
    * open file.
@@ -52,6 +39,8 @@ export interface FileCaller {
   readonly writesDirectly?: boolean;
   /** Returns a number that identifies the request, also if the kernel sends it again to another process. */
   number?(): number;
+  /** Returns true if an earlier process has read the request, and ended without answering it. */
+  isResent?(): boolean;
   /** Is called inside the transaction that completes the change, unless the request changes nothing. */
   readonly recordChange?: RecordChange;
 }
@@ -91,11 +80,6 @@ export interface Attributes {
   /** The creation time, or undefined if none was recorded. */
   readonly btime: Time | undefined;
   /**
-   * If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a
-   * write error.
-   */
-  readonly fleeting?: boolean;
-  /**
    * If true, the caller must cache neither these attributes nor the name that led to them. They show a mirror that is
    * changing.
    */
@@ -118,9 +102,6 @@ export interface AttributeChange {
   readonly size?: number;
   readonly atime?: Time | 'now';
   readonly mtime?: Time | 'now';
-  readonly ctime?: Time;
-  /** The new mode belongs to a change of the content, which sets the times. */
-  readonly keepsCtime?: boolean;
   /** The attributes of chattr(1). They cannot be combined with other changes, and the caller checks the permission. */
   readonly chattr?: { readonly immutable: boolean; readonly appendOnly: boolean };
 }
@@ -174,28 +155,6 @@ export interface EntryName {
   readonly name: string;
 }
 
-/** A file whose size the kernel may have wrong. It must be used at once. */
-export interface StaleFile {
-  /** The true size, if the file is open and the kernel may have a smaller one because a truncation was lost. */
-  readonly uncutSize: number | undefined;
-  /** Reads one byte of the open file. Resolves to undefined past its end. @throws OperatingError EIO */
-  byteAt(offset: number): Promise<number | undefined>;
-  /**
-   * Returns true if the kernel takes some of this range for content, although the writes that supplied it were lost.
-   */
-  lacks(start: number, end: number): boolean;
-  /**
-   * Checks that a write through this handle may leave zeros in a range that the file `lacks`. It may once it has known
-   * of the error for some time, as a logger that carries on has.
-   * @throws OperatingError ENOSPC or EDQUOT if that caused the loss, or else EIO
-   */
-  checkPadding(handle: OpenHandle): void;
-  /** The largest size that the kernel may have. */
-  readonly kernelEnd: number;
-  /** Returns the names of the file, or none if it is open. That may take a search of all directories. */
-  namesIfClosed(): Promise<EntryName[]>;
-}
-
 export interface Namespace {
   /**
    * Returns undefined if the name does not exist. Half of all lookups find nothing, and an exception would cost more
@@ -203,10 +162,8 @@ export interface Namespace {
    */
   lookup(parent: Ino, name: string, caller: FileCaller): Awaitable<Attributes | undefined>;
   /**
-   * @param handle the kernel passes it just before a write through that handle, which lets this call report an earlier
-   * write error
-   * @throws OperatingError ESTALE; once, the error of a failed write-back; ENOSPC if the handle was opened write-only
-   * on a pool that is still full
+   * @param handle the kernel passes it before a read through that handle
+   * @throws OperatingError ESTALE
    */
   getattr(ino: Ino, handle?: OpenHandle): Awaitable<Attributes>;
   setattr(ino: Ino, change: AttributeChange, caller: FileCaller, handle?: OpenHandle): Awaitable<Attributes>;
@@ -280,26 +237,25 @@ export interface Namespace {
    * `await`.
    */
   contentAtHand(ino: Ino, handle: OpenHandle, bytesMax: number): readonly Uint8Array[] | undefined;
-  /** Copies `data` before it returns. It returns a promise if it has to wait for memory or disks. */
-  write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number>;
   /**
-   * Handles the close of a descriptor: commits the file's changes, and reports a failed write-back once for each
-   * handle.
+   * Copies `data` before it returns. It returns a promise if it has to wait for memory or disks. Once it has succeeded,
+   * the data has its room (I22). A refusal changes nothing.
+   * @throws OperatingError ENOSPC, EDQUOT, EFBIG, EPERM, EROFS; the error with which earlier writes were lost
    */
+  write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number>;
+  /** Handles the close of a descriptor: commits the file's changes, and reports lost writes. */
   flush(ino: Ino, handle: OpenHandle): Awaitable<void>;
   /** Commits the file's changes and waits until they are durable. */
   fsync(ino: Ino, handle: OpenHandle, dataOnly: boolean): Awaitable<void>;
   release(ino: Ino, handle: OpenHandle): Awaitable<void>;
 
-  /** Returns true if the file is open for writing, so that the kernel may hold content that it has not sent yet. */
+  /** Returns true if the file is open for writing, so that a mapping may hold content that the kernel has not sent. */
   openForWriting(ino: Ino): boolean;
   /**
    * Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold refused
    * changes.
    */
   distrustsCache?(ino: Ino): boolean;
-  /** Returns undefined unless a failed write may have left the kernel with a wrong size for this file. */
-  staleFile?(ino: Ino): StaleFile | undefined;
   /** True while a mirror is changing. A name that `lookup` does not find may then appear without a notification. */
   readonly showsOldState?: boolean;
   /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */
@@ -346,10 +302,9 @@ export interface Namespace {
 /** The front end's control directory hides an entry of this name in the root directory. */
 export const CONTROL_NAME = '.ostraka';
 
-/** The settings that a namespace reads while it is open. */
 /**
- * The namespace reads a value each time it needs it. All but `writeBackBytesMax` may change while the namespace is
- * open.
+ * The settings of a namespace. It reads a value each time it needs it. All but `writeBackBytesMax` may change while it
+ * is open.
  */
 export interface NamespaceSettings {
   /** Data written to a file that stays open is committed after this time. */

@@ -1,5 +1,5 @@
 /** Stores dirty data as blobs, a bounded number at a time, and records each one in `Locations` as pending. */
-import { asOperatingError, isErrno } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { COMPRESSION_LEVEL_DEFAULT } from '../../../base/values/compression.js';
 import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
 import type { Clock } from '../../../base/async/clock.js';
@@ -43,14 +43,24 @@ export class BlobWriter {
    * @param streamed see `Storage.store`; by default, the size decides
    * @throws OperatingError ENOSPC, EIO, EROFS
    */
-  async store(
-    data: Uint8Array,
-    storageClass: number,
-    streamed = data.length >= DIRECT_WRITE_BYTES_MIN,
-  ): Promise<StoredBlob> {
+  store(data: Uint8Array, storageClass: number, streamed = data.length >= DIRECT_WRITE_BYTES_MIN): Promise<StoredBlob> {
+    return this.#inSlot(streamed, () => this.#store(data, storageClass, streamed, false));
+  }
+
+  /** Works like `store`, for pieces whose room is claimed. If that was too little, they take the disks' reserve (I22). */
+  storeClaimed(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
+    const [only] = parts;
+    if (only === undefined || parts.length > 1) {
+      return this.#slots.run(() => this.#joined(parts, (data) => this.#store(data, storageClass, false, true)));
+    }
+    const streamed = only.length >= DIRECT_WRITE_BYTES_MIN;
+    return this.#inSlot(streamed, () => this.#store(only, storageClass, streamed, true));
+  }
+
+  async #inSlot(streamed: boolean, store: () => Promise<StoredBlob>): Promise<StoredBlob> {
     if (streamed) this.#streamed++;
     try {
-      return await this.#slots.run(() => this.#store(data, storageClass, streamed));
+      return await this.#slots.run(store);
     } finally {
       if (streamed) this.#streamEnded();
     }
@@ -90,7 +100,7 @@ export class BlobWriter {
    * in use.
    */
   gather(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
-    return this.#slots.run(() => this.#joined(parts, (data) => this.#store(data, storageClass, false)));
+    return this.#slots.run(() => this.#joined(parts, (data) => this.#store(data, storageClass, false, false)));
   }
 
   /**
@@ -120,10 +130,13 @@ export class BlobWriter {
     }
   }
 
-  async #store(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
+  async #store(data: Uint8Array, storageClass: number, streamed: boolean, isClaimed: boolean): Promise<StoredBlob> {
     for (;;) {
       try {
-        return await this.#storeOnce(data, streamed, this.#storage.profileOf(storageClass));
+        const profile = this.#storage.profileOf(storageClass);
+        return await (isClaimed
+          ? this.#storeWithinClaim(data, streamed, profile)
+          : this.#storeBesideClaims(data, streamed, profile));
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOSPC')) throw thrown;
         // The disks have refused the blob, whatever the last measurement says.
@@ -135,6 +148,24 @@ export class BlobWriter {
         if (!hasGained && !fitsNow) throw thrown;
       }
     }
+  }
+
+  async #storeWithinClaim(data: Uint8Array, streamed: boolean, profile: BlobProfile): Promise<StoredBlob> {
+    try {
+      return await this.#storeOnce(data, streamed, profile);
+    } catch (thrown) {
+      if (!isErrno(thrown, 'ENOSPC')) throw thrown;
+      return this.#storeOnce(data, streamed, { ...profile, usesReserve: true });
+    }
+  }
+
+  /** The storage layer knows nothing of claims, and would give their room away. */
+  async #storeBesideClaims(data: Uint8Array, streamed: boolean, profile: BlobProfile): Promise<StoredBlob> {
+    const { storageClass } = profile;
+    if (this.#metadataStore.claims.size > 0 && this.#space.blobRoomOf(storageClass) < data.length) {
+      throw this.#space.refusalOf(storageClass) ?? new OperatingError('ENOSPC', 'the pool is full');
+    }
+    return this.#storeOnce(data, streamed, profile);
   }
 
   async #storeOnce(data: Uint8Array, streamed: boolean, profile: BlobProfile): Promise<StoredBlob> {

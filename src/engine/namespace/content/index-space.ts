@@ -4,9 +4,10 @@
  * has the replicas updated before it is refused.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { KiB, REPLICA_STALL_MS } from '../../../base/limits.js';
+import { COMMIT_INLINE_BYTES_MAX, KiB, REPLICA_STALL_MS } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
+import type { Claims } from '../transactions/claims.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 /** Disk space for each byte of a log entry: once in the log, and twice in a replica whose pages are half full. */
@@ -22,11 +23,13 @@ export class IndexSpace {
   readonly #index: IndexStore;
   readonly #storage: Storage;
   readonly #clock: Clock;
+  readonly #claims: Pick<Claims, 'indexBytes'>;
   #measuredBytes = Infinity;
   /** `IndexStore.appliedBytes` before the measurement. */
   #appliedBytes = 0;
 
-  constructor(index: IndexStore, storage: Storage, clock: Clock) {
+  constructor(index: IndexStore, storage: Storage, clock: Clock, claims: Pick<Claims, 'indexBytes'>) {
+    this.#claims = claims;
     this.#index = index;
     this.#storage = storage;
     this.#clock = clock;
@@ -45,7 +48,13 @@ export class IndexSpace {
 
   /** True if there is room even after the backlog has reached the disks. */
   get available(): boolean {
-    return this.#measuredBytes > GROWTH_FACTOR * (this.#index.appendedBytes - this.#appliedBytes);
+    return this.takes(0);
+  }
+
+  /** Works like `available`, after log entries of this size and those that are claimed. */
+  takes(entryBytes: number): boolean {
+    const backlogBytes = this.#index.appendedBytes - this.#appliedBytes;
+    return this.#measuredBytes > GROWTH_FACTOR * (backlogBytes + this.#claims.indexBytes + entryBytes);
   }
 
   get hasLongBacklog(): boolean {
@@ -59,12 +68,13 @@ export class IndexSpace {
   }
 
   /**
-   * If there is no room, waits until the replicas have what is committed now. Returns true if it waited and they have.
+   * If a commit may lack room, waits until the replicas have what is committed now. Returns true if it waited and they
+   * have.
    */
   async awaitBacklog(): Promise<boolean> {
     const index = this.#index;
     const target = index.appendedBytes;
-    if (this.available || this.#appliedBytes >= target) return false;
+    if (this.takes(COMMIT_INLINE_BYTES_MAX) || this.#appliedBytes >= target) return false;
     const durable = await index.durable().then(() => true, ignoreReportedElsewhere);
     const endMs = this.#clock.monotonicMs() + REPLICA_STALL_MS;
     while (index.appliedBytes < target) {

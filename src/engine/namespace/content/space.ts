@@ -1,13 +1,13 @@
 /**
- * Tracks how much more data the pool can take. It asks the storage layer periodically and subtracts what was stored
- * since, so reading the figure never waits and every write can afford it. The pool also counts as full when its index
- * may not grow.
+ * Tracks how much more data the pool can take. It asks the storage layer periodically and subtracts what was stored or
+ * claimed since, so reading the figure never waits and every write can afford it. The pool also counts as full when its
+ * index may not grow.
  */
 import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
 import { tryDecode } from '../../../base/data/bytes.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
-import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS, COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
@@ -22,14 +22,15 @@ import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
 import { FREE_SHARE_OF_POOL, STATFS_BLOCK_BYTES } from '../limits.js';
 import { blobDiskBytes } from '../transactions/blob-usage.js';
+import type { Claims } from '../transactions/claims.js';
 import type { ClassSet } from '../transactions/class-set.js';
 import { ignoreUntilRetry } from '../../../base/expected-errors.js';
 
 /** The pool's capacity, with the space that repacking can gain. */
 export interface SpaceFigures extends PoolCapacity {
   /**
-   * The user data that fits once the repacker has done its work. A write waits for that, so users see this as the free
-   * space.
+   * The user data that fits beside the claims, once the repacker has done its work. A write waits for that, so users
+   * see this as the free space.
    */
   readonly availableBytes: number;
   /**
@@ -40,7 +41,7 @@ export interface SpaceFigures extends PoolCapacity {
 }
 
 /** A caller lacks room only because a failure keeps the kept blobs from being released. */
-export class UnfreedSpaceError extends OperatingError {
+class UnfreedSpaceError extends OperatingError {
   constructor(cause: OperatingError) {
     const hint = cause.hint ?? 'Run "ostraka status" to see which disk is failing.';
     super('EIO', `unused space cannot be freed: ${cause.message}`, { hint, cause });
@@ -53,22 +54,28 @@ export interface Need {
   readonly storageClass: number | undefined;
 }
 
+/**
+ * What space is wanted for. `growth` must leave the disks' reserve alone, of which `overwrite` and `mapping` may take a
+ * share. `preallocated` data has its claim already, and needs only room on the disks.
+ */
+export type SpaceUse = 'growth' | 'overwrite' | 'mapping' | 'preallocated';
+
+const FREE_BYTES_OF_USE = {
+  growth: 'usableFreeBytes',
+  overwrite: 'overwriteFreeBytes',
+  mapping: 'mappingFreeBytes',
+  preallocated: 'mappingFreeBytes',
+} as const satisfies Record<SpaceUse, keyof PoolCapacity>;
+
 /** Frees space of one kind, and resolves with true if there was any. */
 type Reclaimer = () => Promise<boolean>;
 
 /** The free inodes that statfs reports. Inode numbers do not run out, but some programs need a figure. */
 const FILES_FREE = 2 ** 32;
 
-/**
- * Returns the statfs(2) figures of a pool.
- * @param dirtyBytes the bytes that are written but not stored yet
- */
-export function buildStatfs(
-  { usableBytes, availableBytes }: SpaceFigures,
-  dirtyBytes: number,
-  inodes: number,
-): FileSystemStatus {
-  const blocksFree = Math.max(0, Math.floor((availableBytes - dirtyBytes) / STATFS_BLOCK_BYTES));
+/** Returns the statfs(2) figures of a pool. */
+export function buildStatfs({ usableBytes, availableBytes }: SpaceFigures, inodes: number): FileSystemStatus {
+  const blocksFree = Math.floor(availableBytes / STATFS_BLOCK_BYTES);
   return {
     blockBytes: STATFS_BLOCK_BYTES,
     blocks: Math.floor(usableBytes / STATFS_BLOCK_BYTES),
@@ -84,6 +91,8 @@ const NO_CAPACITY: PoolCapacity = {
   rawTotalBytes: 0,
   usableBytes: 0,
   usableFreeBytes: 0,
+  overwriteFreeBytes: 0,
+  mappingFreeBytes: 0,
   refusal: undefined,
 };
 
@@ -114,10 +123,9 @@ export class PoolSpace {
   readonly #clock: Clock;
   readonly #indexSpace: IndexSpace;
   readonly #classes: Pick<ClassSet, 'all' | 'get'>;
+  readonly #claims: Claims;
   /** By class. */
   #capacities: ReadonlyMap<number, PoolCapacity> = new Map();
-  /** The free space of the class that has the most. */
-  #mostFreeBytes = 0;
   #storedBytes = 0;
   #unpackedBytes = 0;
   #askedMs = -Infinity;
@@ -125,10 +133,17 @@ export class PoolSpace {
   /** Concurrent callers share one run of a reclaimer. */
   readonly #reclaiming = new Map<Reclaimer, Promise<boolean>>();
 
-  constructor(index: IndexStore, storage: Storage, clock: Clock, classes: Pick<ClassSet, 'all' | 'get'>) {
+  constructor(
+    index: IndexStore,
+    storage: Storage,
+    clock: Clock,
+    classes: Pick<ClassSet, 'all' | 'get'>,
+    claims: Claims,
+  ) {
+    this.#claims = claims;
     this.#index = index;
     this.#classes = classes;
-    this.#indexSpace = new IndexSpace(index, storage, clock);
+    this.#indexSpace = new IndexSpace(index, storage, clock, claims);
     this.#storage = storage;
     this.#clock = clock;
   }
@@ -160,10 +175,11 @@ export class PoolSpace {
       ? this.userBytesOf(Math.max(0, diskBytes - (capacity.rawOverdrawnBytes ?? 0)), storageClass)
       : 0;
     const { usableBytes, usableFreeBytes } = capacity;
+    const unusedBytes = Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes));
     return {
       ...capacity,
       ...(withheldDiskBytes > 0 && { withheldBytes: this.userBytesOf(withheldDiskBytes, storageClass) }),
-      availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)),
+      availableBytes: Math.max(0, unusedBytes - this.#claimedBytes(storageClass, 'growth')),
     };
   }
 
@@ -366,7 +382,6 @@ export class PoolSpace {
       capacities.set(number, await this.#storage.capacity(false, number));
     }
     this.#capacities = capacities;
-    this.#mostFreeBytes = Math.max(...[...capacities.values()].map(({ usableFreeBytes }) => usableFreeBytes));
     this.#storedBytes -= before;
     this.#unpackedBytes -= unpackedBytes;
   }
@@ -413,6 +428,17 @@ export class PoolSpace {
     return this.#capacityOf(storageClass).refusal;
   }
 
+  /** @throws OperatingError EIO or EROFS if no class has enough disks that accept data */
+  checkDisks(): Promise<void> | undefined {
+    const worksNow = (): boolean => this.#capacities.values().some(({ refusal }) => refusal === undefined);
+    if (this.#isOld) this.refresh().catch(ignoreUntilRetry);
+    if (worksNow()) return undefined;
+    return this.#measureAgain().then(() => {
+      const refusal = this.refusalOf();
+      if (refusal !== undefined && !worksNow()) throw refusal;
+    });
+  }
+
   #knownFreeBytes(storageClass: number | undefined): number {
     return this.#indexSpace.available ? this.blobRoomOf(storageClass) : 0;
   }
@@ -421,11 +447,34 @@ export class PoolSpace {
    * Works like `freeBytesOf`, whether or not the index may grow. Everything stored since the measurement counts as
    * used.
    */
-  blobRoomOf(storageClass: number | undefined): number {
-    return (
-      (storageClass === undefined ? this.#mostFreeBytes : this.#capacityOf(storageClass).usableFreeBytes) -
-      this.#storedBytes -
-      this.#unpackedBytes
-    );
+  blobRoomOf(storageClass: number | undefined, use: SpaceUse = 'growth'): number {
+    const usedBytes = this.#storedBytes + this.#unpackedBytes;
+    if (storageClass !== undefined || this.#capacities.size <= 1) {
+      const number = storageClass ?? 0;
+      return this.#capacityOf(number)[FREE_BYTES_OF_USE[use]] - usedBytes - this.#claimedBytes(number, use);
+    }
+    return Math.max(...this.#capacities.keys().map((number) => this.blobRoomOf(number, use)));
+  }
+
+  /** Returns true if the disks and the index have room for this much data, by the last measurement. */
+  fits(bytes: number, storageClass: number | undefined, use: SpaceUse): boolean {
+    if (this.#isOld) this.refresh().catch(ignoreUntilRetry);
+    const hasIndexRoom = this.#indexSpace.takes(Math.min(bytes, COMMIT_INLINE_BYTES_MAX));
+    return hasIndexRoom && this.blobRoomOf(storageClass, use) >= bytes;
+  }
+
+  /** Returns the claims on the disks of a class, as user data of that class. */
+  #claimedBytes(storageClass: number, use: SpaceUse): number {
+    let claimedBytes = 0;
+    for (const [other, { pendingBytes, preallocatedBytes }] of this.#claims.byClass) {
+      const bytes = use === 'preallocated' ? pendingBytes : pendingBytes + preallocatedBytes;
+      if (other === storageClass) {
+        claimedBytes += bytes;
+      } else if (bytes > 0 && this.mayShareDisks(storageClass, other)) {
+        const diskBytesPerByte = blobDiskBytes(this.#classes.get(other), BLOB_BYTES_MAX) / BLOB_BYTES_MAX;
+        claimedBytes += this.userBytesOf(bytes * diskBytesPerByte, storageClass);
+      }
+    }
+    return claimedBytes;
   }
 }

@@ -2,9 +2,8 @@
  * Implements setattr. A new size goes to the write buffer, and so do times while the file has one. Everything else goes
  * to the inode row.
  */
-import { LRUCache } from 'lru-cache';
-import { withRollback, when, type Awaitable } from '../../../base/async/awaitable.js';
-import type { Time } from '../../../base/async/clock.js';
+import { when, type Awaitable } from '../../../base/async/awaitable.js';
+import type { Clock, Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
 import {
@@ -12,10 +11,9 @@ import {
   INODE_HAS_XATTRS,
   TIME_SECONDS_MAX,
   type InodeRow,
-  INODE_HIDDEN,
 } from '../../../metadata/index/schema/inode-row.js';
 import { xattrKey } from '../../../metadata/index/schema/tables.js';
-import { later, sameTime, type FileClock } from '../api/file-clock.js';
+import { sameTime } from '../api/file-times.js';
 import { ACCESS_ACL, aclWithMode, decodePosixAcl, encodePosixAcl } from '../api/acl.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Files } from './files.js';
@@ -24,14 +22,14 @@ import { PERMISSION_BITS, privilegesLost } from '../api/modes.js';
 import type { AttributeChange, Attributes, FileCaller, OpenHandle, Ino } from '../api/namespace.js';
 import type { GivenTimes } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { FILE_BYTES_MAX, KERNEL_CTIMES_MAX } from '../limits.js';
+import { FILE_BYTES_MAX } from '../limits.js';
 import type { WriteBack } from '../write/write-back.js';
 
 /** A requested change with its timestamps. */
 interface Dated extends Pick<AttributeChange, 'size' | 'mode' | 'uid' | 'gid'> {
   /** Undefined if the request has no times, and only those implied by a new size or owner apply. */
   readonly times: GivenTimes | undefined;
-  readonly ctime: Time | undefined;
+  readonly ctime: Time;
   /** True if the mode, user or group changes. */
   readonly owned: boolean;
   /** The open file through which the change was requested. */
@@ -55,15 +53,14 @@ export class AttributeChanges {
   readonly #activeInodes: ActiveInodes;
   readonly #files: Files;
   readonly #writeBack: WriteBack;
-  readonly #clock: FileClock;
-  readonly #kernelCtimes = new LRUCache<Ino, Time>({ max: KERNEL_CTIMES_MAX });
+  readonly #clock: Clock;
 
   constructor(
     metadataStore: MetadataStore,
     activeInodes: ActiveInodes,
     files: Files,
     writeBack: WriteBack,
-    clock: FileClock,
+    clock: Clock,
   ) {
     this.#metadataStore = metadataStore;
     this.#activeInodes = activeInodes;
@@ -81,37 +78,10 @@ export class AttributeChanges {
     const now = this.#clock.now();
     const atime = wanted.atime === 'now' ? now : storable(wanted.atime);
     const mtime = wanted.mtime === 'now' ? now : storable(wanted.mtime);
-    const { ctime } = wanted;
     const owned = mode !== undefined || uid !== undefined || gid !== undefined;
-    if (ctime !== undefined) {
-      if (!owned && size === undefined && atime === undefined && this.#isOvertaken(ino, ctime)) {
-        return this.#files.attributes(ino);
-      }
-      this.#clock.observe(ctime);
-    }
-    const given = atime !== undefined || mtime !== undefined || ctime !== undefined;
-    const times = given ? { atime, mtime, ctime: ctime ?? now, fromKernel: ctime !== undefined } : undefined;
-    // The kernel sends the times of each unlinked file once more. Refusing them would make the next syncfs(2) fail.
-    if (!owned && size === undefined && this.#isGone(ino)) return this.#files.attributes(ino);
-    if (ctime !== undefined) this.#kernelCtimes.set(ino, ctime);
-    const newCtime = wanted.keepsCtime === true ? undefined : (ctime ?? now);
-    const dated: Dated = { size, mode, uid, gid, times, ctime: newCtime, owned, handle };
-    const changed = withRollback(
-      () => this.#change(ino, dated, caller),
-      () => {
-        // The kernel keeps the previous times.
-        this.#kernelCtimes.delete(ino);
-      },
-    );
-    return when(changed, () => this.#files.attributes(ino));
-  }
-
-  /** Returns true for a removed file, and for one that has become an older version. */
-  #isGone(ino: Ino): boolean {
-    return (
-      this.#activeInodes.ghost(ino) !== undefined ||
-      ((this.#metadataStore.cachedInode(ino)?.flags ?? 0) & INODE_HIDDEN) !== 0
-    );
+    const times = atime === undefined && mtime === undefined ? undefined : { atime, mtime, ctime: now };
+    const dated: Dated = { size, mode, uid, gid, times, ctime: now, owned, handle };
+    return when(this.#change(ino, dated, caller), () => this.#files.attributes(ino));
   }
 
   #change(ino: Ino, dated: Dated, caller: FileCaller): Awaitable<void> {
@@ -120,8 +90,8 @@ export class AttributeChanges {
       const truncated = this.#files.truncate(ino, size, caller, times, dated.handle);
       return owned ? when(truncated, () => this.#changeRow(ino, dated, undefined, caller)) : truncated;
     }
-    const folded = times === undefined || this.#fold(ino, times);
-    return owned || !folded ? this.#changeRow(ino, dated, folded ? undefined : times, caller) : undefined;
+    const isFolded = times !== undefined && this.#fold(ino, times);
+    return owned || !isFolded ? this.#changeRow(ino, dated, isFolded ? undefined : times, caller) : undefined;
   }
 
   #changeRow(
@@ -150,8 +120,6 @@ export class AttributeChanges {
             }
           });
         }
-        // Many requests change nothing: the kernel repeats the times after a rename or link, and rsync and tar set the
-        // existing mode and owner.
         if (same(updated, committed)) return;
         return when(mode === undefined ? undefined : this.#changeAcl(change, row, newMode), () => {
           change.putInode(updated);
@@ -164,16 +132,6 @@ export class AttributeChanges {
       // With durability=close, a close waits for this change too.
       if (active !== undefined && position > 0) active.position = position;
     });
-  }
-
-  /**
-   * The kernel's flusher reads a file's times without its lock, so they can arrive after a truncate(2) with a later
-   * timestamp. The kernel keeps the later times and never sends them again, so the older ones must be ignored, unless
-   * the clock was set back.
-   */
-  #isOvertaken(ino: Ino, ctime: Time): boolean {
-    const known = this.#kernelCtimes.get(ino);
-    return known !== undefined && later(ctime, known) === known && !this.#clock.wasSetBackSince(known);
   }
 
   /** Updates the ACL to match a new mode. */
@@ -189,9 +147,7 @@ export class AttributeChanges {
     });
   }
 
-  /**
-   * Puts the times in the write buffer, if there is one. The kernel sends them between the last write and the flush.
-   */
+  /** Puts the times in the write buffer, if there is one, because its commit would replace those of the row. */
   #fold(ino: Ino, times: GivenTimes): boolean {
     const active = this.#activeInodes.get(ino);
     if (active?.top === undefined) return false;

@@ -1,19 +1,16 @@
 /**
- * Open files and the operations on their handles. The kernel merges writes and sends them late, with any handle of the
- * file, so written data belongs to the inode. A handle knows only whether it may write, which error it still has to
- * report, and its read pattern.
+ * Open files and the operations on their handles. The kernel sends the pages of a mapping with any handle of the file,
+ * so written data belongs to the inode. A handle knows only whether it may write, whether writes were lost, and its
+ * read pattern.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { Buffer } from 'node:buffer';
-import { must } from '../../../base/assert.js';
-import { withFinally, withRollback, when, type Awaitable } from '../../../base/async/awaitable.js';
-import { isErrno, type OperatingError, refuse } from '../../../base/errors.js';
+import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
+import { isErrno, asOperatingError, refuse } from '../../../base/errors.js';
 import { OPEN_FILES_MAX } from '../../../base/limits.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
-import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
-import { UnfreedSpaceError } from '../content/space.js';
+import type { PoolSpace } from '../content/space.js';
 import type { Committer } from '../write/commits.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
 import { needsCustomerKey } from '../api/object-store.js';
@@ -21,20 +18,18 @@ import {
   isDirectory,
   isRegular,
   opensForWrite,
-  opensWriteOnly,
   staysUnnamed,
   truncatesOnOpen,
   privilegesLost,
   appends,
 } from '../api/modes.js';
-import type { Attributes, FileCaller, OpenHandle, Ino, NamespaceSettings, StaleFile } from '../api/namespace.js';
-import { statAttributes, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
+import type { Attributes, FileCaller, OpenHandle, Ino, NamespaceSettings } from '../api/namespace.js';
+import type { GivenTimes, ActiveInode, OpenFile } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { STATFS_BLOCK_BYTES } from '../limits.js';
+import type { UnsavedFiles } from '../inodes/unsaved.js';
 import type { FileDataReader, ReadResult } from '../read/reader.js';
 import type { WriteBack } from '../write/write-back.js';
 import type { LockedFiles } from './locked-files.js';
-import { describeStaleFile } from './stale-file.js';
 
 /** A file that the kernel has open. */
 export interface TakenOverFile {
@@ -47,13 +42,16 @@ export interface TakenOverFile {
 
 export interface FilesOptions {
   readonly index: IndexStore;
-  readonly clock: Pick<Clock, 'yield'>;
+  readonly clock: Pick<Clock, 'now'>;
   readonly activeInodes: ActiveInodes;
+  readonly space: Pick<PoolSpace, 'checkDisks'>;
   readonly writeBack: WriteBack;
   readonly committer: Committer;
   readonly reader: FileDataReader;
   readonly lockedFiles: LockedFiles;
-  readonly now: () => { readonly seconds: number; readonly nanoseconds: number };
+  readonly unsaved: UnsavedFiles;
+  /** @throws OperatingError EROFS */
+  readonly checkWritable: () => void;
   readonly settings: Pick<NamespaceSettings, 'durability'>;
 }
 
@@ -112,26 +110,19 @@ export class Files {
   #add(active: ActiveInode, flags: number): OpenFile {
     // O_TRUNC counts as a write in any access mode, because the kernel has checked write permission for it.
     const writes = opensForWrite(flags) || truncatesOnOpen(flags);
-    const { writeBack } = this.#options;
-    const isQuotaFull = appends(flags) && !writeBack.fitsQuota(active, STATFS_BLOCK_BYTES);
-    const checksRoom = opensWriteOnly(flags) && (writeBack.full || isQuotaFull);
     this.#lastHandle++;
-    return this.#put(active, this.#lastHandle, { writes, appends: appends(flags), checksRoom });
+    return this.#put(active, this.#lastHandle, { writes, appends: appends(flags) });
   }
 
-  #put(active: ActiveInode, handle: OpenHandle, mode: Pick<OpenFile, 'writes' | 'appends' | 'checksRoom'>): OpenFile {
+  #put(active: ActiveInode, handle: OpenHandle, mode: Pick<OpenFile, 'writes' | 'appends'>): OpenFile {
     const file: OpenFile = {
       handle,
       active,
       at: 0,
       writes: mode.writes,
       appends: mode.appends,
-      checksRoom: mode.checksRoom,
       openerPid: undefined,
       error: undefined,
-      reportedTo: 'none',
-      unreportedSinceMs: 0,
-      lost: undefined,
       expectedOffset: 0,
       sequentialBytes: 0,
       nearReads: 0,
@@ -146,12 +137,8 @@ export class Files {
    */
   open(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     this.checkCount();
-    const room = opensForWrite(flags) ? this.#options.writeBack.room() : undefined;
-    // A lack of room does not refuse the open, whatever its cause: truncating a file and punching holes need a
-    // descriptor that is open for writing.
-    const checked = room?.catch((error: unknown) => {
-      if (!isErrno(error, 'ENOSPC') && !(error instanceof UnfreedSpaceError)) throw error;
-    });
+    // A lack of room does not refuse the open: overwriting, truncating and punching holes need none.
+    const checked = opensForWrite(flags) ? this.#options.space.checkDisks() : undefined;
     return when(checked, () => this.#openNow(ino, flags, caller));
   }
 
@@ -165,7 +152,7 @@ export class Files {
       file.openerPid = caller.pid;
       // The truncation belongs to the write-back that begins here. Until that commits, the index keeps the whole old
       // file.
-      if (truncatesOnOpen(flags)) this.#truncate(active, 0, caller, 'now');
+      if (truncatesOnOpen(flags)) this.empty(active, caller);
       return file.handle;
     });
   }
@@ -187,7 +174,7 @@ export class Files {
       try {
         await this.#options.activeInodes.attach(ino, (active) => {
           active.linkable ||= linkable && active.row.links === 0;
-          this.#put(active, handle, { writes, appends: true, checksRoom: false });
+          this.#put(active, handle, { writes, appends: true });
         });
       } catch (error) {
         if (!isErrno(error, 'ESTALE')) throw error;
@@ -215,70 +202,64 @@ export class Files {
 
   read(ino: Ino, handle: OpenHandle, offset: number, bytes: number): Awaitable<ReadResult> {
     const file = this.#file(ino, handle);
-    if (file.lost !== undefined) throw file.lost;
+    checkNoLoss(file);
     return this.#options.reader.read(file, offset, bytes);
   }
 
   /** See `Namespace.contentAtHand`. */
   contentAtHand(ino: Ino, handle: OpenHandle, bytesMax: number): readonly Uint8Array[] | undefined {
     const { handles, top, row } = this.active(ino, handle);
-    const { reader, writeBack } = this.#options;
-    if (handles.length > 1 || top !== undefined || writeBack.staleSizes.has(ino)) return undefined;
-    return row.size > 0 && row.size <= bytesMax ? reader.atHand(row) : undefined;
-  }
-
-  staleFile(ino: Ino): StaleFile | undefined {
-    return describeStaleFile(ino, this.#options);
+    if (handles.length > 1 || top !== undefined) return undefined;
+    return row.size > 0 && row.size <= bytesMax ? this.#options.reader.atHand(row) : undefined;
   }
 
   write(ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
     const file = this.#file(ino, handle);
-    const { active } = file;
-    const { lockedFiles, writeBack } = this.#options;
-    if (caller.writesThrough !== true || active.row.allocatedBytes >= active.row.size) {
-      return lockedFiles.write(file, offset, data, caller);
-    }
-    const pendingBytes = (active.current?.liveBytes() ?? 0) + (active.committing?.liveBytes() ?? 0);
-    const isChecked = writeBack.isReplacing(active) || writeBack.fitsQuota(active, pendingBytes + data.length);
-    return isChecked
-      ? lockedFiles.write(file, offset, data, caller)
-      : this.#writeAlone(file, offset, Buffer.from(data), caller);
+    if (caller.writesMapping === true) return this.#writeMapping(file, offset, data, caller);
+    return this.#write(file, offset, data, caller);
   }
 
-  /**
-   * Only a commit finds out how much a write into a hole adds. One that may not fit gets a commit of its own, and fails
-   * alone.
-   */
-  async #writeAlone(file: OpenFile, offset: number, data: Buffer, caller: FileCaller): Promise<number> {
-    await this.#commit(file.active);
-    const bytes = await this.#options.lockedFiles.write(file, offset, data, caller);
-    await this.#commit(file.active);
-    return bytes;
+  #write(file: OpenFile, offset: number, data: Uint8Array, caller: FileCaller): Awaitable<number> {
+    const { lockedFiles, writeBack, checkWritable } = this.#options;
+    const check = (): void => {
+      checkWritable();
+      checkNoLoss(file);
+      lockedFiles.checkWrite(file, offset, caller);
+    };
+    check();
+    return writeBack.write(file.active, offset, data, caller, check);
   }
 
-  #truncate(active: ActiveInode, size: number, caller: FileCaller, times: GivenTimes | 'now' | undefined): void {
-    const writeBuffer = this.#options.writeBack.truncate(active, size);
-    if (times === 'now') {
-      const now = this.#options.now();
-      writeBuffer.times.ctime = now;
-      writeBuffer.times.mtime = now;
-    } else if (times !== undefined) {
-      this.#options.writeBack.date(active, times);
+  /** The kernel reports a refusal to the next msync, fsync or close. */
+  async #writeMapping(file: OpenFile, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
+    try {
+      return await this.#write(file, offset, data, caller);
+    } catch (thrown) {
+      this.#options.writeBack.reportLoss(file.active, asOperatingError(thrown));
+      throw thrown;
     }
+  }
+
+  /** @param times by default, now */
+  #truncate(active: ActiveInode, size: number, caller: FileCaller, times?: GivenTimes): void {
+    const { writeBack, clock } = this.#options;
+    const writeBuffer = writeBack.truncate(active, size);
+    const now = clock.now();
+    writeBack.date(active, times ?? { mtime: now, ctime: now });
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
     writeBuffer.recordChange = caller.recordChange;
   }
 
-  /** Truncates an open file to zero bytes, as part of the writes that follow. */
-  empty(active: ActiveInode, caller: FileCaller): void {
-    this.#truncate(active, 0, caller, 'now');
+  /** Truncates a file to zero bytes for its writer, as part of the writes that follow. */
+  empty(active: ActiveInode, caller: FileCaller, times?: GivenTimes): void {
+    this.#options.writeBack.admission.allowReplacement(active);
+    this.#truncate(active, 0, caller, times);
   }
 
   /**
    * Sets a file's size. While the file is open for writing, the change is committed with the writes that follow it.
-   * Otherwise it is committed at once. So is a truncation by another program on a full pool, because the writer's next
-   * refused write would undo it.
-   * @param times the times to commit with it; undefined means now, if the size changes
+   * Otherwise it is committed at once.
+   * @param times the times to commit with it; undefined means now
    * @throws OperatingError ESTALE, EISDIR, EINVAL; the error of a failed commit
    */
   truncate(
@@ -288,76 +269,36 @@ export class Files {
     times: GivenTimes | undefined,
     handle?: OpenHandle,
   ): Awaitable<void> {
-    let refused = (): void => undefined;
-    let urgent = false;
-    const attached = this.#options.activeInodes.attach(ino, (found) => {
+    const { activeInodes, lockedFiles, committer } = this.#options;
+    const attached = activeInodes.attach(ino, (found) => {
       if (isDirectory(found.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(found.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
       if (hasCustomerKey(found.row)) throw needsCustomerKey();
-      this.#options.lockedFiles.checkChange(found);
-      refused = this.#options.writeBack.staleSizes.asking(found);
+      lockedFiles.checkChange(found);
+      const file = handle === undefined ? undefined : this.#files.get(handle);
+      if (file !== undefined) checkNoLoss(file);
       // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.
       const byWriter =
         handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
       if (!byWriter) found.endVersion();
-      urgent = !byWriter && size < found.size && this.#options.writeBack.full;
-      // If the size stays the same, the kernel does not update the times.
-      this.#truncate(found, size, caller, times ?? (size === found.size ? undefined : 'now'));
+      if (byWriter && size === 0 && found.openForWriting) this.empty(found, caller, times);
+      else this.#truncate(found, size, caller, times);
       return found;
     });
-    return when(attached, (active) =>
-      active.openForWriting && !urgent ? undefined : withRollback(() => this.#commit(active), refused),
-    );
-  }
-
-  /** Reports a write error to fsync, once. */
-  #report(file: OpenFile): void {
-    const error = file.error ?? file.lost;
-    file.error = undefined;
-    if (error === undefined) return;
-    this.#options.writeBack.reported(file);
-    throw error;
-  }
-
-  /**
-   * Reports a write error to a writer before it closes the file. fsync reports it again, because earlier writes were
-   * lost too.
-   */
-  #reportToWriter(ino: Ino, handle: OpenHandle): void {
-    const file = this.#files.get(handle);
-    if (file?.active.ino !== ino) return;
-    this.#options.lockedFiles.checkWriter(file);
-    if (file.error === undefined || !file.writes || file.reportedTo !== 'none') return;
-    file.reportedTo = 'writer';
-    this.#options.writeBack.reported(file);
-    throw file.error;
-  }
-
-  /** Reports a write error to close. fsync reports it again. */
-  #reportToCloser(file: OpenFile): void {
-    const error = errorOfClose(file);
-    if (error === undefined) return;
-    if (file.reportedTo === 'writer' || !file.writes) {
-      file.reportedTo = 'closer';
-      this.#options.writeBack.reported(file);
-    }
-    throw error;
+    return when(attached, (active) => (active.openForWriting ? undefined : committer.commitOrThrow(active)));
   }
 
   /** Handles the close of a descriptor. A read-only handle has nothing to commit. */
   flush(ino: Ino, handle: OpenHandle): Awaitable<void> {
     const file = this.#file(ino, handle);
-    const commits = file.writes && lasts(file.active);
-    return when(commits ? this.#commitOnClose(file) : undefined, () => {
-      this.#reportToCloser(file);
-    });
+    checkNoLoss(file);
+    return file.writes && lasts(file.active) ? this.#commitOnClose(file.active) : undefined;
   }
 
-  #commitOnClose(file: OpenFile): Awaitable<void> {
-    const { active } = file;
+  #commitOnClose(active: ActiveInode): Awaitable<void> {
     const { committer, index, settings } = this.#options;
-    return when(active.top === undefined ? undefined : committer.commit(active), () =>
-      settings.durability === 'close' && errorOfClose(file) === undefined && active.position > index.durablePosition
+    return when(active.top === undefined ? undefined : committer.commitOrThrow(active), () =>
+      settings.durability === 'close' && active.position > index.durablePosition
         ? index.durable(active.position)
         : undefined,
     );
@@ -366,25 +307,23 @@ export class Files {
   async fsync(ino: Ino, handle: OpenHandle): Promise<void> {
     const file = this.#file(ino, handle);
     const { active } = file;
+    await this.#options.committer.commitOrThrow(active, true);
     // An unlinked file need not be durable: it can outlive the daemon, but not the programs that have it open.
-    await this.#options.committer.commitForSync(active);
-    this.#report(file);
-    if (active.row.links > 0) await this.#options.index.durable();
-    this.#report(file);
+    if (active.row.links > 0 && file.error === undefined) await this.#options.index.durable();
+    if (file.error !== undefined) throw file.error;
   }
 
   /** Handles the release of an open file. The last handle of an inode ends its write-back. */
   release(ino: Ino, handle: OpenHandle): Awaitable<void> {
+    const { activeInodes, writeBack, unsaved } = this.#options;
     const file = this.#file(ino, handle);
     const { active } = file;
     this.#files.delete(handle);
     active.closed(file);
-    if (active.handles.length > 0) {
-      // The error that this handle never received must not block the others.
-      if (file.error !== undefined || file.lost !== undefined) this.#options.writeBack.reported(file);
-      return;
-    }
-    return when(this.#commitOrDiscard(active), () => this.#options.activeInodes.settle(active));
+    if (file.writes && !active.openForWriting) writeBack.admission.useReplacement(active);
+    if (file.error !== undefined) unsaved.settled(active);
+    if (active.handles.length > 0) return;
+    return when(this.#commitOrDiscard(active), () => activeInodes.settle(active));
   }
 
   /** Commits the changes of an inode that is no longer open, or drops them if it has no name. */
@@ -398,25 +337,11 @@ export class Files {
 
   /**
    * Returns an inode's attributes, including uncommitted changes.
-   * @throws OperatingError ESTALE; a writer's unreported write error; ENOSPC, EDQUOT
+   * @throws OperatingError ESTALE
    */
-  attributes(ino: Ino, handle?: OpenHandle): Awaitable<Attributes> {
-    if (handle !== undefined) this.#reportToWriter(ino, handle);
+  attributes(ino: Ino): Awaitable<Attributes> {
     const { activeInodes } = this.#options;
-    const file = handle === undefined ? undefined : this.#files.get(handle);
-    const room = file?.checksRoom === true && file.active.ino === ino ? this.#checkRoom(file) : undefined;
-    return when(room, () => when(activeInodes.row(ino), (row) => statAttributes(row, activeInodes.get(ino))));
-  }
-
-  /**
-   * Refuses a write before the kernel has cached it, because a shell ignores errors from `close`. A file that is being
-   * replaced may need no room. The write's size is unknown, so an append needs a free block of its quotas.
-   */
-  async #checkRoom({ active, appends }: OpenFile): Promise<void> {
-    const { writeBack } = this.#options;
-    if (writeBack.isReplacing(active)) return;
-    if (appends) writeBack.checkQuota(active, STATFS_BLOCK_BYTES);
-    await writeBack.room(1, inodeStorageClass(active.row));
+    return when(activeInodes.row(ino), (row) => activeInodes.attributes(row));
   }
 
   /**
@@ -425,7 +350,7 @@ export class Files {
    */
   commitInode(ino: Ino): Awaitable<void> {
     const active = this.#options.activeInodes.get(ino);
-    return active?.top === undefined ? undefined : this.#commit(active);
+    return active?.top === undefined ? undefined : this.#options.committer.commitOrThrow(active);
   }
 
   /**
@@ -444,19 +369,11 @@ export class Files {
       activeInodes.settleLater(active);
     });
   }
-
-  /** @throws the error of a failed commit */
-  #commit(active: ActiveInode): Awaitable<void> {
-    const { poisons } = active;
-    return when(this.#options.committer.commit(active), () => {
-      if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
-    });
-  }
 }
 
-/** Returns the error that a close still has to report. */
-function errorOfClose({ error, reportedTo, lost }: OpenFile): OperatingError | undefined {
-  return (reportedTo === 'closer' ? undefined : error) ?? lost;
+/** @throws the error with which writes were lost while a writer had the file open */
+function checkNoLoss({ writes, error }: OpenFile): void {
+  if (writes && error !== undefined) throw error;
 }
 
 /** Returns true if the content outlives the last handle: the file has a name, or is being given one. */

@@ -5,12 +5,10 @@
  * Each step is one transaction that changes extents, size, times and references together (I3). Punching a hole through
  * very many extents takes several steps, each of which leaves a shorter hole.
  */
-import { must } from '../../../base/assert.js';
-import { withRollback } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
+import type { ByteRange } from '../../../data/storage/api/storage.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { sliceExtent } from '../../../metadata/index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -25,6 +23,8 @@ import type { AllocateMode, FileCaller } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { FILE_BYTES_MAX, SEEK_ROWS } from '../limits.js';
 import type { WriteBack } from '../write/write-back.js';
+import { preallocatedOverlap } from '../transactions/preallocations.js';
+import { preallocate } from './preallocate.js';
 import type { LockedFiles } from './locked-files.js';
 
 export interface RangesOptions {
@@ -60,8 +60,7 @@ export class RangeOperations {
 
   /**
    * Implements lseek(2) with SEEK_DATA or SEEK_HOLE. While the file is open for writing, all of it counts as data,
-   * because the kernel may hold pages that it has not sent and a program that skips holes would miss them. The front
-   * end must bring the size up to date first.
+   * because a mapping may hold pages that the kernel has not sent, and a program that skips holes would miss them.
    * @throws OperatingError ENXIO if `offset` is at or past the end, or only a hole follows; the error of a failed
    * commit
    */
@@ -97,8 +96,7 @@ export class RangeOperations {
   }
 
   /**
-   * Implements fallocate(2). Without `punch` or `zero` it reserves nothing: it checks that there is room now, and
-   * extends the file.
+   * Implements fallocate(2). Unless it punches a hole, later writes into the range have their room.
    * @throws OperatingError EFBIG, ENOSPC, EDQUOT; the error of a failed commit
    */
   async allocate(
@@ -112,26 +110,18 @@ export class RangeOperations {
     if (end > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
     const { writeBack, lockedFiles } = this.#options;
     lockedFiles.checkChange(active, !mode.punch && !mode.zero);
-    if (!mode.punch && !mode.zero) {
-      const more = end - Math.max(offset, active.size);
-      await writeBack.room(Math.max(more, 1), inodeStorageClass(active.row));
-      if (more > 0) writeBack.checkQuota(active, more);
-    }
-    // Earlier writes are committed separately, so that a refusal of the new size loses nothing else.
     await this.#settle(active);
-    const refused = writeBack.staleSizes.asking(active);
+    if (!mode.punch) await preallocate(this.#options, active, { start: offset, end });
     const writeBuffer = writeBack.noteContentChange(active, caller);
     const clears = mode.punch || mode.zero;
     if (!clears) writeBuffer.recordChange = caller.recordChange;
-    if (!mode.keepSize && end > writeBuffer.size) {
-      writeBuffer.truncate(end);
-      writeBack.changed(active);
-    }
-    await withRollback(() => this.#settle(active), refused);
-    if (clears) await this.#clear(active, offset, end, caller);
+    if (!mode.keepSize && end > writeBuffer.size) writeBack.truncate(active, end);
+    await this.#settle(active);
+    if (clears) await this.#clear(active, { start: offset, end }, mode, caller);
   }
 
-  async #clear(active: ActiveInode, offset: number, end: number, caller: FileCaller): Promise<void> {
+  async #clear(active: ActiveInode, range: ByteRange, { punch }: AllocateMode, caller: FileCaller): Promise<void> {
+    const { start: offset, end } = range;
     const { metadataStore, clock } = this.#options;
     for (let at = offset; at < end;) {
       const from = at;
@@ -141,9 +131,11 @@ export class RangeOperations {
         if (from >= stop) return end;
         const { droppedBytes, reached } = await clearRange(change, row, from, stop);
         change.count(0, -droppedBytes);
-        change.putInode(
-          change.withChangedContent(changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes })),
-        );
+        const cleared = changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes });
+        change.putInode(change.withChangedContent(cleared));
+        // A punched hole loses its room, and a zeroed range keeps that of its old data.
+        if (punch) this.#usePreallocation(change, cleared, { start: from, end: reached }, droppedBytes);
+        else if (droppedBytes > 0) metadataStore.preallocations.add(change, cleared, range, droppedBytes);
         change.onCommit(() => {
           active.contentVersion++;
         });
@@ -167,14 +159,11 @@ export class RangeOperations {
     if (target.offset + bytes > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
     await this.#settle(source.active);
     this.#options.lockedFiles.checkChange(target.active);
-    // The whole range is new if it begins at the end of the target. All holes of the source may lie in it.
-    const { size: sourceBytes, allocatedBytes } = source.active.row;
-    const dataBytes = Math.min(bytes, sourceBytes - source.offset) - Math.max(0, sourceBytes - allocatedBytes);
-    if (target.offset >= target.active.size) this.#options.writeBack.checkReplacement(target.active, dataBytes);
     this.#options.writeBack.noteContentChange(target.active, caller);
     await this.#settle(target.active);
-    const { metadataStore, onPackable, writeBack } = this.#options;
-    writeBack.staleSizes.checkPut(target.active, target.offset);
+    const { metadataStore, onPackable } = this.#options;
+    const { admission } = this.#options.writeBack;
+    const replaceableBytes = admission.replacedBytes(target.active, bytes);
     let packableBytes = 0;
     const { value, position } = await metadataStore.change(async (change) => {
       const from = await this.#row(change, source.active);
@@ -205,9 +194,10 @@ export class RangeOperations {
       }
       const size = Math.max(to.size, reached);
       change.count(0, copiedBytes - droppedBytes);
-      change.putInode(
-        change.withChangedContent({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes }),
-      );
+      const written = changedInode(to, { size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes });
+      change.putInode(change.withChangedContent(written));
+      const usedBytes = this.#usePreallocation(change, written, { start: target.offset, end: reached }, droppedBytes);
+      if (copiedBytes - droppedBytes <= usedBytes + replaceableBytes) change.quotas.enforced = false;
       if (packableBytes > 0) change.put(packableKey(to.ino), encodeNumber(0));
       change.onCommit(() => {
         target.active.contentVersion++;
@@ -221,9 +211,23 @@ export class RangeOperations {
       caller.recordChange?.(change, reached - target.offset);
       return reached - target.offset;
     });
+    admission.useReplacement(target.active, value);
     if (position > 0) target.active.position = position;
     if (packableBytes > 0) onPackable(target.active.ino, packableBytes);
     return value;
+  }
+
+  /**
+   * Takes the former holes of a range from the file's preallocation, and returns how many bytes that were.
+   * @param dataBytes the data that the range had
+   */
+  #usePreallocation(change: MetadataTransaction, row: InodeRow, range: ByteRange, dataBytes: number): number {
+    const { preallocations } = this.#options.metadataStore;
+    const preallocation = preallocations.get(row.ino);
+    if (preallocation === undefined) return 0;
+    const holeBytes = Math.max(0, preallocatedOverlap(preallocation, range.start, range.end) - dataBytes);
+    preallocations.put(change, row, { ...preallocation, bytes: preallocation.bytes - holeBytes });
+    return Math.min(holeBytes, preallocation.bytes);
   }
 
   async #row(change: MetadataTransaction, active: ActiveInode): Promise<InodeRow> {
@@ -235,10 +239,7 @@ export class RangeOperations {
    * @throws the error of a failed commit
    */
   async #settle(active: ActiveInode): Promise<void> {
-    if (active.top === undefined) return;
-    const { poisons } = active;
-    await this.#options.committer.commit(active);
-    if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
+    if (active.top !== undefined) await this.#options.committer.commitOrThrow(active);
   }
 }
 

@@ -5,28 +5,27 @@
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
-import { KiB, MiB } from '../../../base/limits.js';
 import type { BlobSource, RemoteContent } from '../../../data/storage/api/direct.js';
-import type { Storage, StoredBlob } from '../../../data/storage/api/storage.js';
+import type { ByteRange, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import { sliceExtent, type Extent } from '../../../metadata/index/schema/extent-row.js';
 import { extentRange } from '../../../metadata/index/schema/tables.js';
 import type { Activity } from '../api/activity.js';
-import { laterThan } from '../api/file-clock.js';
+import { laterThan } from '../api/file-times.js';
 import type { FileCaller, Ino, OpenHandle } from '../api/namespace.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import { extentOfRow } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { BATCH_SKEW_SECONDS, FILE_BYTES_MAX, LOCATED_BYTES_MIN } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { WriteCost } from '../write/admission.js';
+import { Grant } from '../write/grant.js';
 import type { WriteBack, BatchRange } from '../write/write-back.js';
 import type { Files } from './files.js';
 import type { LockedFiles } from './locked-files.js';
 
 /** A read of 1 MiB touches no more large extents. */
 const LOCATED_EXTENTS_MAX = 10;
-/** The sizes that `roomBytes` tries. The first is more than a mount keeps unsaved. */
-const ROOM_STEPS = [128 * MiB, 16 * MiB, 2 * MiB, 256 * KiB, 32 * KiB];
 
 /** Writes to one file that are committed together. A later range replaces an earlier one. */
 export interface WriteBatch {
@@ -37,6 +36,10 @@ export interface WriteBatch {
   /** The time of the last write, which the other process already shows as the file's mtime and ctime. */
   readonly time?: Time | undefined;
   readonly ranges: readonly BatchRange[];
+  /** The other process has accepted the writes under a grant, so no lack of room refuses them (I22). */
+  readonly isAccepted?: boolean | undefined;
+  /** The granted room that the other process has not used, and gives back. */
+  readonly returnedBytes?: number | undefined;
 }
 
 /** Bytes of a file that lie in a blob, from `offset` on. */
@@ -67,14 +70,9 @@ export class RemoteFiles {
     return this.options.files.reopen(ino, flags, isUnnamed);
   }
 
-  /** Returns a number of bytes that the file can probably gain, despite the free space and the quotas. */
-  roomBytes(ino: Ino, handle: OpenHandle): number {
-    const { files, writeBack } = this.options;
-    const active = files.active(ino, handle);
-    const storageClass = inodeStorageClass(active.row);
-    return (
-      ROOM_STEPS.find((bytes) => writeBack.hasRoom(bytes, storageClass) && writeBack.fitsQuota(active, bytes)) ?? 0
-    );
+  /** Returns an empty grant for a file. The caller must end it when it has closed the file. */
+  newGrant(ino: Ino, handle: OpenHandle): Grant {
+    return new Grant(this.options, this.options.files.active(ino, handle));
   }
 
   /**
@@ -85,7 +83,8 @@ export class RemoteFiles {
     const { files, writeBack, writer, storage, activity, checkWritable } = this.options;
     checkWritable();
     const storageClass = inodeStorageClass(files.active(ino, handle).row);
-    if (content.length > storage.blobBytesMax || !writeBack.hasRoom(content.length, storageClass)) return undefined;
+    if (content.length > storage.blobBytesMax || !writeBack.poolRoom.has(content.length, storageClass))
+      return undefined;
     return activity.during(() => writer.storeFrom(content, storageClass));
   }
 
@@ -99,43 +98,39 @@ export class RemoteFiles {
    * Commits a batch, or nothing of it. Nothing else may change the file's content meanwhile.
    * @throws OperatingError EFBIG, ENOSPC, EDQUOT, EPERM, EROFS, EIO
    */
-  async write(ino: Ino, handle: OpenHandle, batch: WriteBatch, caller: FileCaller): Promise<void> {
+  async write(ino: Ino, handle: OpenHandle, batch: WriteBatch, caller: FileCaller, grant?: Grant): Promise<void> {
     const { files, writeBack, activity, checkWritable } = this.options;
     checkWritable();
     const active = files.active(ino, handle);
-    const sent = batch.ranges.filter(({ content }) => content instanceof Uint8Array);
-    const sentBytes = sent.reduce((sum, { bytes }) => sum + bytes, 0);
-    await writeBack.roomForBatch(active, sentBytes, batch.empties);
-    await activity.during(() => this.#commit(active, () => this.#fill(active, batch, caller)));
+    const { admission } = writeBack;
+    const fill = (cost: WriteCost): void => {
+      this.#fill(active, batch, caller);
+      if (active.current !== undefined) admission.charge(active, active.current, cost);
+    };
+    const totalBytes = batch.ranges.reduce((sum, { bytes }) => sum + bytes, 0);
+    grant?.subtract(batch.returnedBytes ?? 0);
+    if (batch.isAccepted === true || totalBytes === 0) {
+      fill({ holeBytes: totalBytes, preallocatedBytes: 0 });
+      grant?.subtract(totalBytes);
+    } else {
+      await admission.admit(active, () => placeRanges(active, batch), caller.writesMapping === true, fill);
+    }
+    await activity.during(() => this.commit(ino));
   }
 
   /** Commits what other calls have left in the file's write buffer. @throws the error of a failed commit */
   async commit(ino: Ino): Promise<void> {
-    const { files, writeBack } = this.options;
-    try {
-      await files.commitInode(ino);
-    } finally {
-      writeBack.staleSizes.forget(ino);
-    }
-  }
-
-  async #commit(active: ActiveInode, fill: () => void): Promise<void> {
-    try {
-      fill();
-    } finally {
-      // The kernel of such a mount accepts our sizes, so a failed commit leaves it no wrong one.
-      await this.commit(active.ino);
-    }
+    await this.options.files.commitInode(ino);
   }
 
   /** Puts the whole batch into one write buffer, without a pause in which that could be committed. */
-  #fill(active: ActiveInode, { empties, appends, time, ranges }: WriteBatch, caller: FileCaller): void {
+  #fill(active: ActiveInode, batch: WriteBatch, caller: FileCaller): void {
     const { files, writeBack, lockedFiles } = this.options;
+    const { empties, appends, time, ranges } = batch;
     lockedFiles.checkBatch(active, appends && !empties);
-    const startSize = empties ? 0 : active.size;
-    const totalBytes = ranges.reduce((sum, { bytes }) => sum + bytes, 0);
-    const end = appends ? startSize + totalBytes : Math.max(0, ...ranges.map(({ offset, bytes }) => offset + bytes));
-    if (end > FILE_BYTES_MAX) refuse('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
+    if (placeRanges(active, batch).some(({ end }) => end > FILE_BYTES_MAX)) {
+      refuse('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
+    }
     if (empties) files.empty(active, caller);
     for (const range of ranges) writeBack.put(active, appends ? active.size : range.offset, range, caller);
     if (time !== undefined) this.#date(active, laterThan(active.row.ctime, time));
@@ -192,6 +187,13 @@ export class RemoteFiles {
     }
     return at === end ? extents : undefined;
   }
+}
+
+/** Returns the ranges of the file that a batch would write now. */
+function placeRanges(active: ActiveInode, { empties, appends, ranges }: WriteBatch): ByteRange[] {
+  if (!appends) return ranges.map(({ offset, bytes }) => ({ start: offset, end: offset + bytes }));
+  const start = empties ? 0 : active.size;
+  return [{ start, end: ranges.reduce((end, { bytes }) => end + bytes, start) }];
 }
 
 type BlobExtent = Extent & { readonly kind: 'blob' };

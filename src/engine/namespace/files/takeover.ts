@@ -2,19 +2,22 @@
  * Restores the namespace's state when this daemon takes over the mount of an earlier one: open files with their
  * handles, ghosts, and changes that the kernel believes to be saved.
  *
- * Those changes were only in the earlier daemon's memory. The kernel usually still caches the pages, so they are
- * fetched from it and written again before any request is served. If a page is gone, through memory pressure or direct
- * I/O, the file loses all its uncommitted changes and its handles get an error.
+ * Those changes were only in the earlier daemon's memory. They are written again before any request is served: small
+ * ones from the write journal, and whole pages of large ones from the kernel's cache. If such a page is gone, through
+ * memory pressure or direct I/O, the file loses all its uncommitted changes and its handles get an error.
  */
+import type { Clock } from '../../../base/async/clock.js';
 import type { SlotTable } from '../../../base/data/slot-table.js';
+import { RangeMap } from '../../../base/data/range-map.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
+import type { ByteRange } from '../../../data/storage/api/storage.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Files, TakenOverFile } from './files.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { FileCaller, Ino, OpenHandle } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { setState, type UnsavedFile } from '../inodes/unsaved-records.js';
+import { CACHED_PAGE_BYTES, type JournaledContent, type WriteJournal } from '../inodes/write-journal.js';
 import type { WriteBack } from '../write/write-back.js';
 
 /** Yields a range of a file from the kernel's cache, in order. It ends early at the first page that is not cached. */
@@ -35,19 +38,17 @@ export interface TakenOverState {
 interface Notes {
   readonly unsaved?: SlotTable;
   readonly written?: SlotTable;
+  readonly journal?: WriteJournal;
 }
 
 interface Dependencies {
-  readonly metadataStore: MetadataStore;
   readonly activeInodes: ActiveInodes;
   readonly files: Files;
+  readonly clock: Pick<Clock, 'now'>;
   readonly writeBack: WriteBack;
 }
 
-/**
- * The caller for writes that restore data. It makes the namespace set the times of restored data, because the kernel
- * does not send them again.
- */
+/** The caller for writes that restore data. */
 const OURSELVES: FileCaller = { uid: 0, gid: 0, pid: 0 };
 
 export class NamespaceTakeover {
@@ -67,34 +68,21 @@ export class NamespaceTakeover {
     const restoring = new Set(unsaved.filter(({ state }) => state === 'restoring').map(({ ino }) => ino));
     for (const file of unsaved) {
       const active = this.#dependencies.activeInodes.get(file.ino);
-      if (file.state === 'fsync-error') {
-        if (active !== undefined) this.#dependencies.writeBack.restoreFsyncError(active, file.end > 0);
-        this.#notes.unsaved?.remove(file.place);
-      } else if (file.state === 'dirty' && restoring.has(file.ino)) {
-        this.#notes.unsaved?.remove(file.place);
-      } else if (file.state !== 'stale-size' && file.known && active !== undefined) {
-        this.#restorable.push({ file, active });
-      } else {
-        await this.#lose(file, active);
-      }
+      if (file.state === 'dirty' && restoring.has(file.ino)) this.#notes.unsaved?.remove(file.place);
+      else if (file.known && active !== undefined) this.#restorable.push({ file, active });
+      else this.#lose(file);
     }
   }
 
-  async #lose(file: UnsavedFile, active: ActiveInode | undefined): Promise<void> {
-    const row = await this.#dependencies.metadataStore.inode(file.ino);
-    if (row !== undefined) this.#dependencies.writeBack.lose(file, row, active);
+  #lose(file: UnsavedFile): void {
+    this.loseWrite(file.ino);
     this.#forget(file);
   }
 
-  /**
-   * Drops a write up to `end` that the earlier daemon accepted and that cannot be repeated. The file's other unsaved
-   * changes go with it.
-   */
-  loseWrite(ino: Ino, end: number): void {
+  /** Drops the unsaved changes of a file, because a write that the earlier daemon accepted cannot be repeated. */
+  loseWrite(ino: Ino): void {
     const active = this.#dependencies.activeInodes.get(ino);
-    if (active !== undefined) {
-      this.#dependencies.writeBack.lose({ cutOffset: Infinity, end, state: 'dirty' }, active.row, active);
-    }
+    if (active !== undefined) this.#dependencies.writeBack.lose(active);
   }
 
   /** Removes the earlier daemon's records. This daemon has made its own where they still matter. */
@@ -109,40 +97,83 @@ export class NamespaceTakeover {
    * completely.
    */
   async restore(cached: CachedContent): Promise<Ino[]> {
+    const { journal } = this.#notes;
+    const journaled = journal?.inherit();
     const restored: Ino[] = [];
     for (const { file, active } of this.#restorable.splice(0)) {
       try {
         active.restoring = true;
-        await this.#write(file, active, cached);
+        await this.#write(file, active, journaled?.get(file.ino) ?? new RangeMap(), cached);
+        if (active.top !== undefined) journal?.keepFor(active, active.top);
         this.#forget(file);
         restored.push(file.ino);
       } catch (thrown) {
         crashOnBug(thrown);
-        await this.#lose(file, active);
+        this.#lose(file);
       } finally {
         active.restoring = false;
       }
     }
+    journal?.endInheritance();
     return restored;
   }
 
   /** @throws OperatingError if a page is missing or cannot be written */
-  async #write(file: UnsavedFile, active: ActiveInode, cached: CachedContent): Promise<void> {
+  async #write(
+    file: UnsavedFile,
+    active: ActiveInode,
+    journaled: JournaledContent,
+    cached: CachedContent,
+  ): Promise<void> {
     const { ino, cutOffset, end, written, dates } = file;
-    const { files, writeBack } = this.#dependencies;
+    const { files, writeBack, clock } = this.#dependencies;
     if (this.#notes.unsaved !== undefined) setState(this.#notes.unsaved, file, 'restoring');
     if (cutOffset < active.size) await files.truncate(ino, cutOffset, OURSELVES, undefined);
     for (const range of written) {
-      const to = Math.min(range.end, end);
-      let at = range.start;
-      for await (const data of cached(ino, at, to)) {
-        await writeBack.write(active, at, data, OURSELVES);
+      const kept = { start: range.start, end: Math.min(range.end, end) };
+      const cachedPages = (start: number, stop: number): AsyncIterable<Uint8Array> => cached(ino, start, stop);
+      let at = kept.start;
+      for await (const data of readWritten(kept, journaled, cachedPages)) {
+        await writeBack.restore(active, at, data, OURSELVES);
         at += data.length;
       }
-      if (at < to) throw new OperatingError('EIO', 'the kernel no longer caches the data');
     }
     if (active.size < end) await files.truncate(ino, end, OURSELVES, undefined);
     const [date] = dates;
-    if (date !== undefined) writeBack.redate(active, date.mtime);
+    if (date !== undefined) writeBack.date(active, { mtime: date.mtime, ctime: clock.now() });
   }
+}
+
+/**
+ * Yields the bytes of a written range, in order.
+ * @throws OperatingError EIO if some are neither in the journal nor in the kernel's cache
+ */
+async function* readWritten(
+  range: ByteRange,
+  journaled: JournaledContent,
+  cachedPages: (start: number, end: number) => AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  async function* readCached(start: number, end: number): AsyncGenerator<Uint8Array> {
+    if (start >= end) return;
+    const pagesStart = start - (start % CACHED_PAGE_BYTES);
+    const pagesEnd = Math.ceil(end / CACHED_PAGE_BYTES) * CACHED_PAGE_BYTES;
+    // A later write to a part of a page may have found it dropped, and have left a page with nothing else in it.
+    const hasSplitPage = journaled.within(pagesStart, pagesEnd).some(({ value }) => value !== undefined);
+    let at = start;
+    for await (const data of hasSplitPage ? [] : cachedPages(start, end)) {
+      yield data;
+      at += data.length;
+    }
+    if (at < end) throw new OperatingError('EIO', 'the kernel no longer caches the data');
+  }
+
+  let at = range.start;
+  if (at >= range.end) return;
+  for (const { start, end, value } of journaled.within(range.start, range.end)) {
+    if (value === undefined) continue;
+    yield* readCached(at, start);
+    yield value.data.subarray(start - value.offset, end - value.offset);
+    at = end;
+  }
+  yield* readCached(at, range.end);
 }

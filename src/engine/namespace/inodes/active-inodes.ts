@@ -25,8 +25,8 @@ import { dropContent, dropXattrs } from '../content/content.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { LookupCounts } from './lookup-counts.js';
 import { fileType, S_IFLNK } from '../api/modes.js';
-import type { Ino } from '../api/namespace.js';
-import { ActiveInode } from './active-inode.js';
+import type { Attributes, Ino } from '../api/namespace.js';
+import { ActiveInode, statAttributes } from './active-inode.js';
 import type { UnsavedFiles } from './unsaved.js';
 
 export class ActiveInodes {
@@ -62,6 +62,11 @@ export class ActiveInodes {
 
   get(ino: Ino): ActiveInode | undefined {
     return this.#activeInodes.get(ino);
+  }
+
+  /** Returns the attributes of an inode with this committed row. */
+  attributes(row: InodeRow): Attributes {
+    return statAttributes(row, this.get(row.ino), this.#metadataStore.preallocations.get(row.ino)?.bytes);
   }
 
   /** Returns true if the inode is open for writing, or has changes that are not committed. */
@@ -124,12 +129,11 @@ export class ActiveInodes {
     return this.#lookups.has(ino);
   }
 
-  /** Subtracts lookups, and returns true if the kernel no longer knows the inode. */
-  forget(ino: Ino, count: number, delivered: boolean): boolean {
+  /** Subtracts lookups, and drops the ghost of an inode that the kernel no longer knows. */
+  forget(ino: Ino, count: number, delivered: boolean): void {
     const lookupsLeft = this.#lookups.add(ino, -count);
-    if (lookupsLeft > 0 || (!delivered && ino < this.#inheritedEnd)) return false;
+    if (lookupsLeft > 0 || (!delivered && ino < this.#inheritedEnd)) return;
     this.#ghosts.delete(ino);
-    return true;
   }
 
   /** Returns the last row of a removed inode that the kernel still knows. */

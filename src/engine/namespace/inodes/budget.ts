@@ -1,6 +1,6 @@
 /**
- * The memory budget for the dirty data of all files. Data is always accepted, because the kernel has already released
- * it. A writer that overdraws the budget then waits, in order of arrival, until usage is back within it. The excess is
+ * The memory budget for the dirty data of all files. Data is always taken, because the request's memory must be released.
+ * A writer that overdraws the budget then waits, in order of arrival, until usage is back within it. The excess is
  * bounded by the requests in flight. Waiters hold no lock, and `relieve` commits the oldest write buffers, so memory is
  * always released eventually.
  *
@@ -59,6 +59,13 @@ export class MemoryBudget {
     this.#usedBytes -= bytes;
     while (this.#roomForLittle() && this.#smallWaiting.length > 0) this.#smallWaiting.shift()?.();
     this.#wakeLarge();
+  }
+
+  /** Lets all waiting writers go on, because their memory will not be released soon. */
+  wakeAll(): void {
+    for (const go of this.#smallWaiting.splice(0)) go();
+    for (const { go } of this.#waiting.splice(0)) go();
+    this.#waitingBytes = 0;
   }
 
   #wakeLarge(): void {

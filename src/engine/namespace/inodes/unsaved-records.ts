@@ -7,20 +7,17 @@
  *   written   inode               start of a written range       its end
  *   written   -inode              seconds of a modification time nanoseconds
  */
-import { must } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import type { SlotTable } from '../../../base/data/slot-table.js';
 import type { Ino } from '../api/namespace.js';
 
 /**
  * What a file's record says. A file can have one record of each state.
- * - `dirty`: it has uncommitted changes, or lost ones that a writer does not know of yet.
+ * - `dirty`: it has uncommitted changes, or lost ones whose writers are still open.
  * - `restoring`: a daemon had begun to write those changes again. A `dirty` record of the same file then shows only its
  *   progress.
- * - `stale-size`: changes were lost and all writers know it. Only the kernel's idea of the file's size is still wrong.
- * - `fsync-error`: a write or close has reported a loss, and fsync still has to.
  */
-export type UnsavedState = 'dirty' | 'restoring' | 'stale-size' | 'fsync-error';
+export type UnsavedState = 'dirty' | 'restoring';
 
 /** What shared memory records about the unsaved changes of one file. */
 export interface UnsavedRecord {
@@ -28,12 +25,9 @@ export interface UnsavedRecord {
   readonly state: UnsavedState;
   /** The offset at which the changes truncate the file, or Infinity. */
   readonly cutOffset: number;
-  /**
-   * The file's size with the changes. In the state `fsync-error` it is 1 if one more close must report the error too,
-   * and else 0.
-   */
+  /** The file's size with the changes. */
   readonly end: number;
-  /** True if every written range is recorded and no error is unreported, so that the changes can be restored. */
+  /** True if every written range is recorded and none was lost, so that the changes can be restored. */
   readonly known: boolean;
 }
 
@@ -45,8 +39,7 @@ export interface WrittenRange {
 }
 
 /**
- * An explicitly set modification time. It may be recorded twice: by the first daemon, and by one that was restoring the
- * file.
+ * A modification time. It may be recorded twice: by the first daemon, and by one that was restoring the file.
  */
 export interface DateNote {
   readonly mtime: Time;
@@ -61,21 +54,11 @@ export interface UnsavedFile extends UnsavedRecord {
 }
 
 /**
- * The state shares the first number with the inode, as its sign and fraction, so that one store adds a record or
- * changes its state.
+ * The state shares the first number with the inode, as its fraction, so that one store adds a record or changes its
+ * state.
  */
-const STATE_CODES = {
-  dirty: { sign: 1, fraction: 0 },
-  restoring: { sign: 1, fraction: 0.5 },
-  'stale-size': { sign: -1, fraction: 0 },
-  'fsync-error': { sign: -1, fraction: 0.5 },
-} as const satisfies Record<UnsavedState, unknown>;
-
-const STATES = Object.keys(STATE_CODES) as UnsavedState[];
-
 function encodeKey(ino: Ino, state: UnsavedState): number {
-  const { sign, fraction } = STATE_CODES[state];
-  return sign * (ino + fraction);
+  return state === 'restoring' ? ino + 0.5 : ino;
 }
 
 /** Writes a record at `place`, or at a new place if that is NO_PLACE or MISSING. Returns the place. */
@@ -97,10 +80,9 @@ function readRecord(table: SlotTable, place: number): UnsavedRecord {
   const cut = table.get(place, 1);
   const size = table.get(place, 2);
   const ino = Math.floor(Math.abs(key));
-  const state = STATES.find((each) => encodeKey(ino, each) === key);
   return {
     ino,
-    state: must(state, 'a record has a state'),
+    state: key === encodeKey(ino, 'restoring') ? 'restoring' : 'dirty',
     cutOffset: cut === 0 ? Infinity : cut - 1,
     end: size < 0 ? -1 - size : size,
     known: size < 0,
@@ -125,13 +107,12 @@ export function decodeUnsavedFiles(table: SlotTable, written?: SlotTable): Unsav
   }
   return table.places().map((place) => {
     const record = readRecord(table, place);
-    const hasData = record.state === 'dirty' || record.state === 'restoring';
     return {
       ...record,
       known: record.known && written !== undefined,
       place,
-      written: (hasData ? ranges.get(record.ino) : undefined) ?? [],
-      dates: (hasData ? dates.get(record.ino) : undefined) ?? [],
+      written: ranges.get(record.ino) ?? [],
+      dates: dates.get(record.ino) ?? [],
     };
   });
 }

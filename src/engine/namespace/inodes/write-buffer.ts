@@ -8,7 +8,6 @@
  *   open ──freeze──▶ frozen ──committed──▶ (dropped)
  *     └──────────poison──────┴──────────▶ dead
  */
-import type { OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import { assert } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import { NO_PLACE } from '../../../base/data/slot-table.js';
@@ -35,16 +34,19 @@ const NONE: readonly DirtyChunk[] = [];
 export class WriteBuffer {
   /** The monotonic time at which it was created. */
   readonly sinceMs: number;
+  /** Its number among the write buffers of its inode. */
+  readonly sequence: number;
   readonly ranges: RangeMap<DirtyChunk>;
   readonly times: WriteBufferTimes = {};
-  /** True if the caller set the modification time. Later writes to this buffer leave it alone. */
-  mtimeGiven = false;
-  /** If the ctime came from the kernel, this is the row's ctime that it replaces, even if that one is later. */
-  replacedCtime: Time | undefined;
   /** The file's size with this buffer's changes. */
   size: number;
   /** The content below this buffer is hidden from this offset on. */
   cutOffset = Infinity;
+  /** The file's preallocation ends at this offset. */
+  trimOffset = Infinity;
+  /** The bytes of the file that this buffer holds, and those of them that are not stored yet. */
+  liveBytes = 0;
+  unstoredBytes = 0;
   /** The mode bits that its commit clears. */
   modeLost = 0;
   /** Is called in the last transaction of its commit. */
@@ -56,16 +58,11 @@ export class WriteBuffer {
   notes: number[] | undefined;
   /** True if some range could not be recorded there because the table was full. */
   unnoted = false;
-  /**
-   * The quota reservation: `written` counts the bytes written past the stored content, and `bytes` the certain growth
-   * in usage.
-   */
-  reserved: {
-    readonly quotas?: readonly number[];
-    readonly owners?: readonly OwnerId[];
-    written: number;
-    bytes: number;
-  } = { written: 0, bytes: 0 };
+  /** True if a next daemon would need pages of the kernel's cache to restore it. */
+  usesCachedPages = false;
+  /** The most that its commit adds to the file's quotas, beyond what it takes from the file's preallocation. */
+  quotaBytes = 0;
+  preallocatedBytes = 0;
   /** The key of its staged blobs in the index, or undefined if it has none yet. */
   writeBackId: number | undefined;
   /** The chunks that are being stored, or were stored, as staged blobs. */
@@ -77,7 +74,8 @@ export class WriteBuffer {
   readonly #pieces = new Map<number, Pieces>();
 
   /** @param size the file's size below this buffer */
-  constructor(memory: ChunkMemory, size: number, sinceMs: number) {
+  constructor(memory: ChunkMemory, size: number, sinceMs: number, sequence: number) {
+    this.sequence = sequence;
     this.#memory = memory;
     this.#firstSize = size;
     this.size = size;
@@ -89,6 +87,8 @@ export class WriteBuffer {
 
   #releaseBytes(chunk: DirtyChunk, bytes: number): void {
     chunk.liveBytes -= bytes;
+    this.liveBytes -= bytes;
+    if (chunk.state === 'dirty') this.unstoredBytes -= bytes;
     if (chunk.liveBytes > 0 || chunk.state !== 'dirty') return;
     if (this.#windows?.get(this.#windowOf(chunk.base)) === chunk) return;
     this.#drop(chunk);
@@ -101,13 +101,6 @@ export class WriteBuffer {
 
   #windowOf(offset: number): number {
     return Math.floor(offset / this.#memory.windowBytes);
-  }
-
-  /** Returns how many bytes of the file this buffer holds. */
-  liveBytes(): number {
-    let bytes = 0;
-    for (const range of this.ranges.ranges) bytes += range.end - range.start;
-    return bytes;
   }
 
   /** Returns how many of the bytes from `start` to `end` this buffer holds. */
@@ -193,6 +186,8 @@ export class WriteBuffer {
 
   #set(start: number, end: number, chunk: DirtyChunk): void {
     chunk.liveBytes += end - start;
+    this.liveBytes += end - start;
+    if (chunk.state === 'dirty') this.unstoredBytes += end - start;
     this.ranges.set(start, end, chunk);
   }
 
@@ -235,6 +230,7 @@ export class WriteBuffer {
   /** Sets the file's size. Data past it is dropped, and hidden in the content below. */
   truncate(size: number): void {
     assert(!this.frozen && !this.dead, 'truncation of a closed write buffer');
+    if (size <= this.size) this.trimOffset = Math.min(this.trimOffset, size);
     if (size < this.size) {
       this.cutOffset = Math.min(this.cutOffset, size);
       this.ranges.cut(size);
@@ -254,6 +250,7 @@ export class WriteBuffer {
   close(): void {
     const chunks = this.#chunks();
     this.ranges.clear();
+    this.liveBytes = 0;
     this.#windows = undefined;
     for (const chunk of chunks) {
       if (chunk.state === 'dirty' || chunk.state === 'stored') this.#drop(chunk);

@@ -58,7 +58,7 @@ export async function readPlacementPage(
   const last = extents.at(-1);
   return {
     size: active?.size ?? row.size,
-    pendingBytes: (active?.current?.liveBytes() ?? 0) + (active?.committing?.liveBytes() ?? 0),
+    pendingBytes: (active?.current?.liveBytes ?? 0) + (active?.committing?.liveBytes ?? 0),
     extents: extents.length,
     inlineBytes,
     blobs,

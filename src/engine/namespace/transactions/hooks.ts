@@ -8,6 +8,7 @@ export interface InstalledHooks {
   keepVersions(change: MetadataTransaction, unlinked: Set<number>): Awaitable<void>;
   guardLocks(change: MetadataTransaction): Awaitable<void>;
   guardMirrors(change: MetadataTransaction): Awaitable<void>;
+  followPreallocations(change: MetadataTransaction): void;
   raiseEvents(change: MetadataTransaction, reports: KeyReports): Awaitable<void>;
 }
 
@@ -23,7 +24,8 @@ const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) 
   // A locked file is refused with EPERM before a quota can fail with EDQUOT. No later hook changes an inode, a name or
   // content (I12).
   (change, installed) => change.writtenKeys && installed.guardLocks(change),
-  // The next four hooks do not depend on each other.
+  // The next five hooks do not depend on each other.
+  (change, installed) => installed.followPreallocations(change),
   (change) => change.classWatch?.finish(),
   (change) => (change.usesQuotas ? change.chargeQuotas() : undefined),
   (change) => (change.usesOwnerQuotas ? change.ownerQuotas.finish(change) : undefined),

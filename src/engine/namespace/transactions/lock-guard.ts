@@ -18,7 +18,7 @@ import {
 import { NO_DIRECTORY } from '../../../metadata/index/schema/lock-rows.js';
 import { parseExtentKey, parseNumberKey, parseXattrKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { ACCESS_ACL } from '../api/acl.js';
-import { sameTime } from '../api/file-clock.js';
+import { sameTime } from '../api/file-times.js';
 import {
   checkRetention,
   hasLock,

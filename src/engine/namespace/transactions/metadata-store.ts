@@ -30,6 +30,7 @@ import { type Counters, decodeCounters } from '../../../metadata/index/schema/wo
 import type { Storage } from '../../../data/storage/api/storage.js';
 import { isDirectory } from '../api/modes.js';
 import { INODE_CACHE_MAX } from '../limits.js';
+import { Claims } from './claims.js';
 import { ClassSet } from './class-set.js';
 import { ClockWatch } from './clock-watch.js';
 import { withHooks, type InstalledHooks } from './hooks.js';
@@ -37,6 +38,7 @@ import { KnownNames } from './known-names.js';
 import { Locations } from './locations.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
 import { OwnerQuotas } from './owner-quotas.js';
+import { Preallocations } from './preallocations.js';
 import { Quotas } from './quotas.js';
 import { guardMirrors } from './mirror-guard.js';
 import { MirrorSet } from './mirror-set.js';
@@ -62,6 +64,8 @@ export class MetadataStore {
   readonly buckets = new Map<number, BucketRow>();
   readonly quotas = new Quotas(this.buckets);
   readonly ownerQuotas = new OwnerQuotas();
+  readonly claims = new Claims(this.quotas, this.ownerQuotas);
+  readonly preallocations = new Preallocations(this.claims);
   /** The optional features that the pool has used. */
   readonly features = new Set<OptionalFeature>();
   /**
@@ -73,6 +77,7 @@ export class MetadataStore {
     guardLocks: () => undefined,
     raiseEvents: () => undefined,
     guardMirrors: (change) => guardMirrors(change, this),
+    followPreallocations: (change) => this.preallocations.follow(change),
   };
   /**
    * Called first at each commit, before the commit is visible to other callers. The S3 workers' caches rely on it
@@ -146,7 +151,9 @@ export class MetadataStore {
       if (!(error instanceof DecodeError)) throw error;
       return `the counters cannot be read: ${error.message}`;
     }
-    return (await this.#loadQuotas()) ?? ownerDamage ?? snapshotDamage ?? classDamage ?? mirrorDamage;
+    const quotaDamage = await this.#loadQuotas();
+    await this.preallocations.load(this.index, async (ino) => tryDecode(() => this.inode(ino)));
+    return quotaDamage ?? ownerDamage ?? snapshotDamage ?? classDamage ?? mirrorDamage;
   }
 
   async #loadQuotas(): Promise<string | undefined> {

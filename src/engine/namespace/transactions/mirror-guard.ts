@@ -19,7 +19,7 @@ import {
   type InodeRow,
 } from '../../../metadata/index/schema/inode-row.js';
 import { parseExtentKey, TABLES } from '../../../metadata/index/schema/tables.js';
-import { sameTime } from '../api/file-clock.js';
+import { sameTime } from '../api/file-times.js';
 import { isDirectory } from '../api/modes.js';
 import { findEntryName } from './entry-names.js';
 import { isExempt } from './lock-changes.js';

@@ -66,7 +66,9 @@ export class OwnerQuotas {
   readonly rows = new Map<OwnerId, OwnerQuotaRow>();
   /** In a cluster, the usage that each other partition has last reported. It counts against the limits too. */
   readonly elsewhere = new Map<number, ReadonlyMap<OwnerId, QuotaCount>>();
-  /** Bytes that were written and will count once they are committed. */
+  /** Called when an owner has got a quota. */
+  onAdded: () => void = () => undefined;
+  /** The bytes that `Claims` has reserved. They count against the limits. */
   readonly #reservedBytes = new Map<OwnerId, number>();
   /** The parts of completed uploads until they are removed, and their bytes, which their objects count already. */
   readonly #joinedParts = new Map<number, InodeRow>();
@@ -100,14 +102,18 @@ export class OwnerQuotas {
     return { bytes, inodes };
   }
 
-  /** Returns the error for an addition that certainly does not fit. */
-  refusal(owners: readonly OwnerId[], bytes: number, inodes = 0): QuotaError | undefined {
+  /** Works like `usage`, and adds the reserved bytes. */
+  claimedUsage(owner: OwnerId, row = this.rows.get(owner)): QuotaCount {
+    const { bytes, inodes } = this.usage(owner, row);
+    return { bytes: bytes + (this.#reservedBytes.get(owner) ?? 0), inodes };
+  }
+
+  /** Works like `Quotas.refusal`. */
+  refusal(owners: readonly OwnerId[], bytes: number, inodes = 0, reserveBytes = 0): QuotaError | undefined {
     for (const owner of owners) {
       const row = this.rows.get(owner);
-      const used = this.usage(owner);
-      const limit =
-        row &&
-        exceededLimit(row, { ...used, bytes: used.bytes + (this.#reservedBytes.get(owner) ?? 0) }, { bytes, inodes });
+      const used = this.claimedUsage(owner);
+      const limit = row && exceededLimit(row, { ...used, bytes: used.bytes - reserveBytes }, { bytes, inodes });
       if (limit !== undefined) return new QuotaError(ownerTitle(owner), limit);
     }
     return undefined;
@@ -218,11 +224,20 @@ export class OwnerQuotaChange {
     }
     if (change.quotas.enforced) {
       const joined = this.#joinedBytes?.get(owner) ?? 0;
-      const current = committed.usage(owner, row);
-      const limit = limitOfGrowth(row, committed.usage(owner), { ...current, bytes: current.bytes - joined }, joined);
+      const current = committed.claimedUsage(owner, row);
+      const limit = limitOfGrowth(
+        row,
+        committed.claimedUsage(owner),
+        { ...current, bytes: current.bytes - joined },
+        joined,
+      );
       if (limit !== undefined) throw new QuotaError(ownerTitle(owner), limit);
     }
     change.put(ownerQuotaKey(owner), encodeOwnerQuota(row));
-    change.onCommit(() => committed.rows.set(owner, row));
+    change.onCommit(() => {
+      const isNew = !committed.rows.has(owner);
+      committed.rows.set(owner, row);
+      if (isNew) committed.onAdded();
+    });
   }
 }

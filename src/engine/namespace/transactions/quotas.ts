@@ -82,8 +82,10 @@ export class Quotas {
   readonly joinedParts = new Set<number>();
   /** For the quota of a split bucket, the usage that the other partitions have last reported. */
   readonly elsewhere = new Map<number, QuotaCount>();
+  /** Called when a quota has got another enclosing one, or is gone. */
+  onMoved: () => void = () => undefined;
   readonly #rows = new Map<number, Quota>();
-  /** Bytes that were written and will count once they are committed. */
+  /** The bytes that `Claims` has reserved. They count against the limits. */
   readonly #reservedBytes = new Map<number, number>();
   readonly #get: Lookup = (quota) => this.#rows.get(quota);
 
@@ -104,8 +106,10 @@ export class Quotas {
 
   /** Stores a row that was read or committed; undefined removes it. */
   set(quota: number, row: Quota | undefined): void {
+    const before = this.#rows.get(quota);
     if (row === undefined) this.#rows.delete(quota);
     else this.#rows.set(quota, row);
+    if (before !== undefined && before.parent !== row?.parent) this.onMoved();
   }
 
   effective(quota: number): number {
@@ -130,15 +134,19 @@ export class Quotas {
     return other === undefined ? own : { bytes: own.bytes + other.bytes, inodes: own.inodes + other.inodes };
   }
 
+  /** Works like `totalUsage`, and adds the reserved bytes. */
+  claimedUsage(quota: number, row: Quota | undefined): QuotaCount {
+    const { bytes, inodes } = this.totalUsage(quota, row);
+    return { bytes: bytes + (this.#reservedBytes.get(quota) ?? 0), inodes };
+  }
+
   /** Returns what may still be added under a quota, less the reserved bytes. It is Infinity if there is no limit. */
   room(quota: number): QuotaCount {
     let bytes = Infinity;
     let inodes = Infinity;
     for (const [at, row] of chain(this.#get, quota)) {
-      const used = this.totalUsage(at, row);
-      if (row.bytesMax !== undefined) {
-        bytes = Math.min(bytes, row.bytesMax - used.bytes - (this.#reservedBytes.get(at) ?? 0));
-      }
+      const used = this.claimedUsage(at, row);
+      if (row.bytesMax !== undefined) bytes = Math.min(bytes, row.bytesMax - used.bytes);
       if (row.inodesMax !== undefined) inodes = Math.min(inodes, row.inodesMax - used.inodes);
     }
     return { bytes: Math.max(0, bytes), inodes: Math.max(0, inodes) };
@@ -147,15 +155,12 @@ export class Quotas {
   /**
    * Returns the error for an addition that certainly does not fit under a quota, which names the innermost limit in its
    * way.
+   * @param reserveBytes how far a limit may be exceeded
    */
-  refusal(quota: number, bytes: number, inodes = 0): QuotaError | undefined {
+  refusal(quota: number, bytes: number, inodes = 0, reserveBytes = 0): QuotaError | undefined {
     for (const [at, row] of chain(this.#get, quota)) {
-      const used = this.totalUsage(at, row);
-      const limit = exceededLimit(
-        row,
-        { ...used, bytes: used.bytes + (this.#reservedBytes.get(at) ?? 0) },
-        { bytes, inodes },
-      );
+      const used = this.claimedUsage(at, row);
+      const limit = exceededLimit(row, { ...used, bytes: used.bytes - reserveBytes }, { bytes, inodes });
       if (limit !== undefined) return this.error(at, limit);
     }
     return undefined;
@@ -172,13 +177,13 @@ export class Quotas {
    */
   statusBelow(quota: number, pool: FileSystemStatus): FileSystemStatus {
     const limits = this.chain(quota);
-    const bytes = limits.find(([, { bytesMax }]) => bytesMax !== undefined)?.[1];
+    const [innermost = 0, bytes] = limits.find(([, { bytesMax }]) => bytesMax !== undefined) ?? [];
     const inodes = limits.find(([, { inodesMax }]) => inodesMax !== undefined)?.[1];
     const room = this.room(quota);
     let status = pool;
     if (bytes?.bytesMax !== undefined) {
       const blocks = (of: number): number => Math.floor(of / pool.blockBytes);
-      const free = Math.max(0, bytes.bytesMax - countedUsage(bytes).bytes);
+      const free = Math.max(0, bytes.bytesMax - countedUsage(bytes).bytes - (this.#reservedBytes.get(innermost) ?? 0));
       const blocksAvailable = Math.min(pool.blocksAvailable, blocks(room.bytes));
       status = { ...status, blocks: blocks(bytes.bytesMax), blocksFree: blocks(free), blocksAvailable };
     }
@@ -190,10 +195,7 @@ export class Quotas {
     return status;
   }
 
-  /**
-   * Reserves bytes for a coming commit, or releases them if negative. This only allows an early error; the commit
-   * enforces the limits.
-   */
+  /** Reserves bytes for a coming commit, or releases them if negative. */
   reserve(quotas: readonly number[], bytes: number): void {
     for (const at of quotas) {
       const reserved = (this.#reservedBytes.get(at) ?? 0) + bytes;
@@ -214,7 +216,7 @@ export class QuotaChange {
   #joinedBytes: Map<number, number> | undefined;
   /**
    * Counting and repairs switch this off, because they add nothing that was not stored before. So do deletions, which
-   * must succeed.
+   * must succeed, and the commits of accepted writes.
    */
   enforced = true;
   readonly #quotas: Quotas;
@@ -313,8 +315,8 @@ export class QuotaChange {
   }
 
   #checkLimits(quota: number, row: Quota): void {
-    const before = this.#quotas.totalUsage(quota, this.#quotas.get(quota));
-    const limit = limitOfGrowth(row, before, this.#quotas.totalUsage(quota, row), this.#joinedBytes?.get(quota));
+    const before = this.#quotas.claimedUsage(quota, this.#quotas.get(quota));
+    const limit = limitOfGrowth(row, before, this.#quotas.claimedUsage(quota, row), this.#joinedBytes?.get(quota));
     if (limit !== undefined) throw this.#quotas.error(quota, limit);
   }
 }

@@ -46,7 +46,6 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK, S_ISGID, isRegular } from '../api/modes.js';
 import type { Attributes, FileCaller, DirectoryEntry, Ino, RecordChange } from '../api/namespace.js';
-import { statAttributes } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { LINKS_MAX } from '../limits.js';
 import { checkNotBucket } from './bucket-directories.js';
@@ -157,7 +156,7 @@ export class Directories {
   }
 
   #attributes(row: InodeRow): Attributes {
-    return statAttributes(row, this.#activeInodes.get(row.ino));
+    return this.#activeInodes.attributes(row);
   }
 
   /**

@@ -19,7 +19,7 @@ import {
   type PosixAcl,
   type Grants,
 } from '../api/acl.js';
-import { sameTime } from '../api/file-clock.js';
+import { sameTime } from '../api/file-times.js';
 import { fileType, isDirectory, S_IFLNK, S_ISGID, S_ISUID } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
 import type { Omission } from '../api/snapshots.js';

@@ -99,7 +99,7 @@ export class CommitPlanner {
    */
   #aloneBytesMin(writeBuffer: WriteBuffer, storageClass: number): number {
     const { storage, space } = this.#options;
-    const plentyBytes = Math.max(space.usableBytesOf(storageClass) * FREE_SHARE_OF_POOL, 2 * writeBuffer.liveBytes());
+    const plentyBytes = Math.max(space.usableBytesOf(storageClass) * FREE_SHARE_OF_POOL, 2 * writeBuffer.liveBytes);
     if (writeBuffer.ranges.size === 1 || space.blobRoomOf(storageClass) >= plentyBytes) return storage.smallBytesMax;
     return Math.max(storage.smallBytesMax, repackedBytesMin(storage.profileOf(storageClass).k, storage.blobBytesMax));
   }
@@ -155,11 +155,7 @@ export class CommitPlanner {
 
   #storeRanges(ranges: readonly DirtyRange[], storageClass: number): Promise<StoredBlob> {
     const parts = ranges.flatMap((range) => range.parts);
-    const only = parts[0];
-    const { writer } = this.#options;
-    return parts.length === 1 && only !== undefined
-      ? writer.store(only, storageClass)
-      : writer.gather(parts, storageClass);
+    return this.#options.writer.storeClaimed(parts, storageClass);
   }
 
   /** Gathers small ranges into blobs if they are too much for one transaction. Returns those that stay inline. */

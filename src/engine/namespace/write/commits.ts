@@ -6,7 +6,8 @@
  * been committed had the writes arrived in another order.
  *
  *   frozen ───────all data stored────────▶ prepared ──transaction──▶ committed
- *      └────────────any failure──────────────┴──▶ poisoned
+ *    ▲ ├────────────any other failure────────┼──▶ poisoned
+ *    └─┴────────────no space─────────────────┘
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { assert, must } from '../../../base/assert.js';
@@ -22,6 +23,7 @@ import { packableKey } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { isPackable } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { preallocatedOverlap, trimmedPreallocation } from '../transactions/preallocations.js';
 import { clearRange, dropContent, putExtent, type ContentStep as Cleared, cutStep } from '../content/content.js';
 import type { FreshExtent, FreshFile } from '../packing/fresh-files.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
@@ -43,10 +45,9 @@ interface Cursor {
 interface ActiveCommit {
   readonly active: ActiveInode;
   readonly writeBuffer: WriteBuffer;
-  /** The inode's `sequence` when the commit began. */
-  readonly sequence: number;
   readonly leavingBytes: number;
   prepared: Prepared | undefined;
+  hasFailed: boolean;
 }
 
 /** The outcome of one step of a commit. */
@@ -65,6 +66,8 @@ interface Step {
   offset: number;
   size: number;
   allocatedBytes: number;
+  /** The holes that it fills in the range of the file's preallocation. */
+  preallocatedBytes: number;
   fresh: FreshExtent[];
   /** The offsets at which inline extents may begin after this step. */
   inline: number[];
@@ -103,11 +106,30 @@ export class Committer {
   }
 
   /**
-   * Commits everything written to the inode before this call. It never throws or rejects: a failure is reported through
-   * the handles.
+   * Commits everything written to the inode before this call. It never throws or rejects: a loss is reported through
+   * the handles, and a commit that has found no space is repeated later.
    */
   commit(active: ActiveInode): Promise<void> | undefined {
-    return this.#commitUpTo(active, active.sequence);
+    return this.#commitUpTo(active, active.sequence, active.failures);
+  }
+
+  /**
+   * Works like `commit`, for a caller that depends on the result.
+   * @param isForSync the caller will sync
+   * @throws the error of a failed commit
+   */
+  commitOrThrow(active: ActiveInode, isForSync = false): Awaitable<void> {
+    const { failures } = active;
+    return when(isForSync ? this.#commitForSync(active) : this.commit(active), () => {
+      if (active.failures !== failures) throw must(active.lastError, 'a failed commit has an error');
+    });
+  }
+
+  /** Drops the changes of a removed file. */
+  discard(active: ActiveInode): Promise<void> | undefined {
+    this.#options.writeBack.discard(active);
+    if (active.commitDone === undefined) this.#options.onSettled(active);
+    return active.commitDone;
   }
 
   /**
@@ -115,7 +137,7 @@ export class Committer {
    * that they share the sync: each one interrupts all streams on a rotating disk. It waits no longer than its own data
    * has taken.
    */
-  commitForSync(active: ActiveInode): Promise<void> | undefined {
+  #commitForSync(active: ActiveInode): Promise<void> | undefined {
     const large = [active.committing, active.current].find(
       (buffer) => buffer !== undefined && buffer.staged.length > 0,
     );
@@ -129,11 +151,12 @@ export class Committer {
     await writer.drained(clock, Math.min(SYNC_GATHER_MS_MAX, ageMs));
   }
 
-  #commitUpTo(active: ActiveInode, target: number): Promise<void> | undefined {
+  /** @param failures those of the inode before the call, which makes only one attempt at a commit that finds no space */
+  #commitUpTo(active: ActiveInode, target: number, failures: number): Promise<void> | undefined {
     while (active.settledSequence < target) {
-      if (active.commitDone === undefined && active.current === undefined) return undefined;
+      if (active.commitDone === undefined && (active.top === undefined || active.failures !== failures)) break;
       const done = active.commitDone ?? this.#begin(active);
-      if (done !== undefined) return done.then(() => this.#commitUpTo(active, target));
+      if (done !== undefined) return done.then(() => this.#commitUpTo(active, target, failures));
     }
     return undefined;
   }
@@ -141,16 +164,15 @@ export class Committer {
   /** Returns undefined if the commit has already ended. */
   #begin(active: ActiveInode): Promise<void> | undefined {
     const { writeBack, memory, onSettled } = this.#options;
-    const { sequence } = active;
-    const writeBuffer = writeBack.freeze(active);
+    const writeBuffer = active.committing ?? writeBack.freeze(active);
     const leavingBytes = writeBuffer.dirtyMemoryBytes();
     memory.budget.leaving(leavingBytes);
-    const commit: ActiveCommit = { active, writeBuffer, sequence, leavingBytes, prepared: undefined };
+    const commit: ActiveCommit = { active, writeBuffer, leavingBytes, prepared: undefined, hasFailed: false };
     let running: Awaitable<void> = undefined;
     try {
       running = this.#commit(commit);
     } catch (error) {
-      writeBack.poison(active, writeBuffer, asOperatingError(error));
+      this.#fail(commit, error);
     }
     const ending = running instanceof Promise ? this.#endLater(commit, running) : this.#end(commit);
     if (ending === undefined) {
@@ -165,9 +187,7 @@ export class Committer {
   }
 
   #commit(commit: ActiveCommit): Awaitable<void> {
-    const { active, writeBuffer } = commit;
-    this.#options.writeBack.staleSizes.committing(active, writeBuffer);
-    return writeBuffer.staged.length > 0 ? this.#commitAfterStaging(commit) : this.#commitStored(commit);
+    return commit.writeBuffer.staged.length > 0 ? this.#commitAfterStaging(commit) : this.#commitStored(commit);
   }
 
   async #commitAfterStaging(commit: ActiveCommit): Promise<void> {
@@ -189,27 +209,33 @@ export class Committer {
     try {
       await running;
     } catch (error) {
-      this.#options.writeBack.poison(commit.active, commit.writeBuffer, asOperatingError(error));
+      this.#fail(commit, error);
     }
     await this.#end(commit);
   }
 
-  #end({ active, writeBuffer, sequence, leavingBytes, prepared }: ActiveCommit): Promise<void> | undefined {
+  #fail(commit: ActiveCommit, error: unknown): void {
+    commit.hasFailed = true;
+    this.#options.writeBack.fail(commit.active, commit.writeBuffer, asOperatingError(error));
+  }
+
+  #end({ active, writeBuffer, leavingBytes, prepared, hasFailed }: ActiveCommit): Promise<void> | undefined {
+    const { memory, writeBack, unsaved } = this.#options;
+    memory.budget.left(leavingBytes);
+    const isStalled = hasFailed && !writeBuffer.dead && active.committing === writeBuffer;
+    if (isStalled) return this.#abandon(prepared);
     if (active.committing === writeBuffer) active.committing = undefined;
     active.settledSequence =
-      active.current === undefined ? active.sequence : Math.max(active.settledSequence, sequence);
-    this.#options.memory.budget.left(leavingBytes);
-    this.#options.writeBack.unreserve(writeBuffer);
+      active.current === undefined ? active.sequence : Math.max(active.settledSequence, writeBuffer.sequence);
     // The order matters if the process dies here: the truncation must not be repeated once the records of the written
     // ranges are gone.
-    if (!writeBuffer.dead) this.#options.unsaved.changed(active);
-    this.#options.unsaved.ended(writeBuffer);
-    this.#options.unsaved.settled(active);
-    writeBuffer.close();
+    if (!writeBuffer.dead) unsaved.changed(active);
+    writeBack.end(active, writeBuffer);
+    unsaved.settled(active);
     return writeBuffer.dead ? this.#abandon(prepared) : undefined;
   }
 
-  /** Queues the blobs of a dropped write buffer for the collector. */
+  /** Queues the blobs of a failed commit for the collector. */
   async #abandon(prepared: Prepared | undefined): Promise<void> {
     for (const stored of prepared?.blobs ?? []) await this.#options.writer.abandon(stored);
   }
@@ -248,6 +274,8 @@ export class Committer {
     const changed = this.#options.metadataStore.change((change) =>
       when(change.inode(active.ino), (row) => {
         if (row === undefined || writeBuffer.dead) return { next: undefined, stagedLeft: true, gone: true };
+        // The writes have claimed their room, even if a limit was lowered since (I22).
+        change.quotas.enforced = false;
         const shortened =
           from === undefined && writeBuffer.cutOffset < row.size
             ? this.#shortened(change, active, writeBuffer.cutOffset, row)
@@ -307,16 +335,16 @@ export class Committer {
   ): Awaitable<Stepped> {
     const { index, offset } = from ?? { index: 0, offset: prepared.extents[0]?.offset ?? 0 };
     const { size, allocatedBytes } = row;
-    const step: Step = { row, index, offset, size, allocatedBytes, fresh: [], inline: [] };
+    const step: Step = { row, index, offset, size, allocatedBytes, preallocatedBytes: 0, fresh: [], inline: [] };
     return when(this.#putExtents(change, active, prepared, step), () => {
       // The write-back may have failed while this step yielded. Nothing of it may commit then.
       if (writeBuffer.dead) throw must(active.lastError, 'a failed write-back has an error');
       const next = step.index < prepared.extents.length ? { index: step.index, offset: step.offset } : undefined;
       this.#putRow(change, writeBuffer, prepared, step, next === undefined);
       change.onCommit(() => {
-        // The reservation ends exactly when the usage is counted. Other writers run while this step waits for the lock
+        // The claim ends exactly when the usage is counted. Other writers run while this step waits for the lock
         // or for room in the log.
-        this.#options.writeBack.unreserve(writeBuffer);
+        if (next === undefined) this.#options.metadataStore.claims.release(writeBuffer);
         active.contentVersion++;
         if (next === undefined && active.committing === writeBuffer) active.committing = undefined;
       });
@@ -387,6 +415,8 @@ export class Committer {
       step.fresh.push(...fresh);
       step.inline.push(...inline);
     }
+    const preallocation = this.#options.metadataStore.preallocations.get(row.ino);
+    step.preallocatedBytes += Math.max(0, preallocatedOverlap(preallocation, offset, reached) - droppedBytes);
     step.allocatedBytes += reached - offset - droppedBytes;
     step.size = Math.max(step.size, reached);
     step.offset = reached === end ? (extents[++step.index]?.offset ?? end) : reached;
@@ -406,6 +436,11 @@ export class Committer {
     // A commit may carry nothing but times.
     change.putInode(extents.length > 0 || written.size !== row.size ? change.withChangedContent(written) : written);
     if (packableBytes > 0) change.put(packableKey(ino), encodeNumber(0));
+    const { preallocations } = this.#options.metadataStore;
+    const preallocation = trimmedPreallocation(preallocations.get(ino), writeBuffer.trimOffset);
+    if (preallocation !== undefined) {
+      preallocations.put(change, written, { ...preallocation, bytes: preallocation.bytes - step.preallocatedBytes });
+    }
     if (last) writeBuffer.recordChange?.(change);
     const bytes = fresh.reduce((sum, extent) => sum + extent.bytes, 0);
     const whole = row.allocatedBytes === 0 ? { ino, generation, extents: fresh, bytes } : undefined;

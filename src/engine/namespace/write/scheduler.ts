@@ -1,6 +1,7 @@
 /**
- * Starts the commits that no operation on the file itself waits for: of files that stay open, after `commitIntervalMs`;
- * of the oldest write buffers, when memory is short; and of all files, when the pool is synced.
+ * Starts the commits that no operation on the file itself waits for: of files that stay open, and of stalled ones,
+ * after `commitIntervalMs`; of the oldest write buffers, when memory is short; and of all files, when the pool is
+ * synced.
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
@@ -10,6 +11,7 @@ import type { Committer } from './commits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { COMMITS_IN_FLIGHT_MAX } from '../limits.js';
+import type { Preallocations } from '../transactions/preallocations.js';
 import type { WriteBack } from './write-back.js';
 import type { NamespaceSettings } from '../api/namespace.js';
 
@@ -75,11 +77,12 @@ export class CommitScheduler {
   #tick(): void {
     const now = this.#clock.monotonicMs();
     const intervalMs = this.#settings.commitIntervalMs;
-    const due: ActiveInode[] = [];
+    const { stalled } = this.#writeBack.poolRoom;
+    const due = [...stalled].filter((active) => !this.#due.has(active));
     let oldestMs = Infinity;
     for (const active of this.#writeBack.dirty.values()) {
       const { current } = active;
-      if (current === undefined) continue;
+      if (current === undefined || stalled.has(active)) continue;
       if (active.restoring || isScratch(active, current)) {
         // No commit will store its held windows.
         this.#writeBack.sequences.end(current);
@@ -91,7 +94,7 @@ export class CommitScheduler {
     for (const active of due) this.#due.add(active);
     if (due.length > 0) void this.#tasks.finish(() => aFewAtOnce(due, (active) => this.#commitDue(active)));
     if (oldestMs < Infinity) this.#arm(Math.max(1, oldestMs + intervalMs - now));
-    else if (this.#writeBack.dirty.size > 0) this.#arm(intervalMs);
+    else if (this.#writeBack.dirty.size + stalled.size > 0) this.#arm(intervalMs);
   }
 
   #relieve(): void {
@@ -101,6 +104,7 @@ export class CommitScheduler {
     if (started && !this.#budget.tight) return;
     for (const active of this.#writeBack.dirty.values()) {
       if (this.#due.size >= COMMITS_IN_FLIGHT_MAX) return;
+      if (this.#writeBack.poolRoom.stalled.has(active)) continue;
       // A partly restored file is committed only if the rest of it would otherwise wait for memory forever.
       if (!active.restoring || this.#budget.overdrawn) this.#commitSoon(active);
     }
@@ -112,15 +116,18 @@ export class CommitScheduler {
   }
 
   /**
-   * Commits those of the files in which written data replaces other data. A file that is being replaced as a whole is
-   * left alone.
+   * Commits those of the files in which written data replaces other data, or a preallocation. A file that is being
+   * replaced as a whole is left alone.
    */
-  commitOverwrites(activeInodes: readonly ActiveInode[]): Promise<void> {
-    return this.commitAll(activeInodes.filter(overwrites));
+  commitOverwrites(activeInodes: readonly ActiveInode[], preallocations: Preallocations): Promise<void> {
+    const fillsPreallocation = ({ ino, top, restoring }: ActiveInode): boolean =>
+      top !== undefined && !restoring && preallocations.get(ino) !== undefined;
+    return this.commitAll(activeInodes.filter((active) => overwrites(active) || fillsPreallocation(active)));
   }
 
   async #commit(active: ActiveInode): Promise<void> {
-    await this.#committer.commit(active);
+    const isRemoved = active.row.links === 0 && active.handles.length + active.holds === 0;
+    await (isRemoved ? this.#committer.discard(active) : this.#committer.commit(active));
     await this.#pause();
   }
 
@@ -173,8 +180,7 @@ async function aFewAtOnce(
 
 /**
  * Returns true for an unlinked file that need not be committed, since no program can find it after a crash. It is still
- * committed if overwritten staged blobs waste space, or if it is no longer open (the kernel may send its times that
- * late); that commit removes it.
+ * committed if overwritten staged blobs waste space.
  */
 function isScratch({ row, handles }: ActiveInode, current: WriteBuffer): boolean {
   return row.links === 0 && handles.length > 0 && !current.hasDeadBlobs;

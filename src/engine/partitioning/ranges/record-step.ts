@@ -29,7 +29,7 @@ import {
 import { replicationKey } from '../../../metadata/index/schema/outbox-rows.js';
 import { orphanKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
-import { sameTime } from '../../namespace/api/file-clock.js';
+import { sameTime } from '../../namespace/api/file-times.js';
 import { S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket, FileOwner } from '../../namespace/api/object-store.js';

@@ -31,7 +31,7 @@ import type { Log } from '../../../base/log.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import type { ObjectChangeFeed, Outdated } from '../../../engine/namespace/api/object-change-feed.js';
 import { PREPARED, type OutdatedRecords } from '../session/outdated-records.js';
-import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune } from '../wire/encode.js';
+import { encodeInvalidateEntry, encodeInvalidateInode } from '../wire/encode.js';
 import type { KernelFeatures } from '../wire/kernel-features.js';
 import { IN_FLIGHT_MAX, isHarmless } from './notifications.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
@@ -62,7 +62,7 @@ export interface OutdatedCachesOptions {
   readonly records: OutdatedRecords;
   /** Resolves to an errno or 0. */
   readonly send: (message: Buffer) => Promise<number>;
-  readonly kernel: () => Pick<KernelFeatures, 'expiresNames' | 'prunes'>;
+  readonly kernel: () => Pick<KernelFeatures, 'expiresNames'>;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -235,7 +235,7 @@ export class OutdatedCaches {
   }
 
   async #dropInode({ ino, isDirectory }: Outdated['inodes'][number]): Promise<number> {
-    const { changes, clock, kernel } = this.#options;
+    const { changes, clock } = this.#options;
     // A file's content has not changed, and dropping its pages would wait for its write-back.
     const message = encodeInvalidateInode(ino, isDirectory ? 0 : -1, 0);
     let errno = await this.#notify(message);
@@ -245,10 +245,6 @@ export class OutdatedCaches {
       if (errno !== ENOENT || !changes.hasLookups(ino)) break;
       await clock.sleep(pauseMs);
       if (changes.hasLookups(ino)) errno = await this.#notify(message);
-    }
-    // The kernel keeps a file's ctime for as long as it keeps the inode.
-    if (errno === 0 && !isDirectory && kernel().prunes) {
-      errno = await this.#notify(encodePrune(ino));
     }
     return isHarmless(errno) ? 0 : errno;
   }

@@ -6,8 +6,7 @@
  *
  * Unlike other notifications, this one is written by the event loop, so the kernel must not wait for us while it
  * processes it. The kernel locks the file's pages. Only a process with the file open can keep a page locked or dirty,
- * and `Namespace.contentAtHand` returns nothing if another handle is open. It also returns nothing while the kernel has
- * a stale size for the file, which the notification could change.
+ * and `Namespace.contentAtHand` returns nothing if another handle is open.
  */
 import { opensForWrite, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
 import type { OpenHandle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';

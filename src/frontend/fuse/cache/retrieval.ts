@@ -3,14 +3,14 @@
  * served. The answers arrive on the connection like requests, behind any that programs have sent in the meantime. Those
  * requests are held here in order.
  *
- * Kernels released before mid-2026 also return pages that they have not read yet. The READ for such a page is then
- * among the held requests, so any range that a held READ covers counts as not cached.
+ * Kernels released before mid-2026 also return pages that they have not read yet, or that a write has filled only in
+ * part. A page that a held READ or such a WRITE covers therefore counts as not cached.
  */
 import { Buffer } from 'node:buffer';
 import { limitWait, type Clock } from '../../../base/async/clock.js';
 import { FUSE_IO_BYTES_MAX, MiB } from '../../../base/limits.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
-import { decodeRead } from '../wire/decode.js';
+import { decodeRead, decodeWrite } from '../wire/decode.js';
 import { encodeRetrieve } from '../wire/encode.js';
 import { IN_HEADER_BYTES, Opcode, PAGE_BYTES, RETRIEVE_IN_BYTES } from '../wire/protocol.js';
 import { FuseRequest } from '../wire/request.js';
@@ -59,13 +59,22 @@ export class Retrieval {
     if (this.#heldBytes > HELD_BYTES_MAX) this.#answer(undefined);
   }
 
-  /** True if a held READ covers any of these bytes. */
-  #isBeingRead(ino: Ino, start: number, end: number): boolean {
+  /** True if a held request may have left a page with any of these bytes incomplete. */
+  #isBeingFilled(ino: Ino, start: number, end: number): boolean {
+    const overlaps = (offset: number, bytes: number): boolean => offset < end && offset + bytes > start;
+    const splitsPage = (offset: number): boolean =>
+      offset % PAGE_BYTES !== 0 && overlaps(offset - (offset % PAGE_BYTES), PAGE_BYTES);
     return this.#held.some((message) => {
-      if (opcodeOf(message) !== Opcode.READ) return false;
+      const opcode = opcodeOf(message);
+      if (opcode !== Opcode.READ && opcode !== Opcode.WRITE) return false;
       const request = new FuseRequest(message, 0, message.length);
-      const { offset, bytes } = decodeRead(request);
-      return request.ino === ino && offset < end && offset + bytes > start;
+      if (request.ino !== ino) return false;
+      if (opcode === Opcode.READ) {
+        const { offset, bytes } = decodeRead(request);
+        return overlaps(offset, bytes);
+      }
+      const { offset, data } = decodeWrite(request);
+      return splitsPage(offset) || splitsPage(offset + data.length);
     });
   }
 
@@ -92,7 +101,7 @@ export class Retrieval {
       // Ask a second time: any READ that was in flight during the first answer has arrived before the second one.
       if (data === undefined || data.length <= at - from || (await this.#ask(ino, from, 1)) === undefined) return;
       const to = from + data.length;
-      if (this.#isBeingRead(ino, from, to)) return;
+      if (this.#isBeingFilled(ino, from, to)) return;
       yield data.subarray(at - from);
       at = to;
     }

@@ -1,17 +1,14 @@
 /**
  * Operations on inodes: attributes, link targets, extended attributes, and the file system as a whole.
  *
- * With the write-back cache the kernel owns mtime and ctime. It follows link, rename, unlink and setxattr with a
- * SETATTR of both times that has no handle, even for an inode that has just lost its last name. A change of owner
- * arrives with FATTR_KILL_SUIDGID but without FATTR_MODE, so we must clear the set-id bits ourselves.
+ * A change of owner arrives with FATTR_KILL_SUIDGID but without FATTR_MODE, so we must clear the set-id bits ourselves.
  */
 import { Buffer } from 'node:buffer';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
-import { errnoNumber, OperatingError, isErrno } from '../../../base/errors.js';
+import { errnoNumber, OperatingError } from '../../../base/errors.js';
 import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
 import { privilegesLost, S_ISGID, XATTR_CREATE } from '../../../engine/namespace/api/modes.js';
-import type { Attributes, FileCaller, Ino, Namespace, OpenHandle } from '../../../engine/namespace/api/namespace.js';
-import { isReading } from '../session/readers.js';
+import type { Attributes, FileCaller, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import { unorderedValidity, type FuseContext, type FuseOperation } from './context.js';
 import {
   decodeGetattr,
@@ -49,60 +46,32 @@ function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: FileCalle
  * Clears the set-id bits before an operation whose reply carries no attributes, and tells the kernel, which would
  * otherwise keep showing its cached mode.
  */
-export async function clearPrivileges(context: FuseContext, request: FuseRequest, ino = request.ino): Promise<void> {
+export function clearPrivileges(context: FuseContext, request: FuseRequest, ino = request.ino): Awaitable<void> {
   const { namespace } = context;
-  const mode = await modeWithoutPrivileges(namespace, ino, request);
-  // The kernel's flusher may have sent the times of this operation already, and would not send them again.
-  const keepsCtime = request.datesContent;
-  if (mode !== undefined) await namespace.setattr(ino, { mode, keepsCtime }, request);
-  // The previous daemon may have died between clearing the bits and telling the kernel.
-  if (mode !== undefined || request.isResent()) await context.dropAttributes(ino);
+  return when(modeWithoutPrivileges(namespace, ino, request), (mode) => {
+    if (mode !== undefined) return when(namespace.setattr(ino, { mode }, request), () => context.dropAttributes(ino));
+    // The previous daemon may have died between clearing the bits and telling the kernel.
+    return request.isResent() ? context.dropAttributes(ino) : undefined;
+  });
 }
 
 /** Returns the handlers of the operations on attributes, by opcode. */
 export function attributeOperations(context: FuseContext): Map<number, FuseOperation> {
-  const { namespace, outbox, validity, staleFiles } = context;
-
-  /** Passes attributes on once the kernel's own size of the file is no longer being raised. */
-  function whenSized(
-    ino: Ino,
-    attributes: Awaitable<Attributes>,
-    answer: (attributes: Attributes) => void,
-  ): Awaitable<void> {
-    return when(attributes, (found) => when(staleFiles.raised(ino), () => answer(found)));
-  }
+  const { namespace, outbox, validity } = context;
 
   function getattr(request: FuseRequest): Awaitable<void> {
     const { flags, handle } = decodeGetattr(request);
-    const found =
-      (flags & GetattrFlag.HANDLE) === 0 ? namespace.getattr(request.ino) : attributesByHandle(request, handle);
-    return whenSized(request.ino, found, (attributes) => {
-      encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, validity);
-    });
-  }
-
-  /** A descriptor whose writes a lock, a full pool or a full quota refuses can still read and seek. */
-  function attributesByHandle({ ino, pid }: FuseRequest, handle: OpenHandle): Awaitable<Attributes> {
-    const refuseWriter = async (thrown: unknown): Promise<Attributes> => {
-      if (!(await isReading(pid))) throw thrown;
-      return namespace.getattr(ino);
-    };
-    try {
-      const found = namespace.getattr(ino, handle);
-      if (!(found instanceof Promise)) return found;
-      return found.catch((thrown: unknown) => {
-        if (!isErrno(thrown, 'ENOSPC') && !isErrno(thrown, 'EDQUOT')) throw thrown;
-        return refuseWriter(thrown);
-      });
-    } catch (thrown) {
-      if (!isErrno(thrown, 'EPERM')) throw thrown;
-      return refuseWriter(thrown);
-    }
+    return when(
+      namespace.getattr(request.ino, (flags & GetattrFlag.HANDLE) === 0 ? undefined : handle),
+      (attributes) => {
+        encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, validity);
+      },
+    );
   }
 
   function statx(request: FuseRequest): Awaitable<void> {
     decodeStatx(request);
-    return whenSized(request.ino, namespace.getattr(request.ino), (attributes) => {
+    return when(namespace.getattr(request.ino), (attributes) => {
       encodeStatx(outbox.memory, outbox.reserve(request, STATX_OUT_BYTES), attributes, validity);
     });
   }
@@ -112,7 +81,7 @@ export function attributeOperations(context: FuseContext): Map<number, FuseOpera
     const kills = (killPrivileges || asked.uid !== undefined || asked.gid !== undefined) && asked.mode === undefined;
     return when(kills ? modeWithoutPrivileges(namespace, request.ino, request) : undefined, (mode) => {
       const change = mode === undefined ? asked : { ...asked, mode };
-      return whenSized(request.ino, namespace.setattr(request.ino, change, request, handle), (attributes) => {
+      return when(namespace.setattr(request.ino, change, request, handle), (attributes) => {
         encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, unorderedValidity(context));
       });
     });

@@ -8,7 +8,6 @@ import type { Validity } from '../wire/encode.js';
 import type { MountState } from '../session/mount-state.js';
 import type { ReplyOutbox } from '../session/outbox.js';
 import type { Priming } from '../cache/priming.js';
-import type { StaleFiles } from '../cache/stale-files.js';
 import type { RequestMeters } from '../session/meters.js';
 import type { KernelFeatures } from '../wire/kernel-features.js';
 import type { FuseRequest } from '../wire/request.js';
@@ -31,7 +30,6 @@ export interface FuseContext {
   readonly retries: LookupRetries;
   /** Must be informed of every file that is opened. */
   readonly priming: Priming;
-  readonly staleFiles: StaleFiles;
   /** The names that the object store has changed behind the kernel's caches. */
   readonly outdated: Pick<OutdatedCaches, 'inUse' | 'has' | 'renamed'>;
   /** Supplies the `user.ostraka.…` attributes. */
@@ -41,8 +39,8 @@ export interface FuseContext {
   kernel(): KernelFeatures;
   /** Records that the namespace has started (positive) or finished (negative) writing this many bytes. */
   writing(bytes: number): void;
-  /** Reports that a write-back to this inode failed, so that the kernel's cache of it must be dropped. */
-  writebackFailed(ino: Ino): void;
+  /** Schedules dropping the kernel's cached pages and attributes of this inode. */
+  invalidate(ino: Ino): void;
   /** Returns true while the kernel may still have pages of this inode that must be dropped. */
   awaitsInvalidation(ino: Ino): boolean;
   /** Makes the kernel write back and drop this inode's cached content or listing. */

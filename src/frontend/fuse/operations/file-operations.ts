@@ -12,9 +12,7 @@ import type { SharedFiles } from '../../api/shared-files.js';
 import { decodeClosingOwner } from '../wire/locks.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { FuseContext, FuseOperation } from './context.js';
-import { writeBehindRead, wrongSizeError } from '../cache/stale-files.js';
 import { isControlInode } from '../session/control-directory.js';
-import type { WriteCall } from '../session/readers.js';
 import { isSnapshotInode } from '../session/snapshot-directory.js';
 import {
   decodeClose,
@@ -22,10 +20,8 @@ import {
   decodeFsync,
   decodeOpen,
   decodeRead,
-  decodeReadFlags,
   decodeTmpfile,
   decodeWrite,
-  type ReadIn,
   type WriteIn,
 } from '../wire/decode.js';
 import { encodeEntry, encodeOpen, encodeSize } from '../wire/encode.js';
@@ -51,37 +47,12 @@ export function keepingPages({ shared }: FuseContext, flags: number): number {
   return OpenReplyFlag.KEEP_CACHE | (isDirect ? OpenReplyFlag.DIRECT_IO : 0);
 }
 
-/**
- * Returns the flags that tell the kernel how to cache a file that is being opened. ../README.md explains why
- * FOPEN_DIRECT_IO must not be mixed with the write-back cache.
- */
+/** Returns the flags that tell the kernel how to cache a file that is being opened. */
 function cachingOf(context: FuseContext, ino: Ino, flags: number): number {
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless some were refused.
   const mayHoldRefusedWrites = context.namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino);
   return keepingPages(context, flags) & (mayHoldRefusedWrites ? ~OpenReplyFlag.KEEP_CACHE : -1);
-}
-
-/**
- * Corrects the kernel's size of a file that is being opened after a failed write. Returns false if the size may stay
- * too small.
- */
-function correctSize(context: FuseContext, ino: Ino): Awaitable<boolean> {
-  // Without the write-back cache, the kernel asks for the size again once it has dropped the attributes.
-  if (context.awaitsInvalidation(ino) && !context.kernel().ownsSizes) {
-    return context.dropAttributes(ino).then(() => true);
-  }
-  // The first raise may have failed, or been overtaken by the truncation that the kernel was still applying.
-  context.staleFiles.raiseSize(ino);
-  return context.staleFiles.raised(ino);
-}
-
-/**
- * Makes the kernel send a GETATTR before the first write. That request may refuse the write, and its answer has the
- * short validity after which a writer notices a dead daemon.
- */
-function announceWrites(context: FuseContext, ino: Ino, flags: number): Awaitable<void> {
-  return opensForWrite(flags) && context.kernel().ownsSizes ? context.dropAttributes(ino) : undefined;
 }
 
 /** The operations that create and release file handles. */
@@ -92,25 +63,13 @@ export function openOperations(context: FuseContext): Map<number, FuseOperation>
     const { flags, openFlags } = decodeOpen(request);
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
     const opened = when(cleared, () => namespace.open(request.ino, flags, request));
-    return when(opened, (handle) =>
-      when(announceWrites(context, request.ino, flags), () =>
-        when(correctSize(context, request.ino), (isCorrect) => answerOpen(request, handle, flags, isCorrect)),
-      ),
-    );
+    // After lost writes, the kernel asks for the file's size again once it has dropped the attributes.
+    const sized = (): Awaitable<void> =>
+      context.awaitsInvalidation(request.ino) ? context.dropAttributes(request.ino) : undefined;
+    return when(opened, (handle) => when(sized(), () => answerOpen(request, handle, flags)));
   }
 
-  /** A writer gets its handle even if the size is wrong, because it may be about to replace the content. */
-  function answerOpen(
-    request: FuseRequest,
-    handle: OpenHandle,
-    flags: number,
-    hasCorrectSize: boolean,
-  ): Awaitable<void> {
-    if (!hasCorrectSize && !opensForWrite(flags)) {
-      return when(namespace.release(request.ino, handle), () => {
-        throw wrongSizeError();
-      });
-    }
+  function answerOpen(request: FuseRequest, handle: OpenHandle, flags: number): void {
     // A snapshot's files share one handle, which needs neither a release nor a record for the next daemon.
     if (!isSnapshotInode(request.ino)) {
       state.opened(handle, request.ino, flags, false, request.number());
@@ -196,26 +155,14 @@ export function openOperations(context: FuseContext): Map<number, FuseOperation>
   ]);
 }
 
-function readOperation({ namespace, outbox, meters, staleFiles }: FuseContext): FuseOperation {
-  function read(request: FuseRequest): Awaitable<void> {
-    const asked = decodeRead(request);
-    request.brief = asked.bytes <= READ_ALONE_BYTES_MAX;
-    if (!staleFiles.lacks(request.ino, asked.offset, asked.offset + asked.bytes)) {
-      return readNow(request, asked, undefined);
-    }
-    return writeBehindRead(decodeReadFlags(request), request.pid).then((write) => readNow(request, asked, write));
-  }
+export function fileOperations(context: FuseContext): Map<number, FuseOperation> {
+  const { namespace, outbox, meters } = context;
 
-  function readNow(
-    request: FuseRequest,
-    { handle, offset, bytes }: ReadIn,
-    write: WriteCall | undefined,
-  ): Awaitable<void> {
+  function read(request: FuseRequest): Awaitable<void> {
+    const { handle, offset, bytes } = decodeRead(request);
+    request.brief = bytes <= READ_ALONE_BYTES_MAX;
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
-        // Staleness is checked last, because a write may fail while the read waits for a disk.
-        if (write === undefined) staleFiles.check(request.ino, offset, offset + bytes);
-        else staleFiles.checkFill(request.ino, handle, offset, offset + bytes, write);
         const total = totalLength(content.pieces);
         assert(total <= bytes, 'a read returned more bytes than were requested');
         outbox.pieces(request, content.pieces);
@@ -226,12 +173,6 @@ function readOperation({ namespace, outbox, meters, staleFiles }: FuseContext): 
     });
   }
 
-  return read;
-}
-
-export function fileOperations(context: FuseContext): Map<number, FuseOperation> {
-  const { namespace, outbox, meters } = context;
-
   function write(request: FuseRequest): Awaitable<void> {
     const asked = decodeWrite(request);
     // The namespace clears the bits for every user but root, even if the kernel does not ask for it.
@@ -239,63 +180,49 @@ export function fileOperations(context: FuseContext): Map<number, FuseOperation>
       (asked.flags & WriteFlag.KILL_SUIDGID) !== 0 || (request.uid !== 0 && (asked.flags & WriteFlag.CACHE) === 0);
     // A shared mount never lets the kernel cache the attributes of a file with unsaved writes.
     const isLeftToNamespace = context.shared !== undefined && request.uid !== 0;
-    if (!clears || isLeftToNamespace) return writeNow(request, asked);
+    const clearing = clears && !isLeftToNamespace ? clearPrivileges(context, request) : undefined;
+    if (!(clearing instanceof Promise)) return writeNow(request, asked);
     const data = Buffer.from(asked.data); // the batch's memory does not outlive an await
-    return clearPrivileges(context, request).then(() => writeNow(request, { ...asked, data }));
+    return clearing.then(() => writeNow(request, { ...asked, data }));
   }
 
   function writeNow(request: FuseRequest, { handle, offset, flags, fileFlags, data }: WriteIn): Awaitable<void> {
     let written: Awaitable<number>;
-    request.writesFromCache = (flags & WriteFlag.CACHE) !== 0;
+    request.writesMapping = (flags & WriteFlag.CACHE) !== 0;
     // The kernel names a lock owner only in a write that bypasses its pages.
     request.writesDirectly = (flags & WriteFlag.LOCK_OWNER) !== 0;
-    request.appends = !request.writesFromCache && appends(fileFlags);
-    request.writesThrough =
-      !request.writesFromCache && ((fileFlags & constants.O_DIRECT) === 0 || !request.datesContent);
+    request.appends = !request.writesMapping && appends(fileFlags);
     try {
       written = namespace.write(request.ino, handle, offset, data, request);
-      // A daemon of an earlier release may have opened the file with FOPEN_DIRECT_IO. The kernel then sends no FSYNC.
-      // On a shared mount, a sync may wait for a page that any other write keeps locked.
-      const maySync = context.shared === undefined || request.writesDirectly;
-      if (maySync && request.writesThrough && (fileFlags & constants.O_DSYNC) !== 0) {
+      // The kernel sends no FSYNC after a write with FOPEN_DIRECT_IO, which only a shared mount uses.
+      if (context.shared !== undefined && request.writesDirectly && (fileFlags & constants.O_DSYNC) !== 0) {
         written = when(written, (bytes) => when(namespace.fsync(request.ino, handle, false), () => bytes));
       }
     } catch (thrown) {
-      refused(request, flags, data.length, thrown);
-      return;
+      return refused(request, thrown);
     }
-    if (written instanceof Promise) return writeLater(request, flags, written, data.length);
+    if (written instanceof Promise) return writeLater(request, written, data.length);
     meters.writtenBytes += written;
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), written);
   }
 
-  async function writeLater(
-    request: FuseRequest,
-    flags: number,
-    writing: Promise<number>,
-    length: number,
-  ): Promise<void> {
+  async function writeLater(request: FuseRequest, writing: Promise<number>, length: number): Promise<void> {
     context.writing(length);
     try {
       const written = await writing;
       meters.writtenBytes += written;
       encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), written);
     } catch (thrown) {
-      refused(request, flags, length, thrown);
+      refused(request, thrown);
     } finally {
       context.writing(-length);
     }
   }
 
-  /** @throws the write's error, if the kernel is to receive it */
-  function refused(request: FuseRequest, flags: number, length: number, thrown: unknown): void {
-    const cached = (flags & WriteFlag.CACHE) !== 0;
-    // Without the write-back cache, the kernel still copies a write into its pages before it sends it.
-    if (cached || !request.datesContent) context.writebackFailed(request.ino);
-    // The kernel turns every write-back error except ENOSPC into EIO. So we report success, and GETATTR, FSYNC or FLUSH
-    // returns the error.
-    if (!cached || !(isErrno(thrown, 'EDQUOT') || isErrno(thrown, 'EPERM'))) throw thrown;
-    encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), length);
+  /** The kernel copies a write into its pages before it sends it, and must not keep the refused bytes. */
+  function refused(request: FuseRequest, thrown: unknown): never {
+    context.invalidate(request.ino);
+    throw thrown;
   }
 
   function flush(request: FuseRequest): Awaitable<void> {
@@ -325,7 +252,7 @@ export function fileOperations(context: FuseContext): Map<number, FuseOperation>
   }
 
   return new Map<number, FuseOperation>([
-    [Opcode.READ, readOperation(context)],
+    [Opcode.READ, read],
     [Opcode.WRITE, write],
     [Opcode.FLUSH, flush],
     [Opcode.FSYNC, fsync],

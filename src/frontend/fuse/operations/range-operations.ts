@@ -1,7 +1,5 @@
 /** Operations on ranges of open files: LSEEK, FALLOCATE, COPY_FILE_RANGE. */
-import type { Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
-import type { OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { FuseContext, FuseOperation } from './context.js';
 import { decodeCopyRange, decodeFallocate, decodeLseek } from '../wire/decode.js';
@@ -12,38 +10,16 @@ import type { FuseRequest } from '../wire/request.js';
 /** The largest whole number of pages that a COPY_FILE_RANGE reply can express. */
 const COPY_BYTES_MAX = 2 ** 32 - 4096;
 const FALLOCATE_BITS = FallocateBit.KEEP_SIZE | FallocateBit.PUNCH_HOLE | FallocateBit.ZERO_RANGE;
-const SECTOR_BYTES = 512;
 
 export function rangeOperations(context: FuseContext): Map<number, FuseOperation> {
-  const { namespace, outbox, staleFiles } = context;
-
-  /**
-   * A file with lost bytes is all data, so that a program reads them and gets the error. The data is reported as two
-   * adjacent ranges. After an error or a single range, GNU tar searches for holes by reading, and then takes a read
-   * error for the start of a hole.
-   */
-  function seek(ino: Ino, handle: OpenHandle, offset: number, sought: 'data' | 'hole'): Awaitable<number> {
-    const lostEnd = staleFiles.lostEnd(ino, offset);
-    if (lostEnd === undefined) return namespace.seek(ino, handle, offset, sought);
-    if (sought === 'data') return offset;
-    return offset === 0 ? Math.min(SECTOR_BYTES, lostEnd) : lostEnd;
-  }
-
-  /** Only the kernel knows the size of a file that is being written, and it sends LSEEK without writing back first. */
-  async function learnSize(ino: Ino, offset: number): Promise<void> {
-    await context.dropPages(ino);
-    // A hole that is reported too early is empty, and harms nobody. A program skips everything after a false end.
-    const { size } = await namespace.getattr(ino);
-    if (offset >= size) await context.awaitWriteBack(ino);
-  }
+  const { namespace, outbox } = context;
 
   async function lseek(request: FuseRequest): Promise<void> {
     const { handle, offset, whence } = decodeLseek(request);
     if (whence !== Whence.DATA && whence !== Whence.HOLE) {
       throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
     }
-    if (namespace.openForWriting(request.ino)) await learnSize(request.ino, offset);
-    const found = await seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
+    const found = await namespace.seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), found);
   }
 
@@ -66,7 +42,6 @@ export function rangeOperations(context: FuseContext): Map<number, FuseOperation
     const source = { ino: request.ino, handle, offset };
     const target = { ino: targetIno, handle: targetHandle, offset: targetOffset };
     if (request.uid !== 0) await clearPrivileges(context, request, targetIno);
-    staleFiles.check(request.ino, offset, offset + bytes);
     return namespace.copyRange(source, target, Math.min(bytes, bytesMax), request);
   }
 

@@ -28,14 +28,13 @@ import {
   decodeSetxattr,
   decodeSymlink,
   decodeTmpfile,
-  decodeWrite,
   decodeXattrName,
   type RenameIn,
 } from '../wire/decode.js';
 import { encodeEntry, encodeOpen } from '../wire/encode.js';
 import { keepingPages } from './file-operations.js';
 import { dropListings } from './name-operations.js';
-import { ENTRY_OUT_BYTES, OPEN_OUT_BYTES, Opcode, RenameBit, WriteFlag } from '../wire/protocol.js';
+import { ENTRY_OUT_BYTES, OPEN_OUT_BYTES, Opcode, RenameBit } from '../wire/protocol.js';
 import type { FuseRequest } from '../wire/request.js';
 
 /**
@@ -186,11 +185,8 @@ export function resentOperations(
   );
 }
 
-/**
- * Reports that a resent write was refused. The file's other unsaved writes must not be committed without it.
- * @param end the offset at which the refused write ends
- */
-export type LoseWrite = (ino: Ino, end: number) => void;
+/** Reports that a resent write was refused. The earlier daemon may have recorded a part of it. */
+export type LoseWrite = (ino: Ino) => void;
 
 /**
  * Returns handlers that refuse resent requests with EIO and leak no handle.
@@ -211,9 +207,8 @@ export function refusals(
   }
 
   function write(request: FuseRequest): void {
-    const { offset, data, flags } = decodeWrite(request);
-    loseWrite(request.ino, offset + data.length);
-    if ((flags & WriteFlag.CACHE) !== 0) context.writebackFailed(request.ino);
+    loseWrite(request.ino);
+    context.invalidate(request.ino);
     refuse();
   }
 

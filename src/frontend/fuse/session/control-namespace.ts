@@ -19,7 +19,6 @@ import type {
   Namespace,
   OpenFileOffset,
   RenameFlags,
-  StaleFile,
 } from '../../../engine/namespace/api/namespace.js';
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
 import { isControlInode, refuseChange, type ControlDirectory } from './control-directory.js';
@@ -214,10 +213,6 @@ export class ControlNamespace implements Namespace {
 
   distrustsCache(ino: Ino): boolean {
     return this.#below.distrustsCache?.(ino) === true;
-  }
-
-  staleFile(ino: Ino): StaleFile | undefined {
-    return this.#below.staleFile?.(ino);
   }
 
   openForWriting(ino: Ino): boolean {

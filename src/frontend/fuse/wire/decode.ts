@@ -105,7 +105,6 @@ export function decodeSetattr(request: FuseRequest): SetattrIn {
   if (has(SetattrBit.SIZE)) change.size = request.place(16);
   if (has(SetattrBit.ATIME)) change.atime = time(request, 32, 56);
   if (has(SetattrBit.MTIME)) change.mtime = time(request, 40, 60);
-  if (has(SetattrBit.CTIME)) change.ctime = time(request, 48, 64);
   if (has(SetattrBit.ATIME_NOW)) change.atime = 'now';
   if (has(SetattrBit.MTIME_NOW)) change.mtime = 'now';
   return {
@@ -230,11 +229,6 @@ export interface ReadIn {
 export function decodeRead(request: FuseRequest): ReadIn {
   request.exactly(40);
   return { handle: request.u64(0), offset: request.place(8), bytes: request.u32(16) };
-}
-
-/** Returns the flags of the descriptor for which a READ is sent. */
-export function decodeReadFlags(request: FuseRequest): number {
-  return request.u32(32);
 }
 
 export interface WriteIn {

@@ -15,7 +15,6 @@ import type {
 } from '../../../engine/namespace/api/namespace.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
-import { FUSE_WRITER_VALIDITY_SECONDS } from '../../limits.js';
 import {
   ATTR_OUT_BYTES,
   DIRENT_BYTES,
@@ -45,8 +44,6 @@ export interface Validity {
   readonly attributeSeconds: number;
   /** The kernel must look up every name that is missing or is no directory, each time that it uses it. */
   readonly onlyDirectoryNames?: boolean;
-  /** A file for which this returns true gets at most FUSE_WRITER_VALIDITY_SECONDS for its attributes. */
-  readonly isOpenForWriting?: (ino: Ino) => boolean;
 }
 
 /** Writes fuse_out_header. `errno` is positive or 0. For a notification, pass its negated kind. */
@@ -88,10 +85,8 @@ function putTimes(out: Buffer, at: number, atime: Time, mtime: Time, ctime: Time
   putU32(out, at + 56, ctime.nanoseconds);
 }
 
-function attributeSeconds({ ino, fleeting, provisional }: Attributes, validity: Validity): number {
-  if (fleeting === true || provisional === true) return 0;
-  const limitSeconds = validity.isOpenForWriting?.(ino) === true ? FUSE_WRITER_VALIDITY_SECONDS : Infinity;
-  return Math.min(validity.attributeSeconds, limitSeconds);
+function attributeSeconds({ provisional }: Attributes, validity: Validity): number {
+  return provisional === true ? 0 : validity.attributeSeconds;
 }
 
 /** Writes an inode's fuse_entry_out. */
@@ -285,15 +280,9 @@ export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number, of
 
 /** Notification: extends the kernel's size of a file, and changes no page. Only `ostraka-waiter` can send it. */
 export function encodeExtension(ino: Ino, size: number): Buffer {
-  const out = encodeStoreByte(ino, size - 1, 0).subarray(0, -1);
+  const out = Buffer.alloc(OUT_HEADER_BYTES + STORE_OUT_BYTES);
+  encodeStore(out, 0, ino, 1, size - 1);
   putU32(out, 0, out.length);
-  return out;
-}
-
-/** Notification: puts one byte into an inode's cache. If it lies past the kernel's end of the file, that end moves. */
-export function encodeStoreByte(ino: Ino, offset: number, byte: number): Buffer {
-  const out = Buffer.alloc(OUT_HEADER_BYTES + STORE_OUT_BYTES + 1);
-  out[encodeStore(out, 0, ino, 1, offset)] = byte;
   return out;
 }
 
@@ -313,14 +302,6 @@ export function encodeRetrieve(number: number, ino: Ino, offset: number, bytes: 
 /** Notification: resend the requests that were read but not answered. */
 export function encodeResend(): Buffer {
   return notification(Notify.RESEND, 0);
-}
-
-/** Notification: drop an unused inode and its names from the cache. */
-export function encodePrune(ino: Ino): Buffer {
-  const out = notification(Notify.PRUNE, 16 + 8);
-  putU32(out, 16, 1);
-  putU64(out, 32, ino);
-  return out;
 }
 
 /**

@@ -11,8 +11,6 @@ const TESTED_MINOR_MIN = 37;
 export interface KernelFeatures {
   /** Linux 6.1 or later. */
   readonly isTested: boolean;
-  /** The write-back cache is on, so the kernel keeps the sizes and times of files, and ignores ours. */
-  readonly ownsSizes: boolean;
   /** Linux 5.13: SETXATTR carries eight bytes more. */
   readonly extendsSetxattr: boolean;
   /** Linux 6.2, and later builds of 6.1: we can decode the security contexts of a new inode. */
@@ -34,8 +32,6 @@ export interface KernelFeatures {
    * regard the originals as clean (../cache/write-back-waiter.ts).
    */
   readonly awaitsWriteBack: boolean;
-  /** Linux 6.18: FUSE_NOTIFY_PRUNE drops an unused inode. Older kernels drop it only with its last name. */
-  readonly prunes: boolean;
 }
 
 /**
@@ -51,14 +47,12 @@ export function deriveKernelFeatures(
 ): KernelFeatures {
   return {
     isTested: minor >= TESTED_MINOR_MIN,
-    ownsSizes: accepted.includes('WRITEBACK_CACHE'),
     extendsSetxattr: accepted.includes('SETXATTR_EXT'),
     sendsContexts: minor >= 38,
     expiresNames: minor >= 38 || declined.includes('HAS_EXPIRE_ONLY'),
     resends: declined.includes('HAS_RESEND'),
     clearsStoredPages: minor >= 41,
     awaitsWriteBack: minor >= 44,
-    prunes: minor >= 45,
   };
 }
 

@@ -180,7 +180,7 @@ export const SECURITY_CONTEXTS_MAX = 31;
 export const STORE_OUT_BYTES = 24;
 
 /** The kinds of notification. The kind takes the place of a reply's error field. */
-export const Notify = { INVAL_INODE: 2, INVAL_ENTRY: 3, STORE: 4, RETRIEVE: 5, RESEND: 7, PRUNE: 9 } as const;
+export const Notify = { INVAL_INODE: 2, INVAL_ENTRY: 3, STORE: 4, RETRIEVE: 5, RESEND: 7 } as const;
 /** The bit in the upper half of a request's number that marks a resent request (FUSE_UNIQUE_RESEND). */
 export const UNIQUE_RESENT = 1 << 31;
 

@@ -36,10 +36,7 @@ export class FuseRequest implements FileCaller {
   brief = false;
   /** The caller's umask, for operations that create an inode. */
   umask = 0;
-  /** With the write-back cache the kernel sets the times of writes, including those with O_DIRECT. */
-  datesContent = true;
-  writesThrough = false;
-  writesFromCache = false;
+  writesMapping = false;
   appends = false;
   writesDirectly = false;
   /** The labels that security modules assign to a new inode. */

@@ -23,6 +23,7 @@ export const TABLES = {
   origin: tag('<'),
   purge: tag('-'),
   mount: tag('+'),
+  preallocation: tag('&'),
   provider: tag('5'),
   trustPolicy: tag('6'),
   borrowed: tag('7'),

@@ -37,6 +37,7 @@ import { decodeOwnerQuota, parseOwnerQuotaKey, decodeQuota } from './quota-row.j
 import { decodeReceived, decodeMirror } from './mirror-rows.js';
 import { decodeMountRow } from './mount-rows.js';
 import { decodeDiskOut, decodeSetting } from './pool-rows.js';
+import { decodePreallocation } from './preallocation-row.js';
 import { decodePurge } from './purge-rows.js';
 import {
   decodeSavedRange,
@@ -233,6 +234,7 @@ const TRAITS = {
   stagedBlob: { ...LOCAL, byInode: false, decode: pair(parseStagedBlobKey, decodeNumber) },
   references: { ...LOCAL, byInode: false, derived: true, decode: pair(parseBlobKey, decodeReferences) },
   ownerQuota: { ...LOCAL, byInode: false, decode: pair(parseOwnerQuotaKey, decodeOwnerQuota) },
+  preallocation: { ...LOCAL, byInode: true, decode: pair(parseNumberKey, decodePreallocation) },
   quotaWalk: { ...LOCAL, byInode: true, decode: pair(parseQuotaWalkKey, decodeNumber) },
   setting: { ...LOCAL, byInode: false, decode: ({ value }) => decodeSetting(value) },
   writeBack: { ...LOCAL, byInode: false, title: 'write-back', decode: pair(parseNumberKey, decodeWriteBack) },

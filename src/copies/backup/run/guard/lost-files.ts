@@ -10,7 +10,7 @@ import {
   type SavedTree,
 } from '../../../../engine/history/mirrors/saved-tree.js';
 import { type DiffDependencies, TreeDiff } from '../../../../engine/history/mirrors/tree-diff.js';
-import { sameTime } from '../../../../engine/namespace/api/file-clock.js';
+import { sameTime } from '../../../../engine/namespace/api/file-times.js';
 import { isDirectory, isRegular, S_IFREG } from '../../../../engine/namespace/api/modes.js';
 import type { Ino } from '../../../../engine/namespace/api/namespace.js';
 import type { NamePlace, NodeLink, StructureChange } from '../../../../engine/namespace/api/tree-changes.js';

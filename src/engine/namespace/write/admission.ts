@@ -1,0 +1,169 @@
+/**
+ * Decides whether a write is accepted, and claims its room if it is (I22). The commit checks no limit again.
+ *
+ * Bytes that fill a hole need free space and quota, unless fallocate(2) has promised them, or they replace the content
+ * that the writer has just truncated. Other bytes need space only until the data that they replace is freed, and may
+ * take it from the disks' reserve. So may all pages of a mapping, because the program has already written them.
+ */
+import type { OperatingError } from '../../../base/errors.js';
+import { COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
+import type { ByteRange } from '../../../data/storage/api/storage.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import type { SpaceUse } from '../content/space.js';
+import type { ActiveInode } from '../inodes/active-inode.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
+import type { WriteBuffer } from '../inodes/write-buffer.js';
+import {
+  MAPPING_QUOTA_RESERVE_BYTES,
+  PACK_EXTENT_BYTES_MIN,
+  RANGE_INDEX_BYTES,
+  REPLACEMENT_BYTES_MAX,
+} from '../limits.js';
+import { NO_ROOM } from '../transactions/claims.js';
+import { preallocatedOverlap } from '../transactions/preallocations.js';
+import { estimateHoleBytes, findHoles, totalRangeBytes } from './holes.js';
+import type { Attempt, PoolRoom } from './room.js';
+
+/** What a write adds to a file. */
+export interface WriteCost {
+  /** The bytes that fill holes, or an upper bound for them. */
+  readonly holeBytes: number;
+  /** Those of them that a preallocation covers. */
+  readonly preallocatedBytes: number;
+}
+
+/** Room that is claimed for writes to come. */
+interface Allowance {
+  bytes: number;
+}
+
+export class Admission {
+  /** For the files that a writer has emptied, the share of the old content that it may still replace. */
+  readonly #replacements = new Map<ActiveInode, Allowance>();
+
+  constructor(
+    private readonly options: Pick<CoreDependencies, 'metadataStore' | 'space' | 'clock'>,
+    private readonly room: PoolRoom,
+  ) {}
+
+  /** Returns the cost of a write that fits whatever it overwrites, and otherwise undefined. */
+  admitAtOnce(active: ActiveInode, start: number, end: number): WriteCost | undefined {
+    if (!this.room.has(end - start, inodeStorageClass(active.row))) return undefined;
+    const holeBytes = estimateHoleBytes(active, start, end);
+    const fits = this.quotaRefusal(active.row, holeBytes - this.replacedBytes(active, holeBytes)) === undefined;
+    return fits ? { holeBytes, preallocatedBytes: 0 } : undefined;
+  }
+
+  /**
+   * Waits until writes fit, and then calls `accept` at once, which must pass the cost to `charge`.
+   * @param listRanges returns the ranges of the writes
+   * @throws as `PoolRoom.retry` does
+   */
+  admit<T>(
+    active: ActiveInode,
+    listRanges: () => readonly ByteRange[],
+    isMapping: boolean,
+    accept: (cost: WriteCost) => T,
+  ): Promise<T> {
+    const { metadataStore, clock } = this.options;
+    return this.room.retry(async (): Promise<Attempt<T>> => {
+      const ranges = listRanges();
+      const holes: ByteRange[] = [];
+      for (const range of ranges)
+        holes.push(...(await findHoles({ index: metadataStore.index, clock }, active, range)));
+      const cost = { holeBytes: totalRangeBytes(holes), preallocatedBytes: this.#preallocatedBytes(active, holes) };
+      return this.#findShortage(active, totalRangeBytes(ranges), cost, isMapping) ?? { value: accept(cost) };
+    });
+  }
+
+  #preallocatedBytes({ ino, committing, current }: ActiveInode, holes: readonly ByteRange[]): number {
+    const preallocation = this.options.metadataStore.preallocations.get(ino);
+    if (preallocation === undefined) return 0;
+    const usedBytes = (committing?.preallocatedBytes ?? 0) + (current?.preallocatedBytes ?? 0);
+    const coveredBytes = holes.reduce((sum, { start, end }) => sum + preallocatedOverlap(preallocation, start, end), 0);
+    return Math.max(0, Math.min(coveredBytes, preallocation.bytes - usedBytes));
+  }
+
+  /** Returns how many of these new bytes replace the content that the file's writer has truncated. */
+  replacedBytes(active: ActiveInode, holeBytes: number): number {
+    return Math.min(holeBytes, this.#replacements.get(active)?.bytes ?? 0);
+  }
+
+  #findShortage(active: ActiveInode, bytes: number, cost: WriteCost, isMapping: boolean): Attempt<never> | undefined {
+    const unpromisedBytes = cost.holeBytes - cost.preallocatedBytes;
+    const replacedBytes = this.replacedBytes(active, unpromisedBytes);
+    const growthBytes = unpromisedBytes - replacedBytes;
+    const refusal = this.quotaRefusal(active.row, growthBytes, isMapping ? MAPPING_QUOTA_RESERVE_BYTES : 0);
+    if (refusal !== undefined) return refusal;
+    // Such content stays in the index, where the old content has made room for it.
+    if (replacedBytes === bytes && active.size + bytes <= PACK_EXTENT_BYTES_MIN) return undefined;
+    const storageClass = inodeStorageClass(active.row);
+    if (growthBytes > 0 && !isMapping && !this.room.has(growthBytes, storageClass)) {
+      return { bytes: growthBytes, storageClass, use: 'growth' };
+    }
+    let use: SpaceUse = isMapping ? 'mapping' : 'overwrite';
+    if (cost.preallocatedBytes > 0 && growthBytes === 0) use = 'preallocated';
+    return this.room.has(bytes, storageClass, use) ? undefined : { bytes, storageClass, use };
+  }
+
+  /**
+   * Returns the error of a quota that does not allow the file to gain `bytes`.
+   * @param reserveBytes how far a limit may be exceeded
+   */
+  quotaRefusal(row: InodeRow, bytes: number, reserveBytes = 0): OperatingError | undefined {
+    const { quotas, ownerQuotas } = this.options.metadataStore;
+    return (
+      (row.quota === 0 ? undefined : quotas.refusal(row.quota, bytes, 0, reserveBytes)) ??
+      ownerQuotas.refusal(ownerQuotas.limiting(row), bytes, 0, reserveBytes)
+    );
+  }
+
+  /** Claims the room for writes that were put into a buffer. */
+  charge(active: ActiveInode, writeBuffer: WriteBuffer, { holeBytes, preallocatedBytes }: WriteCost): void {
+    const unpromisedBytes = holeBytes - preallocatedBytes;
+    writeBuffer.preallocatedBytes += preallocatedBytes;
+    writeBuffer.quotaBytes += unpromisedBytes;
+    this.useReplacement(active, unpromisedBytes);
+    this.updateClaim(active, writeBuffer);
+  }
+
+  /** Fits the claim of a write buffer to what it holds now. */
+  updateClaim(active: ActiveInode, writeBuffer: WriteBuffer): void {
+    const { unstoredBytes, liveBytes, ranges } = writeBuffer;
+    writeBuffer.quotaBytes = Math.min(writeBuffer.quotaBytes, liveBytes);
+    this.options.metadataStore.claims.set(writeBuffer, active.row, {
+      pendingBytes: unstoredBytes,
+      preallocatedBytes: 0,
+      indexBytes: Math.min(unstoredBytes, COMMIT_INLINE_BYTES_MAX) + ranges.size * RANGE_INDEX_BYTES,
+      quotaBytes: writeBuffer.quotaBytes,
+    });
+  }
+
+  /** Keeps room for new content of a file that its writer is about to empty. */
+  allowReplacement(active: ActiveInode): void {
+    const { row, committing, current } = active;
+    const dataBytes = row.allocatedBytes + (committing?.liveBytes ?? 0) + (current?.liveBytes ?? 0);
+    const keptBytes = this.#replacements.get(active)?.bytes ?? 0;
+    this.#setReplacement(active, Math.min(REPLACEMENT_BYTES_MAX, keptBytes + Math.min(active.size, dataBytes)));
+  }
+
+  /** Frees room that `allowReplacement` has kept, by default all. */
+  useReplacement(active: ActiveInode, bytes = Infinity): void {
+    const replacement = this.#replacements.get(active);
+    if (replacement !== undefined) this.#setReplacement(active, replacement.bytes - bytes);
+  }
+
+  #setReplacement(active: ActiveInode, bytes: number): void {
+    const { claims } = this.options.metadataStore;
+    const allowance = this.#replacements.get(active) ?? { bytes };
+    allowance.bytes = bytes;
+    if (bytes > 0) {
+      this.#replacements.set(active, allowance);
+      claims.set(allowance, active.row, { ...NO_ROOM, quotaBytes: bytes });
+    } else {
+      this.#replacements.delete(active);
+      claims.release(allowance);
+    }
+  }
+}

@@ -1,0 +1,107 @@
+/**
+ * Tells a caller whether the pool has room for more data, and makes room if it has none (I18). Claimed room counts as
+ * used.
+ */
+import type { Awaitable } from '../../../base/async/awaitable.js';
+import { OperatingError } from '../../../base/errors.js';
+import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
+import type { SpaceUse } from '../content/space.js';
+import type { ActiveInode } from '../inodes/active-inode.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
+
+/**
+ * A caller gives up after this many rounds of reclaiming that leave it no better off. Programs that overwrite their
+ * files on a full pool free something in every round.
+ */
+const FRUITLESS_ROUNDS_MAX = 4;
+
+/** Room that a caller lacks. Without a class, room in any class will do. */
+export interface Shortage {
+  readonly bytes: number;
+  readonly storageClass: number | undefined;
+  readonly use: SpaceUse;
+}
+
+/** The result of a caller's work, or what it lacks. An error is that of a quota. */
+export type Attempt<T> = { readonly value: T } | Shortage | OperatingError;
+
+export class PoolRoom {
+  /** Commits the writes that replace stored data, whose space can be freed only afterwards. */
+  commitOverwrites: () => Promise<void> = () => Promise.resolve();
+  /** Commits all writes, which turns the estimates of their claims into exact figures. */
+  commitAll: () => Promise<void> = () => Promise.resolve();
+  /** The files whose accepted data has found no space, and waits in memory. Their disks count as full meanwhile. */
+  readonly stalled = new Set<ActiveInode>();
+
+  constructor(private readonly options: Pick<CoreDependencies, 'metadataStore' | 'space'>) {}
+
+  /** Returns true if the disks and the index have room for this much data now. */
+  has(bytes: number, storageClass?: number, use: SpaceUse = 'growth'): boolean {
+    const { space } = this.options;
+    for (const { row } of this.stalled) {
+      if (space.mayShareDisks(storageClass, inodeStorageClass(row))) return false;
+    }
+    return space.fits(bytes, storageClass, use);
+  }
+
+  /**
+   * Waits until the pool has room for `bytes`. It claims nothing.
+   * @throws as `retry` does
+   */
+  wait(bytes: number, storageClass: number | undefined): Promise<void> | undefined {
+    if (this.has(bytes, storageClass)) return undefined;
+    const shortage: Shortage = { bytes, storageClass, use: 'growth' };
+    return this.retry(() => (this.has(bytes, storageClass) ? { value: undefined } : shortage));
+  }
+
+  /**
+   * Repeats an attempt, and makes room in between for as long as that helps.
+   * @throws OperatingError ENOSPC, EDQUOT; EIO or EROFS if too few disks are online
+   */
+  async retry<T>(attempt: () => Awaitable<Attempt<T>>): Promise<T> {
+    let outcome = await attempt();
+    // Committing everything comes last, because a file that is being replaced loses its old content then.
+    for (const commit of [this.commitOverwrites, this.commitAll]) {
+      if (isSuccess(outcome)) break;
+      await commit();
+      outcome = await this.#reclaim(attempt);
+    }
+    if (isSuccess(outcome)) return outcome.value;
+    throw outcome instanceof OperatingError ? outcome : this.#refusal(outcome.storageClass);
+  }
+
+  async #reclaim<T>(attempt: () => Awaitable<Attempt<T>>): Promise<Attempt<T>> {
+    const { space } = this.options;
+    let mostBytes = -Infinity;
+    let fruitlessRounds = 0;
+    let hasGained = true;
+    for (;;) {
+      const outcome = await attempt();
+      if (isSuccess(outcome) || outcome instanceof OperatingError) return outcome;
+      if (!hasGained || fruitlessRounds === FRUITLESS_ROUNDS_MAX) return outcome;
+      const { bytes, storageClass, use } = outcome;
+      hasGained = await space.reclaimForWrite({ bytes, storageClass });
+      if (this.stalled.size > 0) await this.commitAll();
+      const freeBytes = space.blobRoomOf(storageClass);
+      const isHopeless =
+        use === 'growth' && freeBytes <= mostBytes && (await space.capacity(storageClass)).availableBytes < bytes;
+      fruitlessRounds = isHopeless ? fruitlessRounds + 1 : 0;
+      mostBytes = Math.max(mostBytes, freeBytes);
+    }
+  }
+
+  #refusal(storageClass: number | undefined): OperatingError {
+    const { space, metadataStore } = this.options;
+    const { name, group } = metadataStore.classes.get(storageClass);
+    const full =
+      storageClass === undefined || group === ''
+        ? 'the pool is full'
+        : `the disks of the storage class "${name}" are full`;
+    const hint = 'Delete files, and any snapshots that hold them, or add a disk.';
+    return space.refusalOf(storageClass) ?? new OperatingError('ENOSPC', full, { hint });
+  }
+}
+
+function isSuccess<T>(outcome: Attempt<T>): outcome is { readonly value: T } {
+  return 'value' in outcome;
+}
