@@ -217,7 +217,7 @@ export class MemoryNamespace implements Namespace {
     const now = this.#clock.now();
     if (change.atime !== undefined) node.atime = change.atime === 'now' ? now : change.atime;
     if (change.mtime !== undefined) node.mtime = change.mtime === 'now' ? now : change.mtime;
-    node.ctime = change.ctime ?? now;
+    node.ctime = now;
     return this.#attributes(node);
   }
 

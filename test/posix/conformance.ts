@@ -9,7 +9,7 @@ import { run } from '../support/run.js';
 import { differences } from '../support/tree.js';
 import { FAMILIES } from './cases/index.js';
 import { prepareReadOnly, readOnly } from './cases/readonly.js';
-import { ext4Exceptions, ostrakaExceptions, writeThroughExceptions } from './exceptions.js';
+import { ext4Exceptions, ostrakaExceptions } from './exceptions.js';
 import { fuseNativeExceptions } from './fuse-native-exceptions.js';
 import { Process, ROOT, TREE_LIMIT_MS } from './process.js';
 import { runReadOnly, runSuite } from './suite.js';
@@ -47,7 +47,6 @@ export async function onExt4(t: Test, every: number): Promise<number> {
 /** Ostraka on its own channel, and on the package fuse-native: others may enter, as the suite acts as several users. */
 const MOUNTS = {
   Ostraka: { exceptions: ostrakaExceptions, options: [] },
-  writethrough: { exceptions: writeThroughExceptions, options: ['-o', 'writethrough'] },
   'fuse-native': { exceptions: fuseNativeExceptions, options: ['--binding', 'fuse-native', '-o', 'allow_other'] },
 } as const;
 

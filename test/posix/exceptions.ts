@@ -34,45 +34,13 @@ export const ostrakaExceptions: readonly Exception[] = [
       'The kernel serves cached data without telling the daemon, and times that changed only sometimes would mislead programs such as mutt and tmpreaper.',
   },
   {
-    cases: /^times that a call moves: truncate to the same/,
-    says: /times of the file that moved: got "-", want "mc"/,
-    operation: 'Truncating to the current size',
-    does: 'Changes neither mtime nor ctime.',
-    reason: 'With the write-back cache the kernel owns these times, and it leaves them unchanged.',
-  },
-  {
     cases: /^fallocate: (COLLAPSE|INSERT)_RANGE/,
     says: /got EOPNOTSUPP, want 0/,
     operation: '`FALLOC_FL_COLLAPSE_RANGE` and `FALLOC_FL_INSERT_RANGE`',
     does: 'Fail with EOPNOTSUPP.',
     reason: 'The kernel does not pass them to a FUSE server.',
   },
-  {
-    cases: /^fallocate: a punched hole frees its space/,
-    says: /\d+ blocks became/,
-    dependsOnKernel: true,
-    operation: '`st_blocks` of a file that is open for writing',
-    does: 'Is never 0, and may be inexact until the close.',
-    reason: 'Most kernels keep the last value that they received until then.',
-  },
-  {
-    cases: /^long files: pwrite at 1 EiB/,
-    says: /got \["ok","EFBIG"\]/,
-    operation: 'Writing beyond 4 PiB',
-    does: '`fsync` or `close` fails with EFBIG; `truncate`, `fallocate` and `O_DIRECT` writes fail at once.',
-    reason:
-      'JavaScript numbers are exact up to 8 PiB, which leaves room for sums. The kernel accepts cached writes without asking, and FUSE cannot declare a size limit.',
-  },
 ];
 
-/** With the option writethrough, the daemon keeps a file's size and times instead of the kernel. */
-export const writeThroughExceptions: readonly Exception[] = [
-  ...ostrakaExceptions.filter(({ says }) => !/blocks became|EFBIG/.test(says.source)),
-  {
-    cases: /^times that a call moves: chown to nobody new/,
-    says: /got "-", want "c"/,
-    operation: '`chown(-1, -1)`',
-    does: 'Leaves the ctime unchanged, as POSIX allows.',
-    reason: 'The kernel sends a request that changes nothing.',
-  },
-];
+/** This case would never end in a cluster, whose leader does not look for processes that wait for each other's locks. */
+export const ENDLESS_ON_A_NODE = /EDEADLK$/;

@@ -84,17 +84,15 @@ t.test('with S3 reading and replacing the file', { skip }, async (t) => {
   });
 });
 
-for (const options of byTier([[]], [[], ['-o', 'writethrough']])) {
-  t.test(['near a quota', ...options].join(' '), { skip }, async (t) => {
+  t.test('near a quota', { skip }, async (t) => {
     const pool = await TestPool.create(t, { disks: 3 });
-    await pool.mount(...options);
+    await pool.mount();
     const failures = await exercise(t, pool, async (folder) => {
       await pool.ostraka(['quota', 'set', pool.at(folder), '--bytes', String(SHARED_FILE_BYTES_MAX / 3)]);
       return { mayRefuse: true };
     });
     t.ok(failures > 0, `the quota has refused ${failures} times`);
   });
-}
 
 t.test('on a pool that fills and empties', { skip }, async (t) => {
   const prepare = async ({ disks }: TestPool): Promise<void> => {

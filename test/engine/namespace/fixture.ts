@@ -47,6 +47,7 @@ export interface PoolSettings {
   settings?: Partial<NamespaceOptions['settings']>;
   unsaved?: NamespaceOptions['unsaved'];
   written?: NamespaceOptions['written'];
+  journal?: NamespaceOptions['journal'];
   inherited?: NamespaceOptions['inherited'];
   /** Wraps the index that the namespace uses. */
   wrap?: (index: IndexStore) => IndexStore;
@@ -93,6 +94,7 @@ export async function openPool(test: typeof t | Test, options: PoolSettings = {}
     ...(options.previousEpoch !== undefined && { previousEpoch: options.previousEpoch }),
     ...(options.unsaved !== undefined && { unsaved: options.unsaved }),
     ...(options.written !== undefined && { written: options.written }),
+    ...(options.journal !== undefined && { journal: options.journal }),
     ...(options.inherited !== undefined && { inherited: options.inherited }),
   });
   test.teardown(() => namespace.close());

@@ -298,7 +298,7 @@ t.test(
     await namespace.unlink(ROOT, 'f', root);
     const closed = namespace.release(ino, handle);
     const time = { seconds: 2e9, nanoseconds: 0 };
-    const told = namespace.setattr(ino, { mtime: time, ctime: time }, { ...root, datesContent: true });
+    const told = namespace.setattr(ino, { mtime: time }, root);
     storage.letGo();
     await Promise.all([committed, closed, told]);
     namespace.forget(ino, 1);

@@ -97,7 +97,7 @@ t.test('a commit whose write-back is lost while it yields changes nothing', asyn
   clock.turns = 0;
   const saved = codeOf(() => namespace.fsync(ino, handle));
   test.equal(clock.turns, 1, 'the transaction is open');
-  namespace.takeover.loseWrite(ino, content.length);
+  namespace.takeover.loseWrite(ino);
   test.equal(await saved, 'EIO');
   test.equal(log.entries.length, entries);
   test.ok((await contentOf(namespace, ino)).equals(content));

@@ -137,17 +137,15 @@ t.test('a write is copied before the batch ends and answered when it is done', a
   t.equal((await namespace.getattr(attributes.ino)).mode, 0o100775);
 });
 
-t.test("a write that clears set-id bits leaves the kernel's ctime", async (t) => {
+t.test("a write clears set-id bits if the kernel asks for that", async (t) => {
   const { namespace } = await openPool(t);
   const { send } = bench(namespace);
   await send(init());
   const { attributes, handle } = await namespace.create(1, 'f', 0o4755, constants.O_RDWR, root);
-  const ctime = { seconds: 1000, nanoseconds: 0 };
-  await namespace.setattr(attributes.ino, { mtime: ctime, ctime }, root);
   const header = words(handle, 0, 0, 0, 5, WriteFlag.KILL_SUIDGID, 0, 0, constants.O_DIRECT, 0);
   await send(message(Opcode.WRITE, attributes.ino, Buffer.concat([header, Buffer.from('hello')])));
   await until('it is written', async () => (await namespace.getattr(attributes.ino)).size === 5);
-  t.has(await namespace.getattr(attributes.ino), { mode: 0o100755, ctime });
+  t.has(await namespace.getattr(attributes.ino), { mode: 0o100755 });
 });
 
 t.test('set-id bits go with a new owner and with a truncation, directories keep theirs', async (t) => {

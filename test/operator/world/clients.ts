@@ -87,7 +87,7 @@ export class Clients {
 
   async #rewrite({ frontEnd, path, model }: LiveFile): Promise<void> {
     const data = Buffer.alloc(model.content.length, this.dice.bytes(251));
-    model.change({ kind: 'write', offset: 0, data, keepsTime: false }, LOG_START);
+    model.change({ kind: 'write', offset: 0, data }, LOG_START);
     if (frontEnd === 's3') {
       await this.world.put(path, data);
     } else {

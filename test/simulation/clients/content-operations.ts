@@ -87,10 +87,7 @@ export class ContentOperations extends NameOperations {
     if (file === undefined) return;
     const mtime = random.below(2 ** 31);
     file.change({ kind: 'date', mtime }, this.head);
-    // A caller that timestamps content also sends the change time.
-    const ctime =
-      this.caller.datesContent === true ? { ctime: must(this.world.process, 'a running process').clock.now() } : {};
-    const times = { mtime: { seconds: mtime, nanoseconds: 0 }, ...ctime };
+    const times = { mtime: { seconds: mtime, nanoseconds: 0 } };
     const { error } = await this.call(() => this.namespace.setattr(file.ino, times, this.caller));
     if (error === undefined) {
       if (file.handles.length === 0) file.committed(file.version, this.head);
@@ -106,19 +103,20 @@ export class ContentOperations extends NameOperations {
     const handle = must(this.pick(random, file.handles), 'it is open');
     const offset = random.below(file.content.length + 1000);
     const bytes = 1 + random.below(random.below(2) === 0 ? 5000 : FILE_BYTES_MAX);
-    const found = await this.range(file.ino, handle, offset, bytes);
+    const { value, error } = await this.call(() => this.namespace.read(file.ino, handle, offset, bytes));
+    const found = Buffer.concat(value?.pieces ?? []);
+    value?.release();
     const expected = file.content.subarray(offset, offset + bytes);
-    if (found.equals(expected)) return;
-    // Written data may have been lost meanwhile, which a flush of the handle reports.
+    if (error === undefined && found.equals(expected)) return;
+    // Written data may have been lost meanwhile, which the first handle reports.
     const differs = offset + firstDifference(found, expected);
     expect(
-      this.troubled,
+      this.troubled && (await this.hasFailed(file.ino, must(file.handles[0], 'it is open'))),
       'bytes',
       () =>
         `${this.name}: inode ${file.ino}, ${bytes} bytes at ${offset}: ${found.length} bytes, differs at ${differs}`,
     );
     await this.fallBack(file);
-    file.owesError = file.handles.length > 0;
   }
 
   /** Flushes through the handle that was opened first, which gets the error for anything lost since. */
@@ -140,7 +138,6 @@ export class ContentOperations extends NameOperations {
     const { error } = await this.call(() => make(handle));
     if (error !== undefined) {
       this.excuse(error, durable ? 'fsync' : 'flush');
-      file.owesError = false;
       await this.fallBack(file);
       return;
     }

@@ -14,9 +14,9 @@ import { expect, type Rule } from '../violation.js';
 
 /** What made a version of the one before it. */
 export type ContentChange =
-  | { readonly kind: 'write'; readonly offset: number; readonly data: Buffer; readonly keepsTime: boolean }
+  | { readonly kind: 'write'; readonly offset: number; readonly data: Buffer }
   /** Zeros, as far as the file goes. */
-  | { readonly kind: 'clear'; readonly offset: number; readonly bytes: number; readonly keepsTime: boolean }
+  | { readonly kind: 'clear'; readonly offset: number; readonly bytes: number }
   | { readonly kind: 'size'; readonly size: number }
   | { readonly kind: 'date'; readonly mtime: number };
 
@@ -41,7 +41,7 @@ function lengthAfter(length: number, change: Exclude<ContentChange, { kind: 'dat
   return change.kind === 'size' ? change.size : Math.max(length, change.offset + change.data.length);
 }
 
-function versionAfter({ content, mtime }: Version, change: ContentChange, since: number): Version {
+function versionAfter({ content }: Version, change: ContentChange, since: number): Version {
   if (change.kind === 'date') return { content, mtime: change.mtime, change, since };
   const after = Buffer.alloc(lengthAfter(content.length, change));
   content.copy(after);
@@ -49,7 +49,7 @@ function versionAfter({ content, mtime }: Version, change: ContentChange, since:
   if (change.kind === 'clear') {
     after.fill(0, Math.min(change.offset, after.length), Math.min(change.offset + change.bytes, after.length));
   }
-  return { content: after, mtime: change.kind !== 'size' && change.keepsTime ? mtime : undefined, change, since };
+  return { content: after, mtime: undefined, change, since };
 }
 
 function isVersion({ content, mtime }: Version, found: Found): boolean {
@@ -189,7 +189,7 @@ export class ModelFile {
   }
 }
 
-const nothing: ContentChange = { kind: 'write', offset: 0, data: Buffer.alloc(0), keepsTime: true };
+const nothing: ContentChange = { kind: 'write', offset: 0, data: Buffer.alloc(0) };
 
 export function firstDifference(a: Buffer, b: Buffer): number {
   const bytes = Math.min(a.length, b.length);

@@ -30,7 +30,7 @@ export class RangeOperations extends ContentOperations {
     const { head } = this;
     if (!mode.keepSize && end > file.content.length) file.change({ kind: 'size', size: end }, head);
     if (mode.punch || mode.zero) {
-      file.change({ kind: 'clear', offset, bytes, keepsTime: this.caller.datesContent === true }, head);
+      file.change({ kind: 'clear', offset, bytes }, head);
     }
     const { version } = file;
     const handle = must(this.pick(random, file.handles), 'it is open');

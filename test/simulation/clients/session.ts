@@ -19,6 +19,7 @@ const ROOT: Ino = 1;
 const NAMES = ['a', 'b', 'c', 'd', 'e'];
 /** The extended attribute that files get. */
 export const LABEL = 'user.label';
+const O_RDWR = 2;
 const READ_BYTES = 65_536;
 /** Answers that faults may cause. Others are bugs. */
 const faultCodes: ReadonlySet<string> = new Set(['EIO', 'ENOSPC', 'EROFS']);
@@ -39,20 +40,18 @@ export class Session {
   readonly frontEnd: FrontEnd;
   protected life = 0;
   protected directory: Ino = 0;
-  /** In every other pair of histories as the kernel is with its write-back cache. */
-  protected readonly caller: FileCaller;
+  protected readonly caller: FileCaller = caller;
 
   constructor(
     readonly world: World,
     readonly name: string,
   ) {
-    this.caller = { ...caller, datesContent: world.seed % 4 < 2 };
     this.frontEnd = new FrontEnd(world);
   }
 
   /** A change of a file's content. */
   protected written(offset: number, data: Buffer): ContentChange {
-    return { kind: 'write', offset, data, keepsTime: this.caller.datesContent === true };
+    return { kind: 'write', offset, data };
   }
 
   protected get namespace(): PoolNamespace {
@@ -190,9 +189,23 @@ export class Session {
     return value;
   }
 
-  /** A write failed: the last committed version stands. */
+  /** A call has failed. If writes were lost, the last committed version stands, and the file is opened again. */
   protected async fallBack(file: ModelFile): Promise<void> {
+    for (const [at, handle] of file.handles.entries()) {
+      if (!(await this.hasFailed(file.ino, handle))) continue;
+      file.handles[at] = await this.must(() => this.namespace.remoteFiles.reopen(file.ino, O_RDWR, false));
+      await this.call(() => this.namespace.release(file.ino, handle));
+    }
+    file.owesError = false;
     file.fellBack(await this.find(file.ino));
+  }
+
+  /** A handle whose writes were lost refuses even an empty read. */
+  protected async hasFailed(ino: Ino, handle: OpenHandle): Promise<boolean> {
+    const { value, error } = await this.call(() => this.namespace.read(ino, handle, 0, 0));
+    value?.release();
+    if (error !== undefined) this.excuse(error, 'read');
+    return error !== undefined;
   }
 
   protected async find(ino: Ino): Promise<Found> {

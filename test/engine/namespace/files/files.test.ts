@@ -4,9 +4,7 @@
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
-import { systemClock, type Time } from '../../../../src/base/async/clock.js';
 import { CHANGE_STEP_BYTES, COMMIT_INLINE_BYTES_MAX, OPEN_FILES_MAX } from '../../../../src/base/limits.js';
-import type { AttributeChange } from '../../../../src/engine/namespace/api/namespace.js';
 import {
   codeOf,
   contentOf,
@@ -140,94 +138,49 @@ t.test('a failed store poisons: told to each handle, the last version stands', a
   const { mtime } = await namespace.getattr(ino);
   storage.failStores = { count: 1, code: 'EIO' };
   await namespace.write(ino, one, 0, pattern(200_000, 2), root);
-  test.equal(await codeOf(() => namespace.flush(ino, one)), 'EIO');
-  test.equal(
-    await codeOf(() => namespace.flush(ino, one)),
-    'EIO',
-    'the first one may have been that of a child that ended',
-  );
-  test.equal(await codeOf(() => namespace.fsync(ino, one, false)), 'EIO', 'no close takes it from the caller of fsync');
-  test.equal(await codeOf(() => namespace.fsync(ino, one, false)), 'none', 'once');
-  test.equal(await codeOf(() => namespace.flush(ino, one)), 'none');
-  test.equal(await codeOf(() => namespace.fsync(ino, two, false)), 'EIO', 'the reader too');
-  test.equal(await codeOf(() => namespace.fsync(ino, two, false)), 'none');
+  const calls = {
+    close: () => namespace.flush(ino, one),
+    fsync: () => namespace.fsync(ino, one, false),
+    write: () => namespace.write(ino, one, 200_000, Buffer.from('behind a gap'), root),
+    read: () => namespace.read(ino, one, 0, 10),
+    truncate: () => namespace.setattr(ino, { size: 200_000 }, root, one),
+    "a reader's fsync": () => namespace.fsync(ino, two, false),
+  };
+  for (const round of [1, 2]) {
+    for (const [name, call] of Object.entries(calls)) test.equal(await codeOf(call), 'EIO', `${name}, ${round}`);
+  }
+  test.equal(await codeOf(() => namespace.flush(ino, two)), 'none', "a reader's close");
   test.ok((await readAll(namespace, ino, two, 0, 300_000)).equals(old));
   const stat = await namespace.getattr(ino);
   test.equal(stat.size, 50_000);
   test.same(stat.mtime, mtime);
   test.same(invalidated, [ino]);
-  await namespace.write(ino, one, 0, Buffer.from('again'), root);
-  await namespace.flush(ino, one);
+  const reopened = await namespace.open(ino, O_RDWR, root);
+  await namespace.write(ino, reopened, 0, Buffer.from('again'), root);
+  await namespace.flush(ino, reopened);
+  await namespace.release(ino, reopened);
   test.equal((await readAll(namespace, ino, two, 0, 5)).toString(), 'again');
   await namespace.release(ino, one);
   await namespace.release(ino, two);
   test.equal(namespace.status().dirtyBytes, 0);
 });
 
-t.test(
-  'a program that keeps writing gets the error from write, and also from the next close and from fsync',
-  async (test) => {
-    for (const code of ['EIO', 'ENOSPC'] as const) {
-      const { namespace, storage } = await openPool(test);
-      const ino = await writeFile(namespace, ROOT, 'f', pattern(200_000, 1));
-      const handle = await namespace.open(ino, O_RDWR, root);
-      const reader = await namespace.open(ino, O_RDONLY, root);
-      storage.failStores = { count: 1, code };
-      await namespace.write(ino, handle, 0, pattern(100_000, 2), root);
-      await namespace.syncAll();
-      test.equal(
-        (await namespace.getattr(ino, reader)).fleeting,
-        true,
-        'a reader gets them, and the kernel asks again before a write',
-      );
-      test.equal(await codeOf(() => namespace.getattr(ino, handle)), code, 'as the kernel asks before a write');
-      test.equal((await namespace.getattr(ino, handle)).fleeting, false, 'the next write is taken');
-      await namespace.write(ino, handle, 100_000, pattern(10, 3), root);
-      test.equal(await codeOf(() => namespace.flush(ino, handle)), code);
-      test.equal(
-        await codeOf(() => namespace.flush(ino, handle)),
-        'none',
-        'not by every program that a script starts from now on',
-      );
-      test.equal(await codeOf(() => namespace.fsync(ino, handle)), code, 'what was written before is lost');
-      test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
-      await namespace.release(ino, handle);
-      await namespace.release(ino, reader);
-    }
-  },
-);
-
 t.test('a poisoned write-back leaves nothing in the index but what the collector takes', async (test) => {
   const { namespace, storage, index } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
-  storage.failStores = { count: 0, code: 'ENOSPC' };
   for (let window = 0; window < 4; window++) {
     await namespace.write(ino, handle, window * 65_536, pattern(65_536, window), root);
   }
   await new Promise((resolve) => setTimeout(resolve, 20));
-  storage.failStores = { count: 1, code: 'ENOSPC' };
+  storage.failStores = { count: 1, code: 'EIO' };
   await namespace.write(ino, handle, 4 * 65_536, pattern(65_536, 4), root);
-  test.equal(await codeOf(() => namespace.flush(ino, handle)), 'ENOSPC');
+  test.equal(await codeOf(() => namespace.flush(ino, handle)), 'EIO');
   await namespace.release(ino, handle);
   await namespace.close();
   const rows = await rowsByTable(index);
   for (const letter of ['u', 'p', 'b', 'r', 'e']) test.equal(rows.get(letter), undefined, `table ${letter} is empty`);
   test.equal(rows.get('f')?.length, 4, 'the stored parts wait to be freed');
-});
-
-t.test('a full pool refuses writes and opens', async (test) => {
-  const storage = new MemoryStorage();
-  storage.capacityBytes = 100_000;
-  const { namespace } = await openPool(test, { storage });
-  const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
-  const { ino } = attributes;
-  await namespace.write(ino, handle, 0, pattern(60_000, 1), root);
-  await namespace.flush(ino, handle);
-  test.equal(await codeOf(() => namespace.write(ino, handle, 60_000, pattern(60_000, 1), root)), 'ENOSPC');
-  test.equal(await codeOf(() => namespace.flush(ino, handle)), 'ENOSPC', 'a WRITE that failed is told at close');
-  await namespace.release(ino, handle);
-  test.ok((await contentOf(namespace, ino)).equals(pattern(60_000, 1)));
 });
 
 t.test('a full pool takes nothing new, so that there is room to delete', async (test) => {
@@ -291,129 +244,23 @@ t.test('memory for dirty data is bounded: writers wait, everything arrives', asy
   test.equal(namespace.status().dirtyBytes, 0);
 });
 
-t.test('the kernel sends times between write and flush; they stay', async (test) => {
-  const { namespace } = await openPool(test);
+t.test('a time that is set between a write and the close stays, and a later write replaces it', async (test) => {
+  const { namespace, storage } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
   const mtime = { seconds: 1_000_000_000, nanoseconds: 5 };
-  const ctime = { seconds: 4_000_000_000, nanoseconds: 6 };
-  await namespace.write(ino, handle, 0, Buffer.from('x'), root);
-  test.same((await namespace.setattr(ino, { mtime, ctime }, root)).mtime, mtime);
-  await namespace.write(ino, handle, 1, Buffer.from('late'), root);
-  await namespace.flush(ino, handle);
-  await namespace.release(ino, handle);
-  const stat = await namespace.getattr(ino);
-  test.same([stat.mtime, stat.ctime], [mtime, ctime]);
-});
-
-t.test('times that the kernel flushes late do not take back those of a change made meanwhile', async (test) => {
-  const at = (ms: number): Time => ({ seconds: 1_900_000_000, nanoseconds: ms * 1_000_000 });
-  let now = at(100);
-  const { namespace } = await openPool(test, { clock: { ...systemClock, now: () => now } });
-  const ino = await writeFile(namespace, ROOT, 'f', Buffer.from('content'));
-  const times = async (): Promise<[Time, Time]> => {
-    const { mtime, ctime } = await namespace.getattr(ino);
-    return [mtime, ctime];
-  };
-  await namespace.setattr(ino, { mtime: at(100), ctime: at(100) }, root);
-  await namespace.setattr(ino, { size: 3, mtime: at(108), ctime: at(108) }, root);
-  await namespace.setattr(ino, { mtime: at(104), ctime: at(104) }, root);
-  test.same(await times(), [at(108), at(108)], 'read before the truncate, sent behind it');
-  const written = { seconds: at(0).seconds - 30, nanoseconds: 0 };
-  await namespace.setattr(ino, { mtime: written, ctime: written }, root);
-  test.same(await times(), [at(108), at(108)], 'of a write that was long ago');
-  await namespace.setattr(ino, { mtime: at(90), ctime: at(108) }, root);
-  test.same(await times(), [at(90), at(108)], 'in the same tick');
-  const touched = { seconds: 5, nanoseconds: 0 };
-  await namespace.setattr(ino, { atime: touched, mtime: touched, ctime: at(106) }, root);
-  test.same((await times())[0], touched, 'utimensat: under the lock of the file');
-  for (const setBack of [at(50), { seconds: 1_800_000_000, nanoseconds: 0 }]) {
-    now = setBack;
-    await namespace.setattr(ino, { mtime: setBack, ctime: setBack }, root);
-    test.same((await times())[0], setBack, 'somebody set the clock back');
-  }
-  const { ino: folder } = await namespace.mkdir(ROOT, 'd', 0o755, root);
-  test.equal(await codeOf(() => namespace.setattr(folder, { size: 3, mtime: at(8), ctime: at(8) }, root)), 'EISDIR');
-  await namespace.setattr(folder, { mtime: at(4), ctime: at(4) }, root);
-  test.same((await namespace.getattr(folder)).mtime, at(4), 'what failed has overtaken nothing');
-});
-
-t.test('attributes that are there already are not written again', async (test) => {
-  const { namespace, log } = await openPool(test);
-  const ino = await writeFile(namespace, ROOT, 'f', Buffer.from('content'));
-  await namespace.setxattr(ino, 'user.a', Buffer.from('b'), 0);
-  const later = { seconds: 1_900_000_000, nanoseconds: 4 };
-  await namespace.setattr(ino, { mode: 0o4755, uid: 5, gid: 6, mtime: later, ctime: later }, root);
-  const written = async (change: AttributeChange): Promise<number> => {
-    const { position } = log.head;
-    await namespace.setattr(ino, change, root);
-    return log.head.position - position;
-  };
-  const { mtime, ctime, atime } = await namespace.getattr(ino);
-  for (const change of [
-    { mtime, ctime },
-    { mtime, ctime, atime },
-    { mode: 0o4755, ctime },
-  ]) {
-    test.equal(await written(change), 0, JSON.stringify(change));
-  }
-  test.equal(await written({ uid: 5, ctime }), 1, 'set-id bits go with an owner that is set');
-  test.match(await namespace.getattr(ino), { mode: 0o100755, uid: 5, gid: 6, ctime });
-  test.equal(await written({ uid: 5, gid: 6, ctime }), 0);
-  const tick = { seconds: later.seconds, nanoseconds: 5 };
-  for (const change of [{ mode: 0o755 }, { uid: 5 }, { gid: 6 }, { mtime }]) {
-    tick.nanoseconds++;
-    test.equal(
-      await written({ ...change, ctime: { ...tick, nanoseconds: tick.nanoseconds } }),
-      1,
-      'its change time is another one',
-    );
-    test.equal((await namespace.getattr(ino)).ctime.nanoseconds, tick.nanoseconds);
-  }
-  test.equal(await written({ mode: 0o700, ctime: tick }), 1);
-  test.equal(await written({ gid: 7, ctime: tick }), 1);
-  test.equal(await written({ atime: tick, ctime: tick }), 1);
-  test.match(await namespace.getattr(ino), { mode: 0o100700, uid: 5, gid: 7, atime: tick, mtime, ctime: tick });
-});
-
-t.test('times that are told stay, whatever our own clock has dated what is being committed', async (test) => {
-  const { namespace, storage } = await openPool(test);
-  // The clock of the pool is later.
-  const told = (ms: number): Time => ({ seconds: 5, nanoseconds: ms * 1_000_000 });
-  const times = async (ino: number): Promise<[Time, Time]> => {
-    const { mtime, ctime } = await namespace.getattr(ino);
-    return [mtime, ctime];
-  };
-  for (const end of ['flush', 'release'] as const) {
-    for (let steps = 0; steps < 12; steps++) {
-      const { attributes, handle } = await namespace.create(ROOT, `${end}${steps}`, 0o644, O_RDWR, root);
-      const { ino } = attributes;
-      await namespace.setattr(ino, { mtime: told(1), ctime: told(1) }, root);
-      await namespace.write(ino, handle, 0, pattern(10_000, steps), root);
-      const truncated = namespace.setattr(ino, { size: 9000, mtime: told(8), ctime: told(8) }, root);
-      for (let step = 0; step < steps; step++) await Promise.resolve();
-      await Promise.all([truncated, namespace[end](ino, handle)]);
-      if (end === 'flush') await namespace.release(ino, handle);
-      test.same(
-        [(await namespace.getattr(ino)).size, await times(ino)],
-        [9000, [told(8), told(8)]],
-        `a truncate, and ${steps} steps later a ${end}`,
-      );
-    }
-  }
-  const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
-  const { ino } = attributes;
-  await namespace.setattr(ino, { mtime: told(1), ctime: told(1) }, root);
   storage.hold();
   await namespace.write(ino, handle, 0, pattern(10_000, 1), root);
   const committed = namespace.flush(ino, handle);
   await until(() => storage.heldStores > 0);
-  await namespace.setattr(ino, { mtime: told(4), ctime: told(9) }, root);
+  test.same((await namespace.setattr(ino, { mtime }, root)).mtime, mtime);
   storage.letGo();
   await committed;
-  test.same(await times(ino), [told(4), told(9)], 'told while a commit was under way');
+  await namespace.flush(ino, handle);
+  test.same((await namespace.getattr(ino)).mtime, mtime);
+  await namespace.write(ino, handle, 1, Buffer.from('late'), root);
   await namespace.release(ino, handle);
-  test.same(await times(ino), [told(4), told(9)], 'and committed');
+  test.ok((await namespace.getattr(ino)).mtime.seconds > mtime.seconds);
 });
 
 t.test('what was written before a rename is behind the new name', async (test) => {

@@ -2,9 +2,8 @@
  * Tests the takeover of a mount by a new namespace (I4). Open files must keep working, and data lost with the old
  * namespace must never be reported as saved.
  */
-import { constants } from 'node:fs';
 import t from 'tap';
-import { seededRandom, systemClock, type Random } from '../../../../src/base/async/clock.js';
+import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
 import { COLUMNS, SlotTable } from '../../../../src/base/data/slot-table.js';
 import type { TakenOverFile } from '../../../../src/engine/namespace/files/files.js';
 import type { Ino } from '../../../../src/engine/namespace/api/namespace.js';
@@ -51,12 +50,11 @@ t.test('a file is noted as long as something of it is not saved', async (t) => {
   await namespace.write(ino, handle, 0, pattern(30_000, 1), root);
   t.equal(await codeOf(() => namespace.fsync(ino, handle)), 'EIO');
   t.ok(
-    decodeUnsavedFiles(unsaved).every((file) => file.ino === ino && file.end === 30_000),
-    'the kernel goes on with the length of what is lost',
+    decodeUnsavedFiles(unsaved).some((file) => file.ino === ino && !file.known),
+    'the loss is noted',
   );
   await namespace.release(ino, handle);
-  namespace.forget(ino, 1);
-  t.same(decodeUnsavedFiles(unsaved), [], 'until it forgets it');
+  t.same(decodeUnsavedFiles(unsaved), [], 'until the writer has closed the file');
 });
 
 t.test('what is open goes on', async (t) => {
@@ -83,11 +81,11 @@ t.test('what is open goes on', async (t) => {
   t.same((await readAll(after, gone, second, 0, 10)).length, 10, 'as long as anybody has it open');
   const other = await after.open(named, O_RDONLY, root);
   t.notOk([reader, first, second, 9].includes(other), 'a new handle is a new one');
-  // The kernel timestamps a file that it unlinks, even if it is not open. It knows this inode from the first process.
+  // The kernel knows this inode from the first process.
   await after.release(named, reader);
   await after.release(named, other);
   await after.unlink(ROOT, 'named');
-  t.equal(await codeOf(() => after.setattr(named, { ctime: { seconds: 1, nanoseconds: 0 } }, root)), 'none');
+  t.equal(await codeOf(() => after.setattr(named, { mtime: { seconds: 1, nanoseconds: 0 } }, root)), 'none');
   after.forget(named, 3);
   t.equal(await codeOf(() => after.getattr(named)), 'ESTALE');
   await after.release(gone, second);
@@ -114,106 +112,30 @@ t.test('what was not saved is reported to its writer, and no reader gets somethi
   }
   t.same(await readAll(after, ino, reader, 0, 5000), pattern(1000, 1), 'a reader sees what is saved');
   t.same(invalidated, [ino]);
-  // The kernel believes it to be 2000 long: what is appended there would leave a hole.
+  t.equal(await codeOf(() => after.write(ino, writer, 2000, pattern(10, 3), root)), 'EIO', 'that would leave a gap');
   const third = await after.open(ino, O_RDWR, root);
-  await after.write(ino, third, 2000, pattern(10, 3), root);
-  t.equal(await codeOf(() => after.fsync(ino, third)), 'EIO');
-  after.forget(ino, 2);
   await after.write(ino, third, 1000, pattern(10, 3), root);
   t.equal(await codeOf(() => after.fsync(ino, third)), 'none', 'written behind what is there');
-  t.same(decodeUnsavedFiles(unsaved).length, 1, 'the first writer has it open, and does not know yet');
+  t.same(decodeUnsavedFiles(unsaved).length, 1, 'the first writer still has it open');
   for (const handle of [writer, reader, third]) await codeOf(() => after.release(ino, handle));
   t.same(decodeUnsavedFiles(unsaved), []);
 });
 
-t.test(
-  'a log that went on after a loss, without a handle that only has it open for writing, goes on in the next process',
-  async (t) => {
-    let laterMs = 0;
-    const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
-    const unsaved = newTable();
-    const pool = await openPool(t, { unsaved, clock });
-    const { namespace, storage } = pool;
-    const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
-    const writer = await namespace.open(ino, O_RDWR | constants.O_APPEND, root);
-    const idle = await namespace.open(ino, O_RDWR, root);
-    storage.failStores = { count: 1, code: 'EIO' };
-    await namespace.write(ino, writer, 1000, pattern(30_000, 2), root);
-    t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'EIO');
-    laterMs = 40_000;
-    await namespace.write(ino, writer, 31_000, pattern(10, 3), root);
-    t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'none');
-    const { namespace: after } = await next(t, pool, unsaved, [opened(ino, writer), opened(ino, idle)]);
-    t.same(await readAll(after, ino, writer, 31_000, 10), pattern(10, 3), 'all that it has written since is there');
-    t.equal(
-      await codeOf(() => after.fsync(ino, writer)),
-      'EIO',
-      'it is no longer known which handles reported the loss',
-    );
-    await after.write(ino, writer, 31_010, pattern(10, 4), root);
-    t.equal(await codeOf(() => after.fsync(ino, writer)), 'none');
-    t.equal(await codeOf(() => after.fsync(ino, idle)), 'EIO');
-  },
-);
-
-t.test('a writer that got an error and continued can still continue', async (t) => {
-  const unsaved = newTable();
-  const pool = await openPool(t, { unsaved });
-  const { namespace, storage } = pool;
-  const ino = await writeFile(namespace, ROOT, 'f', pattern(1000, 1));
-  const handle = await namespace.open(ino, O_RDWR, root);
-  storage.failStores = { count: 1, code: 'EIO' };
-  await namespace.write(ino, handle, 0, pattern(30_000, 2), root);
-  t.equal(await codeOf(() => namespace.fsync(ino, handle)), 'EIO');
-  await namespace.write(ino, handle, 0, pattern(500, 3), root);
-  t.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
-  const { namespace: after } = await next(t, pool, unsaved, [opened(ino, handle)]);
-  t.same(await readAll(after, ino, handle, 0, 500), pattern(500, 3));
-  t.equal(await codeOf(() => after.fsync(ino, handle)), 'none');
-  await after.write(ino, handle, 30_000, pattern(10, 4), root);
-  t.equal(await codeOf(() => after.fsync(ino, handle)), 'EIO', 'the kernel still has its length wrong');
-});
-
-t.test('fsync says that data is lost, even if the error was already reported, from the next process too', async (t) => {
+t.test('a writer that has lost data gets its error from the next process too', async (t) => {
   const unsaved = newTable();
   const written = newTable();
   const pool = await openPool(t, { unsaved, written });
   const { namespace, storage } = pool;
   const ino = await writeFile(namespace, ROOT, 'f', pattern(100_000, 1));
   const handle = await namespace.open(ino, O_RDWR, root);
-  storage.failStores = { count: 1, code: 'ENOSPC' };
+  storage.failStores = { count: 1, code: 'EIO' };
   await namespace.write(ino, handle, 0, pattern(30_000, 2), root);
-  t.equal(await codeOf(() => namespace.flush(ino, handle)), 'ENOSPC', 'a child that ends');
-  t.equal(await codeOf(() => namespace.getattr(ino, handle)), 'ENOSPC', 'the next write');
+  t.equal(await codeOf(() => namespace.flush(ino, handle)), 'EIO');
   const { namespace: after } = await next(t, pool, unsaved, [opened(ino, handle)], written);
-  await after.write(ino, handle, 50_000, pattern(100, 3), root);
+  t.equal(await codeOf(() => after.write(ino, handle, 50_000, pattern(100, 3), root)), 'EIO');
   t.equal(await codeOf(() => after.fsync(ino, handle)), 'EIO');
-  t.equal(await codeOf(() => after.fsync(ino, handle)), 'none', 'once');
+  await after.release(ino, handle);
   t.same(decodeUnsavedFiles(unsaved, written), []);
-  t.same(await readAll(after, ino, handle, 50_000, 100), pattern(100, 3));
-});
-
-t.test('a write that is refused while another one is being committed', async (t) => {
-  const unsaved = newTable();
-  const written = newTable();
-  const { namespace, storage } = await openPool(t, { unsaved, written });
-  const ino = await writeFile(namespace, ROOT, 'f', pattern(1000, 1));
-  const handle = await namespace.open(ino, O_RDWR, root);
-  await namespace.setattr(ino, { size: 20 }, root);
-  await namespace.write(ino, handle, 20, pattern(30_000, 2), root);
-  storage.hold();
-  const committed = namespace.flush(ino, handle);
-  storage.capacityBytes = 0;
-  // Looked at every so often.
-  await namespace.statfs();
-  t.equal(await codeOf(() => namespace.write(ino, handle, 0, pattern(10, 3), root)), 'ENOSPC');
-  t.match(
-    decodeUnsavedFiles(unsaved, written),
-    [{ ino, cutOffset: 20, end: 30_020, known: false }],
-    'what the kernel has of the first one is still noted',
-  );
-  storage.letGo();
-  await codeOf(() => committed);
 });
 
 interface History {
@@ -234,7 +156,7 @@ async function history(t: Test, random: Random, unsaved: SlotTable, written?: Sl
   }
   for (let step = random.below(STEPS); step > 0; step--) {
     const { ino, handle } = files[random.below(files.length)] as Open;
-    if (random.below(12) === 0) storage.failStores = { count: 1, code: 'EIO' };
+    if (random.below(40) === 0) storage.failStores = { count: 1, code: 'EIO' };
     const kind = random.below(8);
     const offset = random.below(40_000);
     if (kind < 4) {
@@ -257,7 +179,7 @@ async function history(t: Test, random: Random, unsaved: SlotTable, written?: Sl
     }
   }
   const seen = new Map<Ino, Buffer>();
-  for (const { ino, handle } of files) seen.set(ino, await readAll(namespace, ino, handle, 0, 100_000));
+  for (const { ino } of files) seen.set(ino, await contentOf(namespace, ino));
   return { pool, files, seen };
 }
 
@@ -333,33 +255,12 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
     }
     for (const { ino, handle } of files) await codeOf(() => after.namespace.release(ino, handle));
     t.same(
-      [
-        decodeUnsavedFiles(unsaved).filter((file) => file.state === 'dirty' || file.state === 'restoring'),
-        written.places(),
-      ],
+      [decodeUnsavedFiles(unsaved), written.places()],
       [[], []],
       `seed ${seed}: nothing is noted any more`,
     );
   }
   t.ok(whole > SEEDS && told > 0 && told < SEEDS, `${whole} files were restored, ${told} not`);
-});
-
-t.test('a lookup that the kernel is not told of does not make it forget a length that it has wrong', async (t) => {
-  const unsaved = newTable();
-  const first = await openPool(t, { unsaved });
-  const content = pattern(10_000, 1);
-  const ino = await writeFile(first.namespace, ROOT, 'f', content);
-  const handle = await first.namespace.open(ino, O_RDWR, root);
-  first.storage.failStores = { count: 1, code: 'EIO' };
-  await first.namespace.write(ino, handle, 10_000, pattern(20_000, 2), root);
-  t.equal(await codeOf(() => first.namespace.fsync(ino, handle)), 'EIO');
-  const { namespace } = await next(t, first, unsaved, [opened(ino, handle)]);
-  await namespace.lookup(ROOT, 'f', root);
-  namespace.forget(ino, 1, false);
-  const other = await namespace.open(ino, O_RDWR, root);
-  await namespace.write(ino, other, 30_000, Buffer.from('behind what is lost'), root);
-  t.equal(await codeOf(() => namespace.fsync(ino, other)), 'EIO');
-  t.ok((await contentOf(namespace, ino)).equals(content), 'no zeros');
 });
 
 t.test(`what is noted, or finds no place, goes with what it is about, ${SEEDS} histories`, async (t) => {

@@ -15,8 +15,6 @@ import {
 const RELEASED: readonly [UnsavedRecord, number[]][] = [
   [{ ino: 7, state: 'dirty', cutOffset: Infinity, end: 100, known: true }, [7, 0, -101]],
   [{ ino: 7, state: 'restoring', cutOffset: 0, end: 0, known: true }, [7.5, 1, -1]],
-  [{ ino: 7, state: 'stale-size', cutOffset: 20, end: 30, known: false }, [-7, 21, 30]],
-  [{ ino: 7, state: 'fsync-error', cutOffset: Infinity, end: 1, known: false }, [-7.5, 0, 1]],
 ];
 
 for (const [record, numbers] of RELEASED) {
@@ -25,13 +23,12 @@ for (const [record, numbers] of RELEASED) {
     putRecord(new SlotTable(words, true), NO_PLACE, record);
     t.same([...words], numbers);
     const written = new SlotTable(Float64Array.of(7, 10, 20, -7, 1000, 5), false);
-    const hasData = (numbers[0] ?? 0) > 0;
     t.same(decodeUnsavedFiles(new SlotTable(Float64Array.from(numbers), false), written), [
       {
         ...record,
         place: 0,
-        written: hasData ? [{ start: 10, end: 20, place: 0 }] : [],
-        dates: hasData ? [{ mtime: { seconds: 1000, nanoseconds: 5 }, place: 1 }] : [],
+        written: [{ start: 10, end: 20, place: 0 }],
+        dates: [{ mtime: { seconds: 1000, nanoseconds: 5 }, place: 1 }],
       },
     ]);
   });

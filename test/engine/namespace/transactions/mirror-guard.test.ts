@@ -59,7 +59,7 @@ t.test('every change in a mirror fails with EROFS until it is promoted', async (
     'open by a name outside': () => namespace.open(shared, O_RDWR, root),
     truncate: () => namespace.setattr(file, { size: 1 }, root),
     chmod: () => namespace.setattr(top, { mode: 0o700 }, root),
-    'times from the kernel': () => namespace.setattr(file, { mtime: TIME, ctime: systemClock.now() }, root),
+    utimes: () => namespace.setattr(file, { mtime: TIME }, root),
     chattr: () => namespace.setattr(file, { chattr: { immutable: true, appendOnly: false } }, root),
     lock: () => namespace.locker.set(inner, undefined, { legalHold: true }),
     create: () => namespace.create(inner, 'new', 0o644, O_RDWR, root),
@@ -119,7 +119,6 @@ t.test('the rest of the pool, and the work that changes no file, go on', async (
     'the renamed name does not make the file writable',
   );
   await namespace.unlink(ROOT, 'renamed');
-  await namespace.setattr(shared, { mtime: (await namespace.getattr(shared)).mtime, ctime: systemClock.now() }, root);
   await namespace.setQuota(top, { bytesMax: 1 << 20 });
   await namespace.quotas.settled();
   t.equal((await namespace.placement(shared, 0)).inlineBytes, 3000);

@@ -35,7 +35,7 @@ import { BucketRig } from '../fixture.js';
 const O_APPEND = 0o2000;
 const DAY_MS = 86_400_000;
 const PLAIN = { noReplace: false, exchange: false };
-const kernel: FileCaller = { ...root, datesContent: true, writesFromCache: true };
+const mapping: FileCaller = { ...root, writesMapping: true };
 const data = pattern(5000, 1);
 
 const inDays = (days: number, mode: 'governance' | 'compliance' = 'governance'): LockChange => ({
@@ -98,7 +98,6 @@ for (const [kind, lock] of Object.entries(LOCKS)) {
     const changes: Record<string, () => unknown> = {
       open: () => namespace.open(file, O_WRONLY, root),
       'open to truncate': () => namespace.open(file, O_WRONLY | O_APPEND | O_TRUNC, root),
-      'getattr before a write': () => namespace.getattr(file, handle),
       write: () => namespace.write(file, handle, 0, Buffer.from('x'), root),
       truncate: () => namespace.setattr(file, { size: 9000 }, root, handle),
       punch: () => namespace.allocate(file, handle, 0, 10, { keepSize: true, punch: true, zero: false }, root),
@@ -106,7 +105,7 @@ for (const [kind, lock] of Object.entries(LOCKS)) {
         namespace.copyRange({ ino: other, handle: source, offset: 1 }, { ino: file, handle, offset: 0 }, 10, root),
       chmod: () => namespace.setattr(file, { mode: 0o600 }, root),
       chown: () => namespace.setattr(file, { uid: 5 }, root),
-      utimes: () => namespace.setattr(file, { mtime: { seconds: 1, nanoseconds: 0 }, ctime: systemClock.now() }, root),
+      utimes: () => namespace.setattr(file, { mtime: { seconds: 1, nanoseconds: 0 } }, root),
       setxattr: () => namespace.setxattr(file, 'user.s3.tags', Buffer.from('1'), 0, root),
       removexattr: () => namespace.removexattr(file, 'user.old', root),
       link: () => namespace.link(file, ROOT, 'second', root),
@@ -124,7 +123,6 @@ for (const [kind, lock] of Object.entries(LOCKS)) {
       'EPERM',
     );
     t.same(await namespace.getattr(file), before);
-    t.equal(before.fleeting, true, 'the kernel must ask before each write');
     t.same(await contentOf(namespace, file), data);
     await writeFile(namespace, b, 'new', data);
     await namespace.unlink(b, 'new', root);
@@ -184,48 +182,35 @@ t.test("retention follows S3's rules", async (t) => {
   t.equal(await codeOf(() => namespace.unlink(b, 'file', root)), 'EPERM', 'chattr -i lifts no retention');
 });
 
-t.test('writes before the lock are kept; later pages are dropped, and only their writer gets the error', async (t) => {
+t.test('writes before the lock are kept; later pages of a mapping are refused', async (t) => {
   const { namespace, file, invalidated } = await tree(t);
   const writer = await namespace.open(file, O_RDWR, root);
   const reader = await namespace.open(file, O_RDONLY, root);
-  await namespace.write(file, writer, 0, Buffer.from('in the daemon'), kernel);
+  await namespace.write(file, writer, 0, Buffer.from('in the daemon'), root);
   const flushKernel = async (): Promise<void> => {
-    t.equal(await codeOf(() => namespace.getattr(file, writer)), 'EPERM', 'no new write gets into the cache');
-    await namespace.write(file, writer, 13, Buffer.from(', in the kernel'), kernel);
+    t.equal(await codeOf(() => namespace.write(file, writer, 0, Buffer.from('late'), root)), 'EPERM');
+    await namespace.write(file, writer, 13, Buffer.from(', in the kernel'), mapping);
   };
   await namespace.setattr(file, { chattr: { immutable: true, appendOnly: false } }, { ...root, flushKernel });
-  const { mtime } = await namespace.getattr(file);
-  t.match(
-    await namespace.setattr(file, { mtime: { seconds: 7, nanoseconds: 0 }, ctime: systemClock.now() }, kernel, writer),
-    { mtime },
-  );
   await namespace.flush(file, writer);
-  t.equal(await codeOf(() => namespace.write(file, writer, 0, Buffer.from('mapped'), kernel)), 'EPERM');
+  t.equal(await codeOf(() => namespace.write(file, writer, 0, Buffer.from('mapped'), mapping)), 'EPERM');
   t.same(invalidated, [file]);
   t.equal(namespace.distrustsCache(file), true);
-  t.equal(await codeOf(() => namespace.flush(file, writer)), 'EPERM');
   await namespace.flush(file, reader);
   t.equal((await contentOf(namespace, file)).toString('latin1', 0, 28), 'in the daemon, in the kernel');
 });
 
-t.test('an append-only file takes whole pages in any order, but no change to its bytes', async (t) => {
+t.test('an append-only file takes appends, but no change to its bytes', async (t) => {
   const pool = await tree(t);
   const { namespace, file } = pool;
   await namespace.locker.set(file, undefined, { appendOnly: true });
   const handle = await namespace.open(file, O_WRONLY | O_APPEND, root);
-  const all = Buffer.concat([data, pattern(9000, 2)]);
-  for (const [start, end] of [
-    [4096, 6000],
-    [8192, 14_000],
-    [4096, 8192],
-  ] as const) {
-    await namespace.write(file, handle, start, all.subarray(start, end), kernel);
-    await namespace.fsync(file, handle, false);
-  }
-  t.equal((await namespace.getattr(file, handle)).fleeting, false);
-  t.equal(await codeOf(() => namespace.write(file, handle, 12_288, Buffer.alloc(100, 1), kernel)), 'EPERM');
-  t.equal(await codeOf(() => namespace.fsync(file, handle, false)), 'EPERM');
-  t.same(await contentOf(namespace, file), all);
+  const more = pattern(9000, 2);
+  await namespace.write(file, handle, data.length, more, root);
+  t.equal(await codeOf(() => namespace.write(file, handle, 12_288, Buffer.alloc(100, 1), root)), 'EPERM');
+  t.equal(await codeOf(() => namespace.write(file, handle, 16_384, Buffer.alloc(100, 1), mapping)), 'EPERM');
+  await namespace.fsync(file, handle, false);
+  t.same(await contentOf(namespace, file), Buffer.concat([data, more]));
   t.same(await findings(pool), []);
 });
 

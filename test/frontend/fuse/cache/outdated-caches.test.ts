@@ -22,7 +22,6 @@ const put = (name: string): Outdated => ({
 
 function describe(message: Buffer): string {
   const ino = message.readUInt32LE(16);
-  if (message.readUInt32LE(4) === Notify.PRUNE) return `prune ${message.readUInt32LE(32)}`;
   if (message.readUInt32LE(4) === Notify.INVAL_INODE) {
     return `${message.readInt32LE(24) < 0 ? 'attributes' : 'pages'} ${ino}`;
   }
@@ -46,7 +45,7 @@ class Rig {
       changes: this.#feed,
       records,
       send: (message) => new Promise((answer) => this.waiting.push({ what: describe(message), answer })),
-      kernel: () => ({ expiresNames: true, prunes: true }),
+      kernel: () => ({ expiresNames: true }),
       clock: Object.assign(Object.create(systemClock) as typeof systemClock, { sleep: () => Promise.resolve() }),
       log: (_level, text) => this.logged.push(text),
     });
@@ -84,8 +83,6 @@ t.test('names go first, and a change waits for its inodes too', async (t) => {
   t.same(await rig.answer(), ['drop 5/file', 'expire 5/new']);
   t.notOk(rig.caches.has(DIRECTORY, 'file'));
   t.same(await rig.answer(), ['pages 5', 'attributes 9'], 'a file is not written back');
-  t.equal(change.state, 'waiting');
-  t.same(await rig.answer(), ['prune 9']);
   t.equal(change.state, 'done');
   t.same(await new Rig(rig.records).answer(), [], 'nothing is left for the next daemon');
 });

@@ -212,8 +212,8 @@ class Lives {
       invalidate: (ino) => this.invalidated.push(ino),
       state: this.state,
       ...(refuses && {
-        loseWrite: (ino, end) => {
-          namespace.takeover.loseWrite(ino, end);
+        loseWrite: (ino) => {
+          namespace.takeover.loseWrite(ino);
         },
       }),
     });

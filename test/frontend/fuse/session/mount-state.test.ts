@@ -15,7 +15,7 @@ import {
 import { CONTROL_INO } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
 import { deriveKernelFeatures } from '../../../../src/frontend/fuse/wire/kernel-features.js';
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
-import { UnsavedFiles } from '../../../../src/engine/namespace/inodes/unsaved.js';
+import { putRecord } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
 
 const GOLDEN = new URL('../../../../../test/golden/mount-state.json', import.meta.url);
 const GOLDEN_LARGE = new URL('../../../../../test/golden/mount-state-large.json', import.meta.url);
@@ -180,7 +180,7 @@ t.test(
     const memory = new ArrayBuffer(MOUNT_STATE_BYTES_MIN);
     const state = new MountState(memory);
     state.begin(negotiated);
-    const unsaved = new UnsavedFiles(state.unsaved);
+    const { unsaved } = state;
     const dirty = (ino: number, cutOffset: number, end: number) => ({
       ino,
       state: 'dirty' as const,
@@ -188,19 +188,19 @@ t.test(
       end,
       known: false,
     });
-    const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) => unsaved.put(NO_PLACE, dirty(i + 1, Infinity, 5)));
+    const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) => putRecord(unsaved, NO_PLACE, dirty(i + 1, Infinity, 5)));
     const [last = 0, beforeLast = 0] = places.reverse();
     t.notOk(state.complete);
     unsaved.remove(last);
     t.notOk(state.complete);
     t.equal(
-      unsaved.put(beforeLast, dirty(ROWS_MIN + 1, Infinity, 6)),
+      putRecord(unsaved, beforeLast, dirty(ROWS_MIN + 1, Infinity, 6)),
       beforeLast,
       'changed again, and there is still no place',
     );
     unsaved.remove(places.at(-1) ?? 0);
     t.notOk(state.complete, 'the other one is not noted yet');
-    const found = unsaved.put(beforeLast, dirty(ROWS_MIN + 1, 3, 7));
+    const found = putRecord(unsaved, beforeLast, dirty(ROWS_MIN + 1, 3, 7));
     t.ok(state.complete);
     t.match(
       new MountState(memory, false).inherited().unsaved.filter(({ ino }) => ino === 1 || ino > ROWS_MIN),

@@ -9,7 +9,6 @@ import {
   encodeAttrOut,
   encodeReaddirEntry,
   encodeInvalidateEntry,
-  encodePrune,
   encodeInvalidateInode,
   encodeStatfs,
 } from '../../../../src/frontend/fuse/wire/encode.js';
@@ -100,7 +99,7 @@ t.test('times before 1970 and large numbers survive', async (t) => {
     btime: time,
   };
   const validity = { entrySeconds: 1, attributeSeconds: 2 };
-  encodeAttrOut(out, 0, { ...attributes, fleeting: true }, validity);
+  encodeAttrOut(out, 0, { ...attributes, provisional: true }, validity);
   t.equal(out.readBigUInt64LE(0), 0n, 'they are asked for again');
   encodeAttrOut(out, 0, attributes, validity);
   t.equal(out.readBigUInt64LE(0), 2n);
@@ -195,7 +194,7 @@ t.test('negotiation', async (t) => {
   t.equal(taken & (1 << 1), 0, 'POSIX locks stay with the kernel');
   t.equal(taken & (1 << 10), 0, 'BSD locks too');
   t.not(taken & (1 << 6), 0, 'the umask is ours to apply');
-  t.not(taken & (1 << 16), 0, 'write-back cache');
+  t.equal(taken & (1 << 16), 0, 'no write-back cache');
   t.not(taken & (1 << 4), 0, 'look-ups of . and ..');
   t.match(negotiate(offer, undefined, { readCacheBytes: 32 << 20 }), {
     reply: { maxBackground: 16, congestionThreshold: 12 },
@@ -212,10 +211,6 @@ t.test('notifications and statfs, byte by byte', async (t) => {
   t.equal(
     encodeInvalidateInode(2, -1, 0).toString('hex'),
     '280000000200000000000000000000000200000000000000ffffffffffffffff0000000000000000',
-  );
-  t.equal(
-    encodePrune(0x1234).toString('hex'),
-    '28000000090000000000000000000000' + '01000000000000000000000000000000' + '3412000000000000',
   );
   t.equal(
     encodeInvalidateEntry(1, 'ab', true).toString('hex'),

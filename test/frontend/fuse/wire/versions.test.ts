@@ -94,7 +94,7 @@ for (const [minor, kernel, flags] of versions) {
     );
     t.equal(negotiated.kernelMinor, minor);
     t.notOk(negotiated.names.includes('ASYNC_DIO'), 'no kernel keeps asynchronous direct writes coherent');
-    t.equal(negotiated.names.includes('WRITEBACK_CACHE'), minor >= 37, 'only a tested kernel caches writes');
+    t.notOk(negotiated.names.includes('WRITEBACK_CACHE'), 'no kernel caches writes');
     t.equal(negotiated.names.includes('SECURITY_CTX'), minor >= 38, 'from Linux 6.2 on');
 
     const made = await send(message(Opcode.CREATE, 1, Buffer.concat([words(2, 0o644, 0, 0), name('f')])));
