@@ -187,28 +187,18 @@ void t.test('I5, I10: an open file keeps its data until its mount has been silen
   t.equal(await partition.pass(codeOf(() => b.read(file))), 'ESTALE');
 });
 
-void t.test('I8: a refused batch is reported, and the file keeps its old content', async (t) => {
+void t.test('I8: a failed batch is reported, and the file keeps its old content', async (t) => {
   const partition = await Partition.create(t);
   const mount = await partition.mount();
   const { namespace } = mount;
-  const { ino: directory } = await namespace.mkdir(ROOT, 'limited', 0o755, root);
-  await partition.pool.namespace.setQuota(directory, { bytesMax: 100 * KiB, inodesMax: null });
-  await partition.pool.namespace.idle();
-  const ino = await writeFile(partition.pool.namespace, directory, 'file', Buffer.from('old'));
-  const large = 'x'.repeat(200 * KiB);
-
-  const appender = await mount.open(ino, O_RDWR | O_APPEND);
-  t.equal(await codeOf(() => mount.write(appender, 'end', large)), 'EDQUOT', 'a write that may not fit waits');
-  await mount.write(appender, 'end', 'er');
-  t.equal(await codeOf(() => namespace.fsync(...appender)), 'EDQUOT');
-  t.equal(await codeOf(() => namespace.fsync(...appender)), 'none');
-
+  const ino = await writeFile(partition.pool.namespace, ROOT, 'file', Buffer.from('old'));
   const replacer = await mount.open(ino, O_RDWR);
+  partition.pool.storage.failStores = { count: 1, code: 'EIO' };
   await namespace.setattr(ino, { size: 0 }, root, replacer[1]);
-  await mount.write(replacer, 0, large);
-  t.equal(await codeOf(() => namespace.flush(...replacer)), 'EDQUOT');
-  for (const text of ['mixed', 'again']) t.equal(await codeOf(() => mount.write(replacer, 0, text)), 'EDQUOT');
-  t.equal(await mount.read(replacer), 'older');
+  await mount.write(replacer, 0, 'x'.repeat(20 * KiB));
+  t.equal(await codeOf(() => namespace.flush(...replacer)), 'EIO');
+  for (const text of ['mixed', 'again']) t.equal(await codeOf(() => mount.write(replacer, 0, text)), 'EIO');
+  t.equal(await mount.read(replacer), 'old');
 });
 
 void t.test('without a lease, nothing is answered before the leadership is confirmed', async (t) => {

@@ -77,12 +77,11 @@ void t.test('I8: a writer learns of writes that the journal lacks', async (t) =>
   t.equal(await next.read(file), '');
 });
 
-void t.test('I8: a writer learns of a batch that was refused before the crash', async (t) => {
+void t.test('I8: a writer learns of a batch that has failed before the crash', async (t) => {
   const { partition, first, crash } = await crashable(t, true);
   const file = await first.create('file');
   const innocent = await first.create('innocent');
-  await partition.pool.namespace.setQuota(ROOT, { bytesMax: 8192, inodesMax: null });
-  await partition.pool.namespace.idle();
+  partition.pool.storage.failStores = { count: 1, code: 'EIO' };
   await first.write(file, 0, 'x'.repeat(20_000));
   await first.namespace.syncAll();
   await first.write(innocent, 0, 'kept');

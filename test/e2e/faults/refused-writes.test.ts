@@ -1,19 +1,17 @@
 /**
- * Tests that a program which opens a file after a failed write gets the committed content at the committed size, or an
- * error (I6). Another program keeps the file open, so that the kernel cannot forget the size that the lost write gave
- * it.
+ * Tests that a refused write changes nothing: every program gets the file's content and size as before (I6, I22).
+ * Another program keeps the file open, so that the kernel cannot forget it.
  */
 import t, { type Test } from 'tap';
-import { type FileHandle, link, mkdir, open, readFile, rm, stat } from 'node:fs/promises';
-import { constants } from 'node:os';
+import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MiB } from '../../../src/base/limits.js';
 import { pattern } from '../../engine/namespace/fixture.js';
-import { TestPool, until } from '../../support/pool.js';
+import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { ignoreFailure } from '../../support/ignore-failure.js';
 
-/** The file is mostly a hole, so that even a shorter content needs more of its quota. */
+/** The file is mostly a hole. */
 const HEAD = pattern(8192, 1);
 const TAIL = pattern(100, 5);
 const TAIL_OFFSET = 3 * MiB;
@@ -30,27 +28,12 @@ const PYTHON_READERS = {
 
 const TAR_COPY = 'tar -Scf archive.tar -C "${1%/*}" "${1##*/}" && tar -xOf archive.tar >"$2"';
 
-/** Replaces a file through the kernel's cache, and ignores every error, as a careless program does. */
-async function replace(path: string, content: Buffer): Promise<void> {
-  const file = await open(path, 'r+');
-  await file.truncate(0);
-  await file.write(content).catch(ignoreFailure);
-  await file.close().catch(ignoreFailure);
-}
-
-async function append(path: string, content: Buffer): Promise<void> {
-  const file = await open(path, 'a+');
-  await file.write(content).catch(ignoreFailure);
-  await file.close().catch(ignoreFailure);
-}
-
-/**
- * Each exceeds the quota. `shortens` is true if the kernel's size ends up below the true one, which can be corrected.
- */
+/** Each exceeds the quota. */
 const REFUSALS = [
-  { name: 'a longer content', shortens: false, write: (path: string) => replace(path, pattern(5 * MiB, 2)) },
-  { name: 'a shorter content', shortens: true, write: (path: string) => replace(path, pattern(2 * MiB, 3)) },
-  { name: 'an append', shortens: false, write: (path: string) => append(path, pattern(MiB, 4)) },
+  { name: 'an append', offset: OLD.length, bytes: MiB },
+  { name: 'a few bytes in the last page', offset: OLD.length, bytes: 10 },
+  { name: 'a write into a hole', offset: MiB, bytes: 10_000 },
+  { name: 'an overwrite that runs into a hole', offset: 4096, bytes: 8192 },
 ];
 
 async function fileOverQuota(pool: TestPool, folder: string): Promise<string> {
@@ -91,60 +74,41 @@ async function readEveryWay(test: Test, pool: TestPool, source: string): Promise
   return served;
 }
 
-async function isIntact(path: string, content: Buffer): Promise<boolean> {
-  const got = await readFile(path).catch(ignoreFailure);
-  return got?.equals(content) === true;
-}
-
 const LINUX_6_1 = './old-kernel-target.js?minor=37';
 const LINUX_5_4 = './old-kernel-target.js?minor=31';
 const MOUNTS = [
-  { name: 'with the write-back cache', options: [], ownsSizes: true },
-  { name: 'with the protocol of Linux 6.1', options: [], ownsSizes: true, preload: LINUX_6_1 },
-  { name: 'with the protocol of Linux 5.4', options: [], ownsSizes: false, preload: LINUX_5_4 },
-  { name: 'after a takeover', options: [], ownsSizes: true, restarts: true },
-  { name: 'with writethrough', options: ['-o', 'writethrough'], ownsSizes: false },
-  { name: 'with fuse-native', options: ['--binding', 'fuse-native'], ownsSizes: false },
+  { name: 'with the usual options', options: [] },
+  { name: 'with the protocol of Linux 6.1', options: [], preload: LINUX_6_1 },
+  { name: 'with the protocol of Linux 5.4', options: [], preload: LINUX_5_4 },
+  { name: 'with fuse-native', options: ['--binding', 'fuse-native'] },
 ];
 
-for (const { name, options, ownsSizes, preload, restarts } of MOUNTS) {
+for (const { name, options, preload } of MOUNTS) {
   t.test(name, async (t) => {
     const pool = await TestPool.create(t, { disks: 3 });
     if (preload !== undefined) pool.env.NODE_OPTIONS = `--import=${new URL(preload, import.meta.url).href}`;
     await pool.mount(...options);
-    for (const [index, refusal] of REFUSALS.entries()) {
-      await t.test(refusal.name, async (t) => {
-        const path = await fileOverQuota(pool, `folder-${index}`);
-        const holder = await open(path, 'r');
-        try {
-          await refusal.write(path);
-          if (restarts === true) await pool.ostraka(['restart', pool.name]);
-          if (refusal.shortens) t.equal((await stat(path)).size, OLD.length, 'the size is corrected');
-          const served = await readEveryWay(t, pool, path);
-          if (refusal.shortens || !ownsSizes) {
-            t.equal(served.length, 7, `every reader gets the file: ${served.join(', ')}`);
-          }
-        } finally {
-          await holder.close().catch(ignoreFailure);
-        }
-        await until('the file can be read once it is closed', () => isIntact(path, OLD));
+    const path = await fileOverQuota(pool, 'folder');
+    const file = await open(path, 'r+');
+    t.teardown(() => file.close().catch(ignoreFailure));
+    for (const { name, offset, bytes } of REFUSALS) {
+      await t.test(name, async (t) => {
+        await t.rejects(file.write(pattern(bytes, 2), 0, bytes, offset));
+        t.equal((await stat(path)).size, OLD.length);
+        t.equal((await readEveryWay(t, pool, path)).length, 7, 'every reader gets the file');
       });
     }
+    await file.write('X', 0);
+    await pool.ostraka(['quota', 'set', pool.at('folder'), '--bytes', '1M']);
+    await file.write('more', OLD.length);
+    await file.sync();
+    await file.close();
+    await pool.remount();
+    const changed = Buffer.concat([Buffer.from('X'), OLD.subarray(1), Buffer.from('more')]);
+    t.ok(changed.equals(await readFile(path)), 'the descriptor overwrites, and appends once there is room');
     await pool.unmount();
   });
 }
-
-t.test('an old kernel forgets a file with several hard links', async (t) => {
-  const pool = await TestPool.create(t, { disks: 3 });
-  pool.env.NODE_OPTIONS = `--import=${new URL(LINUX_6_1, import.meta.url).href}`;
-  await pool.mount();
-  const path = await fileOverQuota(pool, 'links');
-  for (const name of ['second', 'third']) await link(path, join(pool.at('links'), name));
-  await append(path, pattern(MiB, 4));
-  await until('the file can be read', () => isIntact(pool.at('links/second'), OLD));
-  t.equal((await stat(path)).size, OLD.length);
-  await pool.unmount();
-});
 
 t.test('doctor names a kernel that is older than the tested ones', async (t) => {
   const pool = await TestPool.create(t, { disks: 1 });
@@ -154,68 +118,3 @@ t.test('doctor names a kernel that is older than the tested ones', async (t) => 
   t.match(stdout, 'This kernel is older than Linux 6.1');
   await pool.unmount();
 });
-
-/** Returns true if the write has succeeded and is durable. */
-async function tryWrite(file: FileHandle, data: string, position?: number): Promise<boolean> {
-  try {
-    await file.write(data, position);
-    await file.sync();
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-for (const { name, preload } of MOUNTS.slice(0, 2)) {
-  t.test(`no page gets zeros for lost bytes, ${name}`, async (t) => {
-    const pool = await TestPool.create(t, { disks: 3 });
-    if (preload !== undefined) pool.env.NODE_OPTIONS = `--import=${new URL(preload, import.meta.url).href}`;
-    await pool.mount();
-    const path = await fileOverQuota(pool, 'logs');
-    const reader = await open(path, 'r');
-    const patcher = await open(path, 'r+');
-    const logger = await open(path, 'a');
-    const closeAll = (): Promise<unknown> => Promise.allSettled([reader, patcher, logger].map((file) => file.close()));
-    t.teardown(closeAll);
-    await append(path, Buffer.from('a lost line'));
-    await pool.ostraka(['quota', 'set', pool.at('logs'), '--bytes', '100M']);
-    for (const file of [patcher, logger]) await file.sync().catch(ignoreFailure);
-    // An open drops the cached pages.
-    t.same(await readEveryWay(t, pool, path), []);
-
-    const refusal = await logger.write('after the gap').catch((error: unknown) => error);
-    t.has(refusal, { errno: -constants.errno.EDQUOT }, 'an append fails for the first cause');
-    await t.rejects(reader.read(Buffer.alloc(4), 0, 4, OLD.length), 'an earlier reader gets no zeros');
-    t.notOk(await tryWrite(patcher, 'X', OLD.length - 1), 'a change of the last page');
-    t.notOk(await tryWrite(patcher, 'a lost', OLD.length), 'a write of a part of the range');
-    await append(path, Buffer.from('after the gap'));
-    t.same(await readEveryWay(t, pool, path), []);
-
-    const again = 'a lost line, and what came after the gap';
-    await patcher.sync().catch(ignoreFailure);
-    t.ok(await tryWrite(patcher, again, OLD.length), 'the range can be written again');
-    t.ok(await isIntact(path, Buffer.concat([OLD, Buffer.from(again)])));
-    await closeAll();
-    await pool.unmount();
-  });
-}
-
-t.test(
-  'a program that opens the file afterwards changes its last page or fails, and changes nothing else',
-  async (t) => {
-    const pool = await TestPool.create(t, { disks: 3 });
-    await pool.mount();
-    const path = await fileOverQuota(pool, 'patched');
-    const holder = await open(path, 'r');
-    t.teardown(() => holder.close().catch(ignoreFailure));
-    await append(path, pattern(MiB, 4));
-    const patcher = await open(path, 'r+');
-    const isPatched = await tryWrite(patcher, 'X', OLD.length - 1);
-    await patcher.close().catch(ignoreFailure);
-    await holder.close().catch(ignoreFailure);
-    await pool.remount();
-    const patched = Buffer.concat([OLD.subarray(0, -1), Buffer.from('X')]);
-    t.ok(await isIntact(path, isPatched ? patched : OLD));
-    await pool.unmount();
-  },
-);

@@ -1,6 +1,6 @@
 /**
- * A write that does not fit a quota fails by the time of the close, and with writethrough at once. The calls are
- * Samba's: it opens with O_RDWR, may set the size, and uses pwrite.
+ * A write that does not fit a quota fails at once, and alone. The calls are Samba's: it opens with O_RDWR, may set the
+ * size, and uses pwrite.
  */
 import { randomBytes } from 'node:crypto';
 import { constants, mkdir, open, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
@@ -26,18 +26,10 @@ t.test('a new file that is read while it is written holds what was written', asy
   await t.resolves(shell(`set -e; ${script}`, [pool.at('directory/log')]));
 });
 
-t.test('the close reports a write that did not fit', async (t) => {
-  const file = await open(pool.at('directory/large'), 'wx+');
-  await file.write(Buffer.concat([data, data])).catch(String);
-  await t.rejects(file.close(), { message: /-122|EDQUOT/ });
-  await rm(pool.at('directory/large'));
-});
-
 t.test('a shell cannot append under a full quota, and continues once there is room', async (t) => {
   const log = pool.at('directory/log');
   const filler = pool.at('directory/filler');
   await writeFile(log, 'one\n');
-  // The reader makes the kernel keep the file's size, as `tail -f` does.
   const reader = await open(log);
   await writeFile(filler, Buffer.alloc(700 * 1024 - 6));
   await t.rejects(shell('echo two >>"$1"', [log]));
@@ -49,12 +41,10 @@ t.test('a shell cannot append under a full quota, and continues once there is ro
   await shell(': >"$1"; rm "$1"', [log]);
 });
 
-t.test('a copy within the pool that does not fit leaves the old file', async (t) => {
+t.test('a copy within the pool that does not fit fails', async (t) => {
   await writeFile(pool.at('large'), Buffer.concat([data, data]));
-  await writeFile(pool.at('directory/copy'), 'old');
   await t.rejects(run('cp', [pool.at('large'), pool.at('directory/copy')]), /quota/);
-  await pool.unmount().then(() => pool.mount());
-  t.equal(await readFile(pool.at('directory/copy'), 'utf8'), 'old');
+  await rm(pool.at('directory/copy'));
 });
 
 t.test('a new file can be mapped, and its writes are dated', async (t) => {
@@ -63,12 +53,11 @@ f = os.open(sys.argv[1], os.O_RDWR | os.O_CREAT); os.write(f, b'abc')
 m = mmap.mmap(f, 3); m[0:1] = b'A'; os.pwrite(f, b'C', 2); print(m[:], os.pread(f, 3, 0))`;
   t.equal((await run('python3', ['-c', script, pool.at('owner/mapped')])).stdout, "b'AbC' b'AbC'\n");
   await shell('touch -d @1000 "$1"; echo a >>"$1"', [pool.at('owner/dated')]);
-  await pool.unmount();
-  await pool.mount('-o', 'writethrough');
+  await pool.remount();
   t.ok((await stat(pool.at('owner/dated'))).mtimeMs > 1e9);
 });
 
-t.test('with writethrough, a new file keeps what has fitted', async (t) => {
+t.test('a new file keeps what has fitted', async (t) => {
   for (const path of [pool.at('directory/new'), pool.at('owner/new')]) {
     const file = await open(path, 'wx+');
     await file.write(data);
@@ -79,18 +68,18 @@ t.test('with writethrough, a new file keeps what has fitted', async (t) => {
   }
 });
 
-t.test('with writethrough, a file whose size was set first', async (t) => {
+t.test('a file whose size was set first', async (t) => {
   const file = await open(pool.at('owner/sized'), 'wx+');
   await file.truncate(MiB);
   await file.sync();
   await file.write(data);
   await t.rejects(file.write(data), EDQUOT);
-  await file.close().catch(String);
+  await file.close();
   t.ok(data.equals((await readFile(pool.at('owner/sized'))).subarray(0, data.length)), 'the write that fitted stays');
   await rm(pool.at('owner/sized'));
 });
 
-t.test('with writethrough, so does a write to an existing file', async (t) => {
+t.test('so does a write to an existing file', async (t) => {
   const path = pool.at('directory/old');
   await writeFile(path, 'old');
   await utimes(path, 1000, 1000);
@@ -101,16 +90,17 @@ t.test('with writethrough, so does a write to an existing file', async (t) => {
   await file.truncate(0);
   await file.write(data);
   await t.rejects(file.write(data), EDQUOT);
-  await file.close().catch(String);
-  t.equal(await readFile(path, 'utf8'), 'Old', 'a file that could not be replaced keeps its content');
+  await file.close();
+  t.ok(data.equals(await readFile(path)), 'it has the write that fitted');
+  await shell(': >"$1"; rm "$1"', [path]);
 });
 
-t.test('with writethrough, the cache does not keep the bytes of a refused write', async (t) => {
+t.test('the cache does not keep the bytes of a refused write', async (t) => {
   const file = await open(pool.at('directory/sized'), 'wx+');
   await file.truncate(MiB);
   await file.write(data);
   await t.rejects(file.write(data), EDQUOT);
-  await file.close().catch(String);
+  await file.close();
   await until(
     'they read as zeros',
     async () => !(await readFile(pool.at('directory/sized'))).subarray(data.length).some(Boolean),

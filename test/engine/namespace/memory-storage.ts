@@ -41,8 +41,10 @@ export class MemoryStorage implements Storage {
   readonly blobs = new Map<BlobId, Kept>();
   epoch = 1;
   capacityBytes = 2 ** 40;
-  /** What a repack may use beyond the capacity. */
+  /** What a repack and claimed data may use beyond the capacity. */
   reserveBytes = 0;
+  /** The share of that which overwrites may claim. Mappings may claim twice as much. */
+  overwriteReserveBytes = 0;
   indexRoom = Infinity;
   /** The next so many stores fail with this. */
   failStores: { count: number; code: ErrnoName } = { count: 0, code: 'EIO' };
@@ -375,12 +377,14 @@ export class MemoryStorage implements Storage {
   }
 
   async capacity(): Promise<PoolCapacity> {
-    const usableFreeBytes = Math.max(0, this.capacityBytes - this.usedBytes - this.#backupBytes());
+    const freeBytes = (reserveBytes: number): number =>
+      Math.max(0, this.capacityBytes + reserveBytes - this.usedBytes - this.#backupBytes());
+    const usableFreeBytes = freeBytes(0);
     return {
       usableBytes: this.capacityBytes,
       usableFreeBytes,
-      overwriteFreeBytes: usableFreeBytes,
-      mappingFreeBytes: usableFreeBytes,
+      overwriteFreeBytes: freeBytes(this.overwriteReserveBytes),
+      mappingFreeBytes: freeBytes(2 * this.overwriteReserveBytes),
       refusal: undefined,
       rawTotalBytes: this.capacityBytes * 1.5,
       rawFreeBytes: usableFreeBytes * 1.5,

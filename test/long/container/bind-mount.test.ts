@@ -12,7 +12,7 @@ const APP = `sh -ec 'exec 3>>/data/log; i=0; until [ -e /data/stop ]; do echo $(
 t.test('a container with a directory of the pool', { skip: await lacksEngine() }, async (t) => {
   const pool = await TestPool.create(t, { name: 'photos', disks: 3 });
   const engine = await Engine.create(t);
-  await pool.mount('-o', 'writethrough');
+  await pool.mount();
   const [block = ''] = await codeBlocks('docs/guides/sharing.md', 'Containers', 'sh');
   const script = adapted(block, {
     '/srv/photos': pool.mountpoint,

@@ -2,4 +2,4 @@
 import t from 'tap';
 import { testInGuest } from './in-guest.js';
 
-await testInGuest(t, { kernel: '6.1' }, ['posix/shared-file', 'e2e/host/queued-writes']);
+await testInGuest(t, { kernel: '6.1' }, ['posix/shared-file', 'posix/accepted-writes', 'e2e/host/queued-writes']);

@@ -30,8 +30,8 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   await t.test('a running mount is not reported as changed', async (t) => {
     t.match(await sh('! ostraka systemd install p /srv/new --enable'), /Nothing was changed/);
     t.match(await sh('! ostraka systemd install p /srv/old -o noallow_other --enable'), /Nothing was changed/);
-    await sh('ostraka systemd install p /srv/old -o ro,noallow_other,writethrough');
-    t.match(await sh('! ostraka systemd install p /srv/old --enable'), 'without ro, noallow_other, writethrough');
+    await sh('ostraka systemd install p /srv/old -o ro,noallow_other');
+    t.match(await sh('! ostraka systemd install p /srv/old --enable'), 'without ro, noallow_other');
     const moved = await sh('ostraka systemd install p /srv/new');
     t.match(moved, /only after "systemctl restart/);
     t.match(moved, '/srv/old stays locked', 'a crash would start the service in its new place');
@@ -64,7 +64,7 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
 
   await t.test('a mount that still has a removed option is not reported as changed', async (t) => {
     await sh('ostraka systemd install p /srv/new -o rw,allow_other');
-    t.match(await sh('! ostraka systemd install p /srv/new --enable'), 'without rw, allow_other, the write-back cache');
+    t.match(await sh('! ostraka systemd install p /srv/new --enable'), 'without rw, allow_other');
   });
 
   await t.test('a service starts once its late disks have come, also over a stray file', async (t) => {

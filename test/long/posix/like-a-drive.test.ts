@@ -132,7 +132,7 @@ t.test('status --verbose shows what was agreed, and requests by operation', asyn
   await writeFile(pool.at('counted'), 'x');
   const found = await frontEnd();
   t.match(found.protocol, /^7\.\d+$/);
-  t.ok(found.flags.includes('WRITEBACK_CACHE') && !found.flags_left.includes('WRITEBACK_CACHE'));
+  t.ok(!found.flags.includes('WRITEBACK_CACHE') && found.flags_left.includes('WRITEBACK_CACHE'));
   t.match(found, { under_way: Number, failures: 0, refused_replies: 0, refused_notifications: 0 });
   const creates = found.operations.find(({ operation }) => operation === 'CREATE');
   t.ok((creates?.count ?? 0) > 0);

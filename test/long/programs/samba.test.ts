@@ -5,10 +5,10 @@
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
-import { lstat, mkdir, readFile, readdir, rm, stat, truncate, writeFile } from 'node:fs/promises';
+import { lstat, mkdir, readFile, readdir, rm, stat, statfs, truncate, writeFile } from 'node:fs/promises';
 import { adapted, codeBlocks } from '../../support/code-blocks.js';
 import { Place, lacking, shell } from '../../support/place.js';
-import { mainProgram, sleep, until, type Teardown } from '../../support/pool.js';
+import { mainProgram, sleep, TestPool, until, type Teardown } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 import { digests, randomFile, sha256, smallTree } from '../../support/tree.js';
 import { offersFullSync } from './apple-relay.js';
@@ -245,8 +245,6 @@ t.test('the shares of the guide', { skip }, async (t) => {
   const share = await Share.create(t);
   const { place } = share;
   const { pool } = place;
-  await pool?.unmount();
-  await pool?.mount('-o', 'writethrough');
   const [commands = ''] = await codeBlocks(GUIDE, 'Samba', 'sh');
   const script = adapted(commands, {
     '/srv/photos': place.root,
@@ -261,18 +259,14 @@ t.test('the shares of the guide', { skip }, async (t) => {
   const local = (name: string): Promise<string> => readFile(place.beside(name), 'utf8');
   const tokenOf = (name: string): string => name.replace(/(.*)-(.*)-(.*)T(.*)-(.*)-(.*)Z/, '@GMT-$1.$2.$3-$4.$5.$6');
 
-  await t.test(
-    'with writethrough, a client learns of a full quota when it writes',
-    { skip: pool === undefined },
-    async (t) => {
-      await mkdir(share.at('limited'));
-      await pool?.ostraka(['quota', 'set', share.at('limited'), '--bytes', '2M']);
-      await randomFile(place.beside('three'), 3 * MiB);
-      const { stdout, stderr } = await share.client('cd limited', 'put three');
-      t.match(stdout + stderr, /cli_push returned NT_STATUS_DISK_FULL/);
-      await rm(share.at('limited'), { recursive: true });
-    },
-  );
+  await t.test('a client learns of a full quota when it writes', { skip: pool === undefined }, async (t) => {
+    await mkdir(share.at('limited'));
+    await pool?.ostraka(['quota', 'set', share.at('limited'), '--bytes', '2M']);
+    await randomFile(place.beside('three'), 3 * MiB);
+    const { stdout, stderr } = await share.client('cd limited', 'put three');
+    t.match(stdout + stderr, /cli_push returned NT_STATUS_DISK_FULL/);
+    await rm(share.at('limited'), { recursive: true });
+  });
 
   await t.test('snapshots are the previous versions of a file', { skip: pool === undefined }, async (t) => {
     if (pool === undefined) return;
@@ -359,4 +353,26 @@ t.test('the shares of the guide', { skip }, async (t) => {
     t.equal(await sha256(place.at('macs/a.sparsebundle/bands/1')), band);
     t.same(await spaceMiB(), [100, 84], 'the bands count');
   });
+});
+
+t.test('copies to a pool that fills', { skip }, async (t) => {
+  const share = await Share.create(t);
+  const { place } = share;
+  const { bavail, bsize } = await statfs(place.root);
+  await run('fallocate', ['-l', String(bavail * bsize - 20 * MiB), place.at('filler')]);
+  await randomFile(place.beside('film'), 7 * MiB);
+  const sum = await sha256(place.beside('film'));
+  const copied: string[] = [];
+  let said = '';
+  for (let number = 0; number < 10 && said === ''; number++) {
+    const { stdout, stderr } = await share.client(`put film film${number}`);
+    said = /NT_STATUS_\w+/.exec(stdout + stderr)?.[0] ?? '';
+    if (said === '') copied.push(`film${number}`);
+  }
+  t.equal(said, 'NT_STATUS_DISK_FULL');
+  t.ok(copied.length >= 2, `${copied.length} copies have succeeded`);
+  await rm(place.at('filler'));
+  went(t, await share.client('put film again'));
+  await TestPool.dropCaches();
+  for (const name of [...copied, 'again']) t.equal(await sha256(share.at(name)), sum, name);
 });

@@ -13,7 +13,7 @@ export async function reportSpace(
 ): Promise<SpaceReport> {
   const totals = await space.totalsOf();
   const known = {
-    live_bytes: space.userBytesOf(totals.liveDiskBytes),
+    live_bytes: space.userBytesOf(totals.liveDiskBytes) + (capacity.claimedBytes ?? 0),
     history_bytes: space.userBytesOf(totals.historyDiskBytes),
     reclaimable_bytes: capacity.availableBytes - capacity.usableFreeBytes,
     free_bytes: capacity.usableFreeBytes,

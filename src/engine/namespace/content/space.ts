@@ -33,6 +33,8 @@ export interface SpaceFigures extends PoolCapacity {
    * see this as the free space.
    */
   readonly availableBytes: number;
+  /** The data that is accepted or preallocated, and not stored yet. The free space does not include it. */
+  readonly claimedBytes?: number;
   /**
    * The unused space in blobs that is not part of that, because disks are offline and new blobs would lack shards
    * (I21).
@@ -176,10 +178,12 @@ export class PoolSpace {
       : 0;
     const { usableBytes, usableFreeBytes } = capacity;
     const unusedBytes = Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes));
+    const claimedBytes = Math.min(unusedBytes, this.#claimedBytes(storageClass, 'growth'));
     return {
       ...capacity,
+      ...(claimedBytes > 0 && { claimedBytes, usableFreeBytes: Math.max(0, usableFreeBytes - claimedBytes) }),
       ...(withheldDiskBytes > 0 && { withheldBytes: this.userBytesOf(withheldDiskBytes, storageClass) }),
-      availableBytes: Math.max(0, unusedBytes - this.#claimedBytes(storageClass, 'growth')),
+      availableBytes: unusedBytes - claimedBytes,
     };
   }
 

@@ -1,0 +1,47 @@
+/** Tests that SQLite behaves on a pool that fills as it does on ext4, in each journal mode (I22). */
+import { statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import t from 'tap';
+import { MiB } from '../../../src/base/limits.js';
+import { packageRoot } from '../../../src/base/package-root.js';
+import { lacking } from '../../support/place.js';
+import { TestPool } from '../../support/pool.js';
+import { run } from '../../support/run.js';
+import { randomFile } from '../../support/tree.js';
+
+const PROGRAM = join(packageRoot, 'test/e2e/programs/filling_sqlite.py');
+const JOURNAL_MODES = ['delete', 'truncate', 'persist', 'memory', 'wal', 'off'];
+const ROOM_BYTES = 10 * MiB;
+const SPARE_BYTES = 4 * MiB;
+const skip = await lacking('python3');
+
+async function leaveRoom(folder: string): Promise<void> {
+  const { bavail, bsize } = await statfs(folder);
+  await randomFile(join(folder, 'ballast'), Math.floor((bavail * bsize - ROOM_BYTES) / MiB) * MiB);
+}
+
+async function fill(folder: string, journalMode: string, synchronous: string): Promise<unknown> {
+  await randomFile(join(folder, 'spare'), SPARE_BYTES);
+  const { stdout } = await run('python3', [PROGRAM, folder, journalMode, synchronous], { limitMs: 300_000 });
+  return JSON.parse(stdout);
+}
+
+t.test('SQLite on a filling pool', { skip }, async (t) => {
+  const pool = await TestPool.create(t, { disks: 3, loopBytes: 128 * MiB });
+  const [ext4 = ''] = (await TestPool.create(t, { disks: 1, loopBytes: 64 * MiB, raw: true })).disks;
+  // Root could use the blocks that ext4 reserves, which statfs does not count.
+  await run('sh', ['-c', 'tune2fs -m 0 "$(findmnt -no SOURCE "$1")"', 'sh', ext4]);
+  await pool.mount();
+  for (const folder of [ext4, pool.mountpoint]) await leaveRoom(folder);
+  for (const journalMode of JOURNAL_MODES) {
+    for (const synchronous of ['off', 'full']) {
+      const found = await fill(pool.mountpoint, journalMode, synchronous);
+      const name = `${journalMode}, synchronous=${synchronous}`;
+      t.has(found, { errorsWhenFull: ['database or disk is full'] }, `${name}: the cause is named`);
+      // Without a journal, a commit that fails may damage the database on any file system.
+      if (journalMode !== 'off') t.same(found, await fill(ext4, journalMode, synchronous), name);
+      if (journalMode !== 'off') t.has(found, { integrity: 'ok', hasCommittedRows: true }, `${name}: nothing is lost`);
+    }
+  }
+  await pool.unmount();
+});
