@@ -53,8 +53,12 @@ export class IndexSpace {
 
   /** Works like `available`, after log entries of this size and those that are claimed. */
   takes(entryBytes: number): boolean {
-    const backlogBytes = this.#index.appendedBytes - this.#appliedBytes;
-    return this.#measuredBytes > GROWTH_FACTOR * (backlogBytes + this.#claims.indexBytes + entryBytes);
+    return this.#measuredBytes > this.comingBytes + GROWTH_FACTOR * entryBytes;
+  }
+
+  /** The space on each voter's disk that the backlog and the claims will take, and that the measurement lacks. */
+  get comingBytes(): number {
+    return GROWTH_FACTOR * (this.#index.appendedBytes - this.#appliedBytes + this.#claims.indexBytes);
   }
 
   get hasLongBacklog(): boolean {
@@ -67,14 +71,16 @@ export class IndexSpace {
     this.#appliedBytes = appliedBytes;
   }
 
-  /**
-   * If a commit may lack room, waits until the replicas have what is committed now. Returns true if it waited and they
-   * have.
-   */
+  /** Works like `awaitReplicas`, if a commit may lack room. */
   async awaitBacklog(): Promise<boolean> {
+    return !this.takes(COMMIT_INLINE_BYTES_MAX) && this.awaitReplicas();
+  }
+
+  /** Waits until the replicas have what is committed now. Returns true if it waited and they have. */
+  async awaitReplicas(): Promise<boolean> {
     const index = this.#index;
     const target = index.appendedBytes;
-    if (this.takes(COMMIT_INLINE_BYTES_MAX) || this.#appliedBytes >= target) return false;
+    if (this.#appliedBytes >= target) return false;
     const durable = await index.durable().then(() => true, ignoreReportedElsewhere);
     const endMs = this.#clock.monotonicMs() + REPLICA_STALL_MS;
     while (index.appliedBytes < target) {

@@ -464,7 +464,22 @@ export class PoolSpace {
   fits(bytes: number, storageClass: number | undefined, use: SpaceUse): boolean {
     if (this.#isOld) this.refresh().catch(ignoreUntilRetry);
     const hasIndexRoom = this.#indexSpace.takes(Math.min(bytes, COMMIT_INLINE_BYTES_MAX));
-    return hasIndexRoom && this.blobRoomOf(storageClass, use) >= bytes;
+    const indexBytes = use === 'growth' ? this.#indexShareOf(storageClass) : 0;
+    return hasIndexRoom && this.blobRoomOf(storageClass, use) - indexBytes >= bytes;
+  }
+
+  /** Returns the room for data that the index is about to take, if its voters are on the disks of that class. */
+  #indexShareOf(storageClass: number | undefined): number {
+    return this.#indexSpace.comingBytes * this.#classes.get(storageClass).k;
+  }
+
+  /** If only the estimate of the index's growth leaves no room, waits for the replicas. Resolves with true if it has. */
+  async settleIndex({ bytes, storageClass }: Need): Promise<boolean> {
+    const spareBytes = this.blobRoomOf(storageClass) - bytes;
+    if (spareBytes < 0 || spareBytes >= this.#indexShareOf(storageClass)) return false;
+    if (!(await this.#indexSpace.awaitReplicas())) return false;
+    await this.#measureAgain();
+    return true;
   }
 
   /** Returns the claims on the disks of a class, as user data of that class. */

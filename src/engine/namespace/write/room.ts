@@ -80,6 +80,7 @@ export class PoolRoom {
       if (isSuccess(outcome) || outcome instanceof OperatingError) return outcome;
       if (!hasGained || fruitlessRounds === FRUITLESS_ROUNDS_MAX) return outcome;
       const { bytes, storageClass, use } = outcome;
+      if ((await space.settleIndex(outcome)) && this.has(bytes, storageClass, use)) continue;
       hasGained = await space.reclaimForWrite({ bytes, storageClass });
       if (this.stalled.size > 0) await this.commitAll();
       const freeBytes = space.blobRoomOf(storageClass);
