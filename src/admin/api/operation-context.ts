@@ -31,6 +31,7 @@ import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
 import type { LifecycleService } from '../../pool/lifecycle/lifecycle-service.js';
 import type { MigrationService } from '../../copies/migration/migration-service.js';
 import type { Folders } from '../../pool/config/folders.js';
+import type { NewDisk } from '../../pool/members/membership-changer.js';
 import type { Pool } from '../../pool/pool.js';
 import type { TargetService } from '../../copies/targets/target-service.js';
 import type { Tasks } from './paged-task.js';
@@ -196,12 +197,7 @@ export interface OperationContext {
    * Checks a place that is to become a disk, and resolves with warnings. The simulation replaces it.
    * @throws OperatingError
    */
-  readonly checkNewDisk: (
-    pool: Pool,
-    place: string,
-    zone: string | undefined,
-    replaces?: number,
-  ) => Promise<readonly string[]>;
+  readonly checkNewDisk: (pool: Pool, added: NewDisk, replaces?: number) => Promise<readonly string[]>;
 }
 
 /** Shows and changes how the keys of a bucket are divided among a cluster's partitions. */

@@ -1,8 +1,9 @@
-/** Checks a directory or store that is to become a disk. */
+/** Checks a directory or store that is to become a disk or a witness. */
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { probeDisk } from '../monitoring/health/probe.js';
 import { checkCandidate, fileSystemWarnings } from '../../pool/members/candidates.js';
 import { type PlacedDisk, sharedDeviceWarnings } from '../../pool/members/devices.js';
+import type { NewDisk } from '../../pool/members/membership-changer.js';
 import { isSameDiskPlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';
 import { claimForOwner } from '../../pool/offline/pool-owner.js';
 import type { Pool } from '../../pool/pool.js';
@@ -13,8 +14,7 @@ import type { Pool } from '../../pool/pool.js';
  */
 export async function checkNewDisk(
   pool: Pool,
-  path: string,
-  zone: string | undefined,
+  { directory: path, zone, role = 'data' }: NewDisk,
   replaces?: number,
   dryRun = false,
 ): Promise<string[]> {
@@ -37,8 +37,10 @@ export async function checkNewDisk(
     throw notAStore(path);
   }
 
-  const candidate = await checkCandidate(path, 'data', dryRun);
-  const staying = members.filter(({ member }) => member.role === 'data' && member.number !== replaces);
+  const candidate = await checkCandidate(path, role, dryRun);
+  // A disk should not share its device with other shards, nor a witness with another copy of the index.
+  const peers = members.filter(({ member }) => (role === 'data' ? member.role === 'data' : member.voter));
+  const staying = peers.filter(({ member }) => member.number !== replaces);
   const others = await Promise.all(
     staying.map(async ({ member, disk }): Promise<PlacedDisk> => {
       const probe = disk && (await probeDisk(disk));

@@ -10,7 +10,7 @@ import type { PoolMember } from '../../data/disk/identity/membership.js';
 import { resolvePlace } from '../../data/disk/places.js';
 import { checkZone } from '../../pool/members/store-disks.js';
 import { parseGroup } from '../../pool/members/class-disks.js';
-import type { MembershipChanger } from '../../pool/members/membership-changer.js';
+import type { MembershipChanger, NewDisk } from '../../pool/members/membership-changer.js';
 import { spacePreviewSchema } from '../../pool/offline/space-preview.js';
 import type { Pool } from '../../pool/pool.js';
 import type { OperationContext } from '../api/operation-context.js';
@@ -54,18 +54,21 @@ async function refuseBare({ isServer }: OperationContext, directory: string): Pr
 export const diskOperations = [
   operation({
     name: 'disk-add',
-    summary: 'Add a disk',
+    summary: 'Add a disk or a witness',
     access: 'console-or-named',
     ...changing,
-    request: newDisk,
+    request: { ...newDisk, witness: about('The directory holds a copy of the index, and no shards.', v.optional(flag)) },
     answer: diskAnswerSchema,
-    audit: { fields: ['directory', 'zone', 'group'] },
+    audit: { fields: ['directory', 'zone', 'group', 'witness'] },
     async run(context, request) {
       const { pool } = context;
       const members = await prepare(context);
-      const added = newDiskOf(request);
+      const added: NewDisk = { ...newDiskOf(request), role: request.witness === true ? 'witness' : 'data' };
+      if (added.role === 'witness' && (added.zone !== undefined || added.group !== '')) {
+        throw new OperatingError('EINVAL', 'only a data disk can be in a zone or a group');
+      }
       await refuseBare(context, added.directory);
-      const warnings = await context.checkNewDisk(pool, added.directory, added.zone);
+      const warnings = await context.checkNewDisk(pool, added);
       const member = await joinAt(pool, added.directory, () => members.add(added));
       // Shards that had no disk to go to can now be rebuilt.
       await startJob(pool, 'heal');
@@ -120,7 +123,7 @@ export const diskOperations = [
       const newGroup = request.group === undefined ? undefined : parseGroup(request.group);
       const added = { directory: normalised(request.directory), zone: undefined, group: newGroup };
       await refuseBare(context, added.directory);
-      const warnings = await context.checkNewDisk(pool, added.directory, zone, number);
+      const warnings = await context.checkNewDisk(pool, { directory: added.directory, zone }, number);
       const member = await joinAt(pool, added.directory, () => members.replace(number, added, request.force));
       await startJob(pool, 'heal');
       if (pool.diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(context);

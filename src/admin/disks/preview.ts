@@ -17,7 +17,7 @@ export async function previewNewDisk(
   added: Pick<ForecastDisk, 'directory' | 'zone' | 'group'>,
 ): Promise<SpacePreview> {
   const { defined } = pool.namespace.classes;
-  const warnings = await checkNewDisk(pool, added.directory, added.zone, undefined, true);
+  const warnings = await checkNewDisk(pool, added, undefined, true);
   await withDirectory(placeOpener(), added.directory, (directory) => checkUnused(directory, pool.diskSet.membership));
   const members = pool.diskSet.members().filter(({ member }) => member.role === 'data');
   const probes = await Promise.all(members.map(async ({ disk }) => disk && probeDisk(disk)));

@@ -6,8 +6,10 @@
 import { DAY_SECONDS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import { shellWordForMessage } from '../../base/printable.js';
+import { parseCode } from '../../base/values/code.js';
 import type { BackupReport } from '../../copies/backup/common/backup-report.js';
 import { massChangeText } from '../../copies/backup/common/damage-text.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
 import { budgetWarning } from '../monitoring/api/budget-text.js';
 import { backupWarnings, overdueText, formatTimeSpan, copiedText, runsText } from '../monitoring/api/copies-text.js';
@@ -92,6 +94,21 @@ function open(
   return { state: 'open', message, command: command && `ostraka ${command}`, action, cause };
 }
 
+/** Stores hold no copy of the index, so a pool with stores may lose it before it loses a blob. */
+function indexCopies({ pool, code, classes, disks }: StatusReport): Verdict | undefined {
+  if (!disks.some(({ path }) => isStoreAddress(path))) return undefined;
+  const voters = disks.filter(({ voter }) => voter).map(({ path }) => path);
+  const parity = Math.max(...(classes ?? [{ code }]).map((each) => parseCode(each.code).m));
+  // The voter of a cluster's partition is in etcd.
+  if (voters.length > parity || voters.some(isStoreAddress)) return undefined;
+  const message =
+    `The data survives ${plural(parity, 'lost disk')}, but the index has only ` +
+    `${plural(voters.length, 'copy', 'copies')} (${voters.join(', ')}). ` +
+    'Its loss costs all changes since the last index backup. ' +
+    `Add ${plural(2 * parity + 1 - voters.length, 'witness', 'witnesses')}, each on a device of its own.`;
+  return open(`index ${voters.length} ${parity}`, message, `disk add ${pool} DIR --witness`);
+}
+
 function redundancy({ status, now, fleeting, cluster }: DoctorEvidence): Verdict {
   const { pool, problems, disks_may_fail: spare = 0, survival } = status;
   const [worst] = problems;
@@ -117,6 +134,9 @@ function redundancy({ status, now, fleeting, cluster }: DoctorEvidence): Verdict
     const { path, number } = fleetingDisk;
     return open(path, `The disk ${path} ${fleeting?.get(path)}.`, `disk replace ${pool} ${number} NEW`, 'disks');
   }
+
+  const fewCopies = indexCopies(status);
+  if (fewCopies !== undefined) return fewCopies;
 
   const sentence = survivalSentence(status);
   if (survival?.known !== true) return open('unknown', sentence, `status ${pool}`);

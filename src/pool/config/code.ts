@@ -98,6 +98,29 @@ export function planVoters(
   return { data: [...data].sort((a, b) => a - b), ownWitness, tolerated: Math.floor((total - 1) / 2) };
 }
 
+/** Returns the number of voters, each of which holds a copy of the index. */
+export function countVoters({ data, ownWitness }: VoterPlan, witnesses: number): number {
+  return data.length + witnesses + (ownWitness ? 1 : 0);
+}
+
+/**
+ * Checks that a copy of the index is left after the loss of m voters (I7). Only a pool with stores can have too few.
+ * @throws OperatingError EINVAL
+ */
+export function checkIndexCopies(code: Code, voters: number): void {
+  if (voters > code.m) return;
+  throw new OperatingError(
+    'EINVAL',
+    `code ${formatCode(code)} promises to survive ${plural(code.m, 'lost disk')}, ` +
+      `but the index would have only ${plural(voters, 'copy', 'copies')}, because stores hold none`,
+    {
+      hint:
+        `Give ${2 * code.m + 1} local directories with --witness or --disk, each on a device of its own. ` +
+        'With --fewer-index-copies you accept that the loss of the index costs all changes since its last backup.',
+    },
+  );
+}
+
 /** Returns the disks' indexes in round-robin order of their zones. */
 function spread(zones: readonly (string | undefined)[]): number[] {
   const seenInZone = new Map<string, number>();

@@ -12,11 +12,12 @@ export function indexRisks(membership: Membership): string[] {
   // The voter of a cluster's partition is in etcd.
   if (members.every(mayVote) || voters.length > 2 * m || voters.some(isStoreAddress)) return [];
   const copies = `Stores hold no vote, so the index has ${voters.length === 1 ? 'only 1 copy' : plural(voters.length, 'copy', 'copies')} (${voters.join(', ')}).`;
+  const remedy = `"ostraka disk add ${membership.poolName} DIR --witness" adds a copy.`;
   if (voters.length === 1) {
     return [
-      `${copies} If it is lost, "ostraka recover" can restore only the last index backup, without the changes made since then.`,
+      `${copies} If it is lost, "ostraka recover" can restore only the last index backup, without the changes made since then. ${remedy}`,
     ];
   }
   const survives = Math.max(0, voters.length - votersNeeded(membership));
-  return [`${copies} Losing ${survives + 1} of them makes the pool read-only.`];
+  return [`${copies} Losing ${survives + 1} of them makes the pool read-only. ${remedy}`];
 }

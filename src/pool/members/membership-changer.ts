@@ -25,7 +25,7 @@ import { plural } from '../../base/plural.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Code } from '../../base/values/code.js';
 import { takesWrites, type SetMember } from '../../data/disk/disk-set.js';
-import type { PoolMember, Membership, MemberState } from '../../data/disk/identity/membership.js';
+import type { PoolMember, Membership, MemberRole, MemberState } from '../../data/disk/identity/membership.js';
 import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
 import type { PoolClasses } from '../../engine/rewriting/classes/pool-classes.js';
 import { changeMembers } from '../../metadata/quorum/change-membership.js';
@@ -72,6 +72,8 @@ export interface NewDisk {
   readonly zone: string | undefined;
   /** By default it has no group, or that of the disk that it replaces. */
   readonly group?: string | undefined;
+  /** By default it is a data disk. */
+  readonly role?: MemberRole;
 }
 
 export class MembershipChanger {
@@ -118,11 +120,12 @@ export class MembershipChanger {
   }
 
   /**
-   * Adds an empty directory as a disk.
-   * @throws OperatingError EROFS; EEXIST, ENOTEMPTY and others if the directory is unsuitable
+   * Adds an empty directory as a disk or a witness.
+   * @throws OperatingError EROFS; EINVAL for a witness that would get no vote; EEXIST, ENOTEMPTY and others if the directory is unsuitable
    */
   add(disk: NewDisk): Promise<PoolMember> {
     return this.exclusively(async () => {
+      if (disk.role === 'witness') this.#refuseSpareWitness();
       const member = this.#newMember(disk);
       // The group comes first, so that a crash cannot leave the disk without it.
       await this.#options.classes.setGroup([member.number], disk.group ?? '');
@@ -349,13 +352,22 @@ export class MembershipChanger {
     return found !== undefined && takesWrites(found);
   }
 
-  #newMember({ directory, zone }: NewDisk): PoolMember {
+  #refuseSpareWitness(): void {
+    const { members, m } = this.membership;
+    const voters = members.filter(({ voter, state }) => voter && state === 'active').length;
+    if (voters <= 2 * m) return;
+    throw new OperatingError('EINVAL', `the pool has the ${plural(voters, 'voter')} that its code needs`, {
+      hint: 'A further witness would hold nothing. To move a witness, remove it first with "ostraka disk remove".',
+    });
+  }
+
+  #newMember({ directory, zone, role = 'data' }: NewDisk): PoolMember {
     const { lastNumber, members } = this.membership;
     if (members.length >= POOL_DISKS_MAX) {
       throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`);
     }
     const id = newUuid(this.#options.random);
-    return { number: lastNumber + 1, id, role: 'data', state: 'active', voter: false, zone, directory };
+    return { number: lastNumber + 1, id, role, state: 'active', voter: false, zone, directory };
   }
 
   /** A blob must find a place for each of its shards without this disk. */

@@ -25,7 +25,7 @@ import { SUPERBLOCK_FILE } from '../../data/disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../metadata/quorum/format/voter-format.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
 import { checkCandidate, fileSystemWarnings, refuseTwice, type CandidateDirectory } from '../members/candidates.js';
-import { checkCodeFitsDisks, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
+import { checkCodeFitsDisks, checkIndexCopies, countVoters, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
 import { creationEnvironment, type CreationEnvironment } from '../creation-environment.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../members/devices.js';
@@ -53,6 +53,8 @@ export interface CreateOptions {
   readonly witnesses: readonly string[];
   /** As `splitZones` takes them. */
   readonly zones: readonly string[];
+  /** Accepts an index that survives fewer losses than the code does. */
+  readonly fewerIndexCopies?: boolean | undefined;
   /** Makes the pool encrypted. */
   readonly encryption?: NewEncryption | undefined;
   /** Makes it the pool of `ostraka server`. Its state directory may fail with a disk, so it gets no witness there. */
@@ -146,9 +148,10 @@ export async function previewPool(options: CreateOptions, groups: readonly strin
   ];
   const forecast = new Forecast(measured);
   const chosen = [{ ...code, group: '' }];
+  let plan: VoterPlan;
   try {
     checkCodeFitsDisks(code, zoneOf);
-    planVoters(code, zoneOf, options.witnesses.length, stores);
+    plan = planVoters(code, zoneOf, options.witnesses.length, stores);
   } catch (thrown) {
     // If the default does not fit, the list shows what does.
     if (options.code !== undefined) throw thrown;
@@ -157,6 +160,7 @@ export async function previewPool(options: CreateOptions, groups: readonly strin
       warnings: [...warnings, `${asOperatingError(thrown).message}. Give --code.`],
     };
   }
+  if (!options.fewerIndexCopies) checkIndexCopies(code, countVoters(plan, options.witnesses.length));
   return { codes: previewCodes(forecast, chosen, groups), warnings: [...warnings, ...forecast.warnings(chosen)] };
 }
 
@@ -169,6 +173,8 @@ export async function createPool(options: CreateOptions): Promise<CreatedPool> {
   const { candidates, disks, zones, zoneOf, code, stores } = await examine(options, false);
   checkCodeFitsDisks(code, zoneOf);
   const plan = planVoters(code, zoneOf, options.witnesses.length, stores, options.server === undefined);
+  const voters = countVoters(plan, options.witnesses.length);
+  if (!options.fewerIndexCopies) checkIndexCopies(code, voters);
   const keys = encryption && new PoolKeys(systemRandom.bytes(KEY_BYTES));
   const environment = creationEnvironment(() => undefined, keys);
   const removed = await removeUnfinished(environment, candidates);
@@ -208,7 +214,7 @@ export async function createPool(options: CreateOptions): Promise<CreatedPool> {
     );
   }
   await write(environment, membership, slots, definition, folders, plan.ownWitness ? own : undefined);
-  const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
+  const { warnings, notes } = remarks(code, plan, disks, voters, own);
   const placed = disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) }));
   warnings.push(...(await sharedDeviceWarnings(placed)));
   warnings.push(...indexRisks(membership), ...storeWarnings, ...unusable);
@@ -392,7 +398,7 @@ function remarks(
   code: Code,
   plan: VoterPlan,
   disks: readonly CandidateDirectory[],
-  witnesses: number,
+  voters: number,
   own: string,
 ): { warnings: string[]; notes: string[] } {
   const warnings: string[] = [];
@@ -408,7 +414,6 @@ function remarks(
       `Created a witness at ${own}. It stores a copy of the index, because the disks alone are too few voters.`,
     );
   }
-  const voters = plan.data.length + witnesses + (plan.ownWitness ? 1 : 0);
   if (plan.tolerated < code.m && !disks.some(({ directory }) => isStoreAddress(directory))) {
     warnings.push(
       `with ${plural(voters, 'voter')}, losing ${plan.tolerated + 1} of them makes the pool read-only; ${plural(2 * code.m + 1 - voters, 'more witness', 'more witnesses')} (--witness) would avoid that.`,

@@ -68,7 +68,8 @@ export class StorePool {
 export async function checkLife(t: Test, store: TestStore): Promise<void> {
   const rig = await StorePool.prepare(t, store, 'life');
   const { pool } = rig;
-  await rig.run('init', '--disk', ...[0, 1, 2].map((index) => rig.address(index)), '--zone', 'a', 'b', 'c');
+  const disks = [0, 1, 2].map((index) => rig.address(index));
+  await rig.run('init', '--fewer-index-copies', '--disk', ...disks, '--zone', 'a', 'b', 'c');
   await pool.mount();
   await rig.write('large', 20_000_000);
   await rig.write('small', 200_000);

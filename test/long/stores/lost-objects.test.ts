@@ -27,7 +27,7 @@ const DAMAGES = {
 const sound = await TestStore.create(t);
 const weak = await TestStore.create(t);
 const rig = await StorePool.prepare(t, sound, 'tank');
-await rig.run('init', '--disk', sound.address('tank'), weak.address('tank'));
+await rig.run('init', '--fewer-index-copies', '--disk', sound.address('tank'), weak.address('tank'));
 await rig.pool.mount();
 await rig.write('large', 12 * MiB);
 for (let count = 0; count < 70; count++) await rig.write(`small-${count}`, 80 * KiB);

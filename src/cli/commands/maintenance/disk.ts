@@ -75,24 +75,30 @@ system knows them. An offline disk keeps its last device and its bad readings.`,
       '<DIR>': 'an empty directory on the new disk, or the address of an S3 store',
       '--zone <LABEL>': "the disk's zone; disks in a zone can fail together, so a zone gets at most M shards of a blob",
       '--group <GROUP>': "the disk's group, for storage classes",
+      '--witness': {
+        about: 'add a small directory that stores the index but no shards',
+        conflicts: ['zone', 'group', 'dryRun'],
+      },
       '--dry-run': DRY_RUN_HELP,
     },
     help: `
 The disk receives new data at once. To move some of the existing data to it, run
-"ostraka rebalance".`,
+"ostraka rebalance". A pool takes witnesses until it has 2M+1 voters.`,
     examples: ['photos /mnt/g', "photos 's3://shards/photos?endpoint=https://s3.example.com'"],
-  }).action(async ({ context, output, pool, send }, { dir, zone = null, group, dryRun }) => {
+  }).action(async ({ context, output, pool, send }, { dir, zone = null, group, witness, dryRun }) => {
     const directory = serverPlace(context, dir);
     if (dryRun) {
       const preview = await send({ verb: 'disk-preview', directory, zone, group });
       return printSpacePreview(output, pool, preview);
     }
-    const answer = await send({ verb: 'disk-add', directory, zone, group });
+    const answer = await send({ verb: 'disk-add', directory, zone, group, ...(witness && { witness }) });
     output.warnings(answer.warnings);
     const { disk: added } = answer;
     await warnOfUnawaitedDisk(context, pool, added.path);
     output.result(answer);
-    output.line(`${added.path} is now disk ${added.number} of pool "${pool}"${added.voter ? ', and is a voter' : ''}.`);
+    const name = `${witness ? 'witness' : 'disk'} ${added.number}`;
+    output.line(`${added.path} is now ${name} of pool "${pool}"${added.voter ? ', and is a voter' : ''}.`);
+    if (witness) return;
     output.line(`It receives new data. To move some of the existing data to it, run: ostraka rebalance ${pool}`);
   }),
   remoteCommand('drain', 'move all shards off a disk, so that it can be removed', {

@@ -36,6 +36,7 @@ export const init = command('init', 'create a pool from empty directories, each 
       'the number of data and parity shards; ' +
       'the pool survives the loss of M disks (default: by the number of disks, 4+2 for six)',
     '--witness <DIR...>': 'small directories on other devices that store the index but no shards',
+    '--fewer-index-copies': 'create a pool with stores even if the loss of M disks or witnesses can destroy its index',
     '--zone <DIR=LABEL...>':
       'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob',
     '--group <DIR=GROUP...>': 'put a disk in a group, to which storage classes can be confined',
@@ -51,7 +52,8 @@ and prints a recovery key once. A pool cannot be encrypted later.
 A disk may be a prefix in an S3 store, with credentials from ~/.aws/credentials.
 Its address takes the options endpoint, region, profile, ca, style and size.
 With stores, --zone LABEL may be given once for each --disk, in the same order.
-A store holds no copy of the index; local disks and witnesses do.
+A store holds no copy of the index; local disks and witnesses do. The command
+refuses a pool with fewer than M+1 copies, and 2M+1 keep the pool writable.
 
 Example:
   ostraka init photos --code 4+2 --disk /mnt/{a,b,c,d,e,f}
@@ -67,7 +69,7 @@ Example:
     refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted pool.');
   }
 
-  const layout = { folders, name, disks, code, witnesses, zones };
+  const layout = { folders, name, disks, code, witnesses, zones, fewerIndexCopies: given.fewerIndexCopies };
   if (given.dryRun) {
     const groupOf = disks.map((_, index) => groupOfDisk(groups, index + 1));
     return printSpacePreview(output, name, await previewPool(layout, groupOf));

@@ -271,7 +271,7 @@ export async function serverPool(context: CommandContext, wanted: WantedPool): P
       definition.members.some((each) => each.directory === directory && each.role === 'witness');
     const diskVerb = pool.missing.length > 0 ? 'replace' : 'add';
     const remedy = isWitness
-      ? 'Only a new pool takes a witness. A further disk, from "ostraka disk add", votes too.'
+      ? 'To use it, run "ostraka disk add --witness".'
       : `To use it, run "ostraka disk ${diskVerb}", or use the console.`;
     if (isExtra) context.output.warning(`${directory} is not a disk of the pool. ${remedy}`);
     else if (!isErrno(error, 'ENOENT')) context.output.warning(`${directory} is not used: ${error.message}`);
