@@ -11,6 +11,8 @@ const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\p{Cs}]/gu;
 const RAW_BYTE_BASE = 0xdc00;
 const RAW_BYTE = /([\udc80-\udcff])/u;
 const UTF8_BYTES_MAX = 4;
+/** A longer message quotes some overlong input. */
+const MESSAGE_CHARS_MAX = 1000;
 
 function escapeCharacter(character: string): string {
   if (character === '\n') return '\\n';
@@ -23,6 +25,14 @@ function escapeCharacter(character: string): string {
 /** Returns the text as one line, with the bytes of each unprintable character written as in the shell's $'…' quotes. */
 export function printable(text: string): string {
   return text.replace(UNPRINTABLE, escapeCharacter);
+}
+
+/** Leaves out the middle of an overlong message, which keeps its subject and its cause. */
+export function abridged(message: string, charsMax = MESSAGE_CHARS_MAX): string {
+  if (message.length <= charsMax) return message;
+  const half = Math.floor(charsMax / 2);
+  // A slice would keep the whole message in memory, and the conversion to bytes copies it.
+  return Buffer.from(`${message.slice(0, half)}…${message.slice(-half)}`).toString();
 }
 
 /** Escapes the unprintable characters that JSON.stringify leaves alone. The text parses to the same value as before. */

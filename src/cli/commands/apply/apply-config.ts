@@ -6,7 +6,7 @@ import { FILE_CONTENTS_BYTES_MAX, FILE_ENTRIES_MAX, PACKED_CONTENTS_BYTES_MAX } 
 import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { errnoName, errnoNumber, OperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { Output } from '../../shared/output.js';
-import { withPlace, type Config } from './config-file.js';
+import { printMistakes, withPlace, type Config } from './config-file.js';
 import { fileContents } from './file-entries.js';
 import type { Mistake } from './yaml-file.js';
 
@@ -136,7 +136,7 @@ export async function applyConfig(
   }
 
   const contents = packContents(config, partition);
-  for (const mistake of config.mistakes) output.note(withPlace(config.file, mistake));
+  printMistakes(output, config.file, config.mistakes);
   const { findings, progress } = await collectFindings(output, client, contents, mode);
   const list = (wanted: ApplyFinding['outcome']): Listed[] =>
     findings.flatMap(({ outcome, line, subject, action, state, reason }) =>

@@ -1,7 +1,9 @@
 /** Reads the file of `ostraka apply`, with its secrets and policies, and makes every check that needs no pool. */
 import { dirname, resolve } from 'node:path';
 import { checkSecret, policyName } from '../../../admin/accounts/names.js';
+import { FILE_CONTENTS_BYTES_MAX } from '../../../admin/limits.js';
 import { refuse } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import { isUnlimited, parseCount } from '../../../base/values/number.js';
 import { parseSize } from '../../../base/values/size.js';
 import { trimInvisible } from '../../../base/values/text.js';
@@ -36,6 +38,9 @@ import {
   type PlacedMistake,
   type Value,
 } from './yaml-file.js';
+
+/** The mistakes that are printed. More would push the first ones off the screen. */
+const PRINTED_MISTAKES_MAX = 100;
 
 const flagOf = (value: Value, name: string): boolean => parseSwitch(readYamlText(value), name);
 const textsOf = (value: Value): string[] => readYamlItems(value).map(readYamlText);
@@ -76,6 +81,7 @@ class ConfigReader {
   readonly variables: string[] = [];
   readonly warnings: Mistake[] = [];
   readonly #keyLines = new Map<string, number>();
+  #documentChars = 0;
 
   /** @param folder relative paths begin there */
   constructor(
@@ -146,8 +152,18 @@ class ConfigReader {
     return this.file.fields(value, { policies: policiesOf });
   }
 
-  /** A policy is written in YAML or JSON, or is the path of a file. */
+  /** Many short lines can each name a long file, so the policies have a common limit. */
   async #document(value: Value): Promise<string> {
+    if (this.#documentChars > FILE_CONTENTS_BYTES_MAX) {
+      refuse('EINVAL', `the policies have more than ${FILE_CONTENTS_BYTES_MAX / MiB} MiB together`);
+    }
+    const document = await this.#documentText(value);
+    this.#documentChars += document.length;
+    return document;
+  }
+
+  /** A policy is written in YAML or JSON, or is the path of a file. */
+  async #documentText(value: Value): Promise<string> {
     if (typeof value.content !== 'string') return JSON.stringify(toPlainValue(value));
     const text = readYamlText(value).trim();
     return text.startsWith('{') ? text : readDocument(resolve(this.folder, expandHome(text)));
@@ -291,6 +307,13 @@ export interface Config extends Pick<ConfigReader, 'variables' | 'warnings'> {
 /** Formats a mistake as "FILE:LINE: message". */
 export const withPlace = (file: string, { line, message }: Mistake): string => `${file}:${line}: ${message}`;
 
+/** Prints the first mistakes, and the number of the others. */
+export function printMistakes(output: Output, file: string, mistakes: readonly Mistake[]): void {
+  for (const mistake of mistakes.slice(0, PRINTED_MISTAKES_MAX)) output.note(withPlace(file, mistake));
+  const others = mistakes.length - PRINTED_MISTAKES_MAX;
+  if (others > 0) output.note(`${file}: and at least ${others} more.`);
+}
+
 /** Nobody can tell which subjects such a mistake concerns. The schedule is a subject itself. */
 const spoilsFile = ({ path }: PlacedMistake): boolean => path.length < 2 && path[0] !== 'snapshots';
 
@@ -303,11 +326,12 @@ export async function readConfig(output: Output, file: string, env = process.env
   const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'), env);
   const sections = await reader.sections();
   const mistakes = yaml.mistakes.toSorted((a, b) => a.line - b.line);
-  if (!mistakes.some(spoilsFile)) {
+  if (!yaml.isAbandoned && !mistakes.some(spoilsFile)) {
     return { file, sections, mistakes, variables: reader.variables, warnings: reader.warnings };
   }
 
-  for (const mistake of mistakes) output.note(withPlace(file, mistake));
-  output.result({ file, mistakes: mistakes.map(({ line, message }) => ({ line, message })) });
+  printMistakes(output, file, mistakes);
+  const first = mistakes.slice(0, PRINTED_MISTAKES_MAX);
+  output.result({ file, mistakes: first.map(({ line, message }) => ({ line, message })) });
   refuse('EINVAL', `the file has ${mistakes.length === 1 ? 'a mistake' : 'mistakes'}, so none of it was applied`);
 }

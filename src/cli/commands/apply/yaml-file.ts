@@ -2,12 +2,27 @@
  * Reads a YAML file into values that know their lines, and collects the mistakes that its readers find. Every scalar
  * stays text, so that a user called 007 or "no" keeps that name.
  */
-import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument } from 'yaml';
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter } from 'yaml';
+import { FILE_ENTRIES_MAX } from '../../../admin/limits.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
+import { abridged } from '../../../base/printable.js';
 import { present } from '../../shared/values.js';
+import { parseYamlSyntax, YAML_DEPTH_MAX } from './yaml-syntax.js';
 
 /** Aliases of aliases could otherwise make a small file stand for billions of values. */
 const VALUES_MAX = 200_000;
+/** A long text counts as one more value for each this many characters. */
+const VALUE_CHARS = 64;
+/** Each mistake below a name repeats it. YAML allows no longer name on the line of its value. */
+const NAME_CHARS_MAX = 1024;
+
+/** What an alias stands for. */
+interface Anchor {
+  readonly content: Value['content'];
+  readonly values: number;
+  /** The depth of the content. */
+  readonly levels: number;
+}
 
 /** A YAML scalar, list or map, with its line. */
 export interface Value {
@@ -67,28 +82,28 @@ export class YamlFile {
   /** The value of the whole document, which is empty if the text is not YAML. */
   readonly root: Value = { line: 1, content: '' };
   readonly #lines = new LineCounter();
-  readonly #anchors = new Map<string, { readonly content: Value['content']; readonly values: number }>();
+  readonly #anchors = new Map<string, Anchor>();
   /** The names of the fields that are being read. */
   readonly #path: string[] = [];
   #values = 0;
+  /** The greatest depth within the node that is being converted. */
+  #deepest = 0;
 
   constructor(text: string) {
-    // A pretty error quotes the file, which may be one with secrets that was named by mistake.
-    const options = { schema: 'failsafe', lineCounter: this.#lines, prettyErrors: false, uniqueKeys: false } as const;
-    // Programs that write YAML put `null` where a person leaves the value out.
-    const { contents, errors, warnings } = parseDocument(text.replace(/\r\n?/g, '\n'), {
-      ...options,
-      customTags: ['null'],
-    });
-    for (const { code, pos, message } of [...errors, ...warnings]) {
-      const cause = code === 'MULTIPLE_DOCS' ? 'a second document begins here' : message.replace(/: ".*/s, '');
-      this.note(this.#lines.linePos(pos[0]).line, `this is not valid YAML: ${cause}.`);
-    }
-    if (this.mistakes.length === 0) this.root = this.#convert(contents, this.#lineOf(contents, 1));
+    const { root, problems } = parseYamlSyntax(text.replace(/\r\n?/g, '\n'), this.#lines);
+    for (const { offset, message } of problems) this.note(this.#lines.linePos(offset).line, message);
+    if (this.mistakes.length === 0) this.root = this.#convert(root, this.#lineOf(root, 1), 0);
+  }
+
+  /** True once the file has so many mistakes that it is not read further. */
+  get isAbandoned(): boolean {
+    return this.mistakes.length > FILE_ENTRIES_MAX;
   }
 
   /** @param field the field with the mistake, if it lies below the one that is being read */
-  note(line: number, message: string, field?: string): void {
+  note(line: number, text: string, field?: string): void {
+    if (this.isAbandoned) return;
+    const message = abridged(text);
     const path = field === undefined ? [...this.#path] : [...this.#path, field];
     const isRepeated = this.mistakes.at(-1)?.line === line && this.mistakes.at(-1)?.message === message;
     if (!isRepeated) this.mistakes.push({ line, message, path });
@@ -102,6 +117,7 @@ export class YamlFile {
       return found;
     }
     for (const [name, each] of content) {
+      if (this.isAbandoned) break;
       this.#path.push(name);
       try {
         found.set(name, { line: each.line, value: await read(each, name) });
@@ -131,42 +147,51 @@ export class YamlFile {
     return isNode(node) && node.range ? this.#lines.linePos(node.range[0]).line : fallback;
   }
 
-  #convert(node: unknown, line: number): Value {
-    const before = this.#values;
-    this.#values++;
-    const content = this.#contentOf(node, line);
+  /** @param depth the number of lists and maps around the node */
+  #convert(node: unknown, line: number, depth: number): Value {
+    const before = { values: this.#values, deepest: this.#deepest };
+    this.#deepest = depth;
+    const content = this.#contentOf(node, line, depth);
+    this.#values += typeof content === 'string' && !isAlias(node) ? 1 + Math.floor(content.length / VALUE_CHARS) : 1;
     if (isNode(node) && node.anchor !== undefined) {
-      this.#anchors.set(node.anchor, { content, values: this.#values - before });
+      this.#anchors.set(node.anchor, { content, values: this.#values - before.values, levels: this.#deepest - depth });
     }
+    this.#deepest = Math.max(this.#deepest, before.deepest);
     return { line, content };
   }
 
-  #contentOf(node: unknown, line: number): Value['content'] {
-    if (isAlias(node)) return this.#resolve(node.source, line);
-    if (isSeq(node)) return node.items.map((item) => this.#convert(item, this.#lineOf(item, line)));
+  #contentOf(node: unknown, line: number, depth: number): Value['content'] {
+    if (isAlias(node)) return this.#resolve(node.source, line, depth);
+    if (isSeq(node)) return node.items.map((item) => this.#convert(item, this.#lineOf(item, line), depth + 1));
     if (!isMap(node)) return isScalar(node) && typeof node.value === 'string' ? node.value : '';
 
     const fields = new Map<string, Value>();
     for (const { key, value } of node.items) {
       const keyLine = this.#lineOf(key, line);
       // A name is always text, even IAM's condition operator Null.
-      const name = isScalar(key) && key.value === null ? key.source : this.#convert(key, keyLine).content;
+      const name = isScalar(key) && key.value === null ? key.source : this.#convert(key, keyLine, depth + 1).content;
       if (typeof name !== 'string' || name === '') this.note(keyLine, 'expected a name before the colon.');
+      else if (name.length > NAME_CHARS_MAX) this.note(keyLine, `a name may have ${NAME_CHARS_MAX} characters.`);
       else if (fields.has(name)) this.note(keyLine, `${name}: it is already given in line ${fields.get(name)?.line}.`);
-      else fields.set(name, this.#convert(value, keyLine));
+      else fields.set(name, this.#convert(value, keyLine, depth + 1));
     }
     return fields;
   }
 
-  #resolve(alias: string, line: number): Value['content'] {
+  #resolve(alias: string, line: number, depth: number): Value['content'] {
     const anchor = this.#anchors.get(alias);
     if (anchor === undefined) {
       this.note(line, 'no anchor of this name comes before. Put quotes around a text that begins with *.');
       return '';
     }
+    if (depth + anchor.levels > YAML_DEPTH_MAX) {
+      this.note(line, `the values are nested more than ${YAML_DEPTH_MAX} deep.`);
+      return '';
+    }
+    this.#deepest = depth + anchor.levels;
     this.#values += anchor.values;
     if (this.#values <= VALUES_MAX) return anchor.content;
-    this.note(line, `the aliases stand for more than ${VALUES_MAX} values.`);
+    this.note(line, `the aliases stand for more than ${VALUES_MAX} values, or for too much text.`);
     return '';
   }
 }

@@ -20,8 +20,8 @@ export async function readServerFile(output: Output, file: string, env: NodeJS.P
  */
 export async function refuseFileMistakes(output: Output, config: Config | undefined): Promise<void> {
   if (config === undefined || config.mistakes.length === 0) return;
-  const { withPlace } = await import('../apply/config-file.js');
-  for (const mistake of config.mistakes) output.note(withPlace(config.file, mistake));
+  const { printMistakes } = await import('../apply/config-file.js');
+  printMistakes(output, config.file, config.mistakes);
   refuse('EINVAL', 'the file has a mistake, so no pool was created');
 }
 
