@@ -7,6 +7,7 @@ import { Buffer } from 'node:buffer';
 import { crc32c } from '../../../base/data/store-protocol.js';
 import { MiB } from '../../../base/limits.js';
 import { unreadableArchive } from './errors.js';
+import { S2_CHUNKS_MAX } from './limits.js';
 
 const BLOCK_BYTES_MAX = 4 * MiB;
 const CHECKSUM_MASK = 0xa282ead8;
@@ -128,7 +129,8 @@ function maskedChecksum(content: Buffer): number {
 /** Yields the content of each chunk, which may be empty. @throws S3Error InvalidRequest */
 export function* decodeS2(stream: Buffer): Generator<Uint8Array> {
   const input = new Input(stream);
-  while (input.left > 0) {
+  for (let chunks = 1; input.left > 0; chunks++) {
+    if (chunks > S2_CHUNKS_MAX) throw unreadableArchive(`it has more than ${S2_CHUNKS_MAX} compressed chunks`);
     const type = input.number(1);
     const bytes = input.number(3);
     const chunk = new Input(input.take(bytes));

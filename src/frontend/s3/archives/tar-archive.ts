@@ -6,14 +6,25 @@ import type { Buffer } from 'node:buffer';
 import { Header } from 'tar/core/raw';
 import type { Clock } from '../../../base/async/clock.js';
 import { crashOnBug } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
 import { unreadableArchive } from './errors.js';
-import { EXTENDED_HEADER_BYTES_MAX, HEADER_STEP_BYTES } from './limits.js';
+import {
+  ARCHIVE_RECORDS_MAX,
+  CONTENTS_BYTES_MAX,
+  ENTRY_EXTENSIONS_MAX,
+  EXTENDED_HEADER_BYTES_MAX,
+  HEADER_STEP_BYTES,
+  PATH_BYTES_MAX,
+} from './limits.js';
 
 const BLOCK_BYTES = 512;
 const FILE_TYPES = ['File', 'OldFile', 'ContiguousFile'];
 /** The headers that describe the next entry or the whole archive. */
 const EXTENSION_TYPES = ['ExtendedHeader', 'GlobalExtendedHeader', 'NextFileHasLongPath', 'NextFileHasLongLinkpath'];
+/** The PAX records that replace a field of the entry's header. */
+const HEADER_FIELDS = ['path', 'linkpath', 'size'];
 
+type PaxRecord = readonly [name: string, value: Buffer];
 type Records = Map<string, Buffer>;
 
 export interface TarEntry {
@@ -22,12 +33,19 @@ export interface TarEntry {
   readonly isDirectory: boolean;
   /** A hard link has the content of its target. A symbolic link or a device has none. */
   readonly content: Buffer | undefined;
-  /** The PAX records of the entry. */
-  readonly records: ReadonlyMap<string, Buffer>;
+  /** Decodes the PAX records of the entry. Those of a whole archive would fill the heap. */
+  readonly readRecords: () => ReadonlyMap<string, Buffer>;
+}
+
+/** A header that describes the next entry or the whole archive. */
+interface Extension {
+  readonly type: string;
+  readonly data: Buffer;
 }
 
 /** Each record has the form "LENGTH NAME=VALUE\n", and LENGTH counts all of its bytes. */
-function addPaxRecords(records: Records, data: Buffer): void {
+function paxRecords(data: Buffer): PaxRecord[] {
+  const records: PaxRecord[] = [];
   let rest = data;
   while (rest.length > 0) {
     const valueStart = rest.indexOf('=') + 1;
@@ -36,18 +54,40 @@ function addPaxRecords(records: Records, data: Buffer): void {
     if (name === undefined || end <= valueStart || rest.toString('latin1', end - 1, end) !== '\n') {
       throw unreadableArchive('a PAX record is damaged');
     }
-    records.set(name, rest.subarray(valueStart, end - 1));
+    records.push([name, rest.subarray(valueStart, end - 1)]);
     rest = rest.subarray(end);
   }
+  return records;
 }
 
 /** GNU's long names become the PAX records that mean the same. */
-function addExtension(records: Records, { type }: Header, data: Buffer): void {
-  if (data.length > EXTENDED_HEADER_BYTES_MAX) throw unreadableArchive('an extended header is too large');
+function extensionRecords({ type, data }: Extension): PaxRecord[] {
   const name = data.at(-1) === 0 ? data.subarray(0, -1) : data;
-  if (type === 'ExtendedHeader') addPaxRecords(records, data);
-  if (type === 'NextFileHasLongPath') records.set('path', name);
-  if (type === 'NextFileHasLongLinkpath') records.set('linkpath', name);
+  if (type === 'ExtendedHeader') return paxRecords(data);
+  if (type === 'NextFileHasLongPath') return [['path', name]];
+  return type === 'NextFileHasLongLinkpath' ? [['linkpath', name]] : [];
+}
+
+function recordReader(extensions: readonly Extension[]): TarEntry['readRecords'] {
+  return () => new Map(extensions.flatMap(extensionRecords));
+}
+
+const readNoRecords = recordReader([]);
+
+/** Checks the limits of the extended headers of one entry. */
+function checkExtensions(extensions: readonly Extension[]): void {
+  const bytes = extensions.reduce((sum, { data }) => sum + data.length, 0);
+  if (bytes > EXTENDED_HEADER_BYTES_MAX) throw unreadableArchive('an extended header is too large');
+  if (extensions.length > ENTRY_EXTENSIONS_MAX) {
+    throw unreadableArchive(`an entry has more than ${ENTRY_EXTENSIONS_MAX} extended headers`);
+  }
+}
+
+function addRecord(records: Records, [name, value]: PaxRecord): void {
+  if (HEADER_FIELDS.includes(name) && value.length > PATH_BYTES_MAX) {
+    throw unreadableArchive(`the ${name} of an entry is longer than ${PATH_BYTES_MAX} bytes`);
+  }
+  records.set(name, value);
 }
 
 function decodeHeader(block: Buffer, records: Records): Header {
@@ -77,6 +117,9 @@ export async function readTar(archive: Buffer, clock: Pick<Clock, 'yield'>): Pro
   const entries: TarEntry[] = [];
   const files = new Map<string, Buffer>();
   let records: Records = new Map();
+  let extensions: Extension[] = [];
+  let recordCount = 0;
+  let contentBytes = 0;
   let at = 0;
   let parsedBytes = 0;
   while (at < archive.length) {
@@ -95,7 +138,14 @@ export async function readTar(archive: Buffer, clock: Pick<Clock, 'yield'>): Pro
     at = start + BLOCK_BYTES * Math.ceil(size / BLOCK_BYTES);
 
     if (EXTENSION_TYPES.includes(type)) {
-      addExtension(records, header, data);
+      extensions.push({ type, data });
+      checkExtensions(extensions);
+      const added = extensionRecords({ type, data });
+      recordCount += added.length;
+      if (recordCount > ARCHIVE_RECORDS_MAX) {
+        throw unreadableArchive(`it has more than ${ARCHIVE_RECORDS_MAX} PAX records`);
+      }
+      for (const record of added) addRecord(records, record);
       parsedBytes += size;
       continue;
     }
@@ -108,8 +158,14 @@ export async function readTar(archive: Buffer, clock: Pick<Clock, 'yield'>): Pro
       if (content === undefined) throw unreadableArchive('it lacks the target of a hard link');
     }
     if (content !== undefined) files.set(path, content);
-    entries.push({ path, isDirectory, content, records });
+    contentBytes += content?.length ?? 0;
+    if (contentBytes > CONTENTS_BYTES_MAX) {
+      throw unreadableArchive(`its hard links stand for more than ${CONTENTS_BYTES_MAX / MiB} MiB`);
+    }
+    const readRecords = extensions.length === 0 ? readNoRecords : recordReader(extensions);
+    entries.push({ path, isDirectory, content, readRecords });
     records = new Map();
+    extensions = [];
   }
   if (records.size > 0) throw unreadableArchive('it ends inside an entry');
   return entries;

@@ -170,7 +170,7 @@ function normalise(rules: Configuration['Rules']): void {
  * @throws S3Error MalformedXML for a wrong structure, InvalidArgument or InvalidStorageClass for a wrong value
  */
 export function validConfiguration(given: unknown, classes?: readonly string[]): Configuration {
-  const parsed = v.safeParse(configuration, given, { abortEarly: true });
+  const parsed = v.safeParse(configuration, given);
   if (!parsed.success) {
     const [issue] = parsed.issues;
     const reason = `${v.getDotPath(issue) ?? 'the document'}: ${issue.message}`.slice(0, 300);

@@ -8,6 +8,7 @@
 import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
 import { Semaphore } from '../../../base/async/semaphore.js';
+import { KEY_BYTES_MAX } from '../../../base/limits.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type { RequestNotes } from '../api/caller.js';
 import type { Body, S3Handler, S3Request, S3Response } from '../api/exchange.js';
@@ -41,26 +42,32 @@ export const isSnowball = ({ headers }: S3Request): boolean => headers.get(HEADE
 const hasOption = ({ headers }: S3Request, name: string): boolean =>
   headers.get(OPTION + name)?.toLowerCase() === 'true';
 
-/** Returns the key of a path in the archive. A ".." stays, so that the key can be refused by its name. */
-function objectKey({ headers }: S3Request, path: string): string {
-  const prefix = Buffer.from(headers.get(`${OPTION}prefix`) ?? '', 'latin1').toString();
-  const names = `${prefix}/${path}`.split('/');
-  return names.filter((name) => name !== '' && name !== '.').join('/');
+/** Returns a path without empty names and dots. A ".." stays, so that the key can be refused by its name. */
+function normalisedPath(path: string): string {
+  return path
+    .split('/')
+    .filter((name) => name !== '' && name !== '.')
+    .join('/');
 }
 
-/** Returns the entries that are to become objects, each with its key. */
-function withKeys(request: S3Request, entries: readonly TarEntry[]): { key: string; entry: TarEntry }[] {
-  const ignoresDirectories = hasOption(request, 'ignore-dirs');
-  const isIgnored = ({ isDirectory, path }: TarEntry): boolean =>
-    isDirectory && (ignoresDirectories || posix.join('/', path) === '/');
-  return entries
-    .filter((entry) => !isIgnored(entry))
-    .map((entry) => ({ key: objectKey(request, entry.path) + (entry.isDirectory ? '/' : ''), entry }));
+/** Returns the prefix of all keys, without a slash at either end. */
+function keyPrefix({ headers }: S3Request): string {
+  return normalisedPath(Buffer.from(headers.get(`${OPTION}prefix`) ?? '', 'latin1').toString());
 }
 
-function entryHeaders(request: S3Request, { records }: TarEntry): Map<string, string> {
+const prefixedKey = (prefix: string, name: string): string =>
+  prefix === '' || name === '' ? prefix + name : `${prefix}/${name}`;
+
+/** Returns the key of an entry without the prefix, or undefined if the entry is not to become an object. */
+function entryName(request: S3Request, { isDirectory, path }: TarEntry): string | undefined {
+  if (!isDirectory) return normalisedPath(path);
+  const isIgnored = hasOption(request, 'ignore-dirs') || posix.join('/', path) === '/';
+  return isIgnored ? undefined : `${normalisedPath(path)}/`;
+}
+
+function entryHeaders(request: S3Request, { readRecords }: TarEntry): Map<string, string> {
   const headers = new Map([...request.headers].filter(([name]) => !ARCHIVE_HEADER.test(name)));
-  for (const [record, value] of records) {
+  for (const [record, value] of readRecords()) {
     const name = record.startsWith(HEADER_RECORD) ? record.slice(HEADER_RECORD.length).toLowerCase() : '';
     const describesObject = CONTENT_HEADERS.includes(name) || (ENTRY_HEADER.test(name) && !ARCHIVE_HEADER.test(name));
     if (describesObject) headers.set(name, value.toString('latin1'));
@@ -86,8 +93,10 @@ function entryBody({ hashing }: BucketCall, content: Buffer): Body {
   };
 }
 
-function checkClient({ hasClientLeft }: S3Request): void {
-  if (hasClientLeft?.() === true) throw new S3Error('IncompleteBody', 'The connection was closed.');
+/** Lets other work run, and ends the upload if its client has gone. */
+async function pace({ clock, request }: BucketCall): Promise<void> {
+  await clock.yield();
+  if (request.hasClientLeft?.() === true) throw new S3Error('IncompleteBody', 'The connection was closed.');
 }
 
 /** A router would send the archive again after a KeyMoved, and always to the same partition. */
@@ -96,16 +105,23 @@ function asUploadError(thrown: unknown): S3Error {
   return isElsewhere ? notImplemented('A snowball upload with keys of several partitions') : asS3Error(thrown);
 }
 
-/** Returns what each key holds now. A key that the store refuses holds nothing, and its PUT reports that. */
-async function presentObjects(call: BucketCall, keys: readonly string[]): Promise<Map<string, Replaced>> {
+/**
+ * Returns what each key holds now, by the name of its entry. A key that the store refuses holds nothing, and its PUT
+ * reports that.
+ */
+async function presentObjects(call: BucketCall, entries: readonly TarEntry[]): Promise<Map<string, Replaced>> {
+  const prefix = keyPrefix(call.request);
   const present = new Map<string, Replaced>();
-  for (const key of new Set(keys)) {
-    checkClient(call.request);
+  for (const entry of entries) {
+    await pace(call);
+    const name = entryName(call.request, entry);
+    if (name === undefined || present.has(name)) continue;
+    const key = prefixedKey(prefix, name);
     try {
       const object = key === '' ? undefined : await call.store.head(call.bucket, key);
       if (object === undefined) continue;
       const { etag, modified, version, age } = object;
-      present.set(key, { etag, modified, version, sinceMs: age.sinceMs });
+      present.set(name, { etag, modified, version, sinceMs: age.sinceMs });
     } catch (thrown) {
       const error = asUploadError(thrown);
       if (error.status >= 500) throw error;
@@ -160,18 +176,19 @@ async function putEntry(
 /** A refused entry costs only itself (I16). A failure of the server ends the series, and the client repeats it. */
 async function putEntries(call: BucketCall, put: S3Handler, entries: readonly TarEntry[]): Promise<void> {
   const { request } = call;
-  const objects = withKeys(request, entries);
-  const keys = objects.map(({ key }) => key);
-  const present = await presentObjects(call, keys);
+  const prefix = keyPrefix(request);
+  const present = await presentObjects(call, entries);
   let firstRefusal: { key: string; error: S3Error } | undefined;
   let refusals = 0;
-  for (const { key, entry } of objects) {
-    await call.clock.yield();
-    checkClient(request);
-    const outcome = await putEntry(call, put, { key, entry, replaces: present.get(key) ?? null });
+  for (const entry of entries) {
+    await pace(call);
+    const name = entryName(request, entry);
+    if (name === undefined) continue;
+    const key = prefixedKey(prefix, name);
+    const outcome = await putEntry(call, put, { key, entry, replaces: present.get(name) ?? null });
     if (!(outcome instanceof S3Error)) {
       // The archive may have the key again.
-      present.set(key, { etag: unquoted(String(outcome.headers?.etag)) });
+      present.set(name, { etag: unquoted(String(outcome.headers?.etag)) });
       continue;
     }
     if (outcome.status >= 500) {
@@ -202,8 +219,9 @@ async function receiveAndUnpack(call: BucketCall, put: S3Handler, bytes: number)
   // Few servers ever get an archive, so the libraries are loaded on demand.
   const { withDecompressed } = await import('../archives/compression.js');
   const { readTar } = await import('../archives/tar-archive.js');
-  await withDecompressed(sent, call.clock, async (archive) => {
-    const entries = await readTar(archive, call.clock);
+  const pacing = { yield: () => pace(call) };
+  await withDecompressed(sent, pacing, async (archive) => {
+    const entries = await readTar(archive, pacing);
     await putEntries(call, put, entries);
   });
   return { headers: { etag: quoteEtag(md5) } };
@@ -223,7 +241,10 @@ export async function putSnowball(call: BucketCall, put: S3Handler): Promise<S3R
   }
   notes.operation = 'PutObjectExtract';
   // Clients choose the archive's own key at random, so a sender who may write only the prefix must get through.
-  demand(call, { action: 's3:PutObject', bucket, key: objectKey(request, request.key), content: { headers } });
+  const prefix = keyPrefix(request);
+  if (Buffer.byteLength(prefix) > KEY_BYTES_MAX) throw new S3Error('InvalidArgument', 'The prefix is longer than a key may be.');
+  const key = prefixedKey(prefix, normalisedPath(request.key));
+  demand(call, { action: 's3:PutObject', bucket, key, content: { headers } });
   const { bytes } = body;
   if (bytes === undefined) throw new S3Error('MissingContentLength');
   if (bytes > ARCHIVE_BYTES_MAX) throw archiveTooLarge();

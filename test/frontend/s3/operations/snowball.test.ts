@@ -7,7 +7,9 @@ import { link, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
+import { Header } from 'tar/core/raw';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
+import { readTar } from '../../../../src/frontend/s3/archives/tar-archive.js';
 import { until } from '../../../support/pool.js';
 import { run } from '../../../support/run.js';
 import { AccessRig, allow, deny } from '../access/fixture.js';
@@ -139,6 +141,42 @@ t.test('an archive that cannot be read stores nothing', async (t) => {
   await run('truncate', ['-s', '1M', join(folder, 'holes')]);
   t.equal(await codeOf(send(await pack(folder, '--sparse', 'holes'), 'cut')), 'InvalidRequest');
   t.same(await stored('cut'), {});
+});
+
+/** Returns a header with its data, which no tar program would write in this form. */
+function rawEntry(type: 'File' | 'Link' | 'ExtendedHeader' | 'NextFileHasLongPath', content = ''): Buffer {
+  const entry = Buffer.alloc(512 + 512 * Math.ceil(content.length / 512));
+  new Header({ type, path: 'a', size: content.length, ...(type === 'Link' && { linkpath: 'a' }) }).encode(entry);
+  entry.write(content, 512);
+  return entry;
+}
+
+const repeated = (count: number, ...parts: Buffer[]): Buffer =>
+  Buffer.concat(Array<Buffer>(count).fill(Buffer.concat(parts)));
+
+t.test('an archive that would cost far more than its size is refused', async (t) => {
+  const file = rawEntry('File');
+  const manyRecords = rawEntry('ExtendedHeader', '6 a=b\n'.repeat(40_000));
+  const paddedS2 = Buffer.from(`ff060000${'00'.repeat(6)}${'fe000000'.repeat(300_000)}`, 'hex');
+  const cases: [archive: Buffer, cause: RegExp][] = [
+    [Buffer.concat([rawEntry('NextFileHasLongPath', 'a'.repeat(5000)), file]), /path of an entry is longer than 4096/],
+    [Buffer.concat([repeated(9, rawEntry('ExtendedHeader')), file]), /more than 8 extended headers/],
+    [Buffer.concat([manyRecords, manyRecords, file]), /an extended header is too large/],
+    [repeated(26, manyRecords, file), /more than 1000000 PAX records/],
+    [Buffer.concat([rawEntry('File', 'a'.repeat(1e6)), repeated(300, rawEntry('Link'))]), /more than 256 MiB/],
+    [paddedS2, /compressed chunks/],
+  ];
+  for (const [archive, cause] of cases) await t.rejects(send(archive, 'costly'), cause);
+  t.same(await stored('costly'), {});
+  const Metadata = { 'snowball-auto-extract': 'true', 'minio-snowball-prefix': 'p'.repeat(1100) };
+  await t.rejects(admin.putObject({ Bucket, Key: 'a.tar', Body: file, Metadata }), /prefix is longer than a key/);
+});
+
+t.test('an entry has the records of all its extended headers, and no others', async (t) => {
+  const [first, second] = ['6 a=1\n', '6 b=2\n'].map((record) => rawEntry('ExtendedHeader', record));
+  const archive = Buffer.concat([first, second, rawEntry('File'), rawEntry('File')].flatMap((part) => part ?? []));
+  const entries = await readTar(archive, { yield: () => Promise.resolve() });
+  t.same(entries.map(({ readRecords }) => [...readRecords().keys()]), [['a', 'b'], []]);
 });
 
 t.test('every name that PutObject accepts', async (t) => {
