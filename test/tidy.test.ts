@@ -84,6 +84,12 @@ const bans: readonly Ban[] = [
     pattern: /\.[gs]et(FullYear|Month|Date|Day|Hours|Minutes|TimezoneOffset)\(|\bIntl\.DateTimeFormat\b/,
     allowed: ['src/base/values/local-time.ts', 'src/web/'],
   },
+  {
+    // The search would start at each character of a long run. A lookbehind for the same character prevents that.
+    what: 'a search for a trailing run, which takes quadratic time',
+    pattern: /[(= ]\/(\\?[^\\^/]|\\\/|\[[^\]]*\])[+*]\w*\$\//,
+    allowed: ['src/web/', 'src/packaging/'],
+  },
   { what: 'debugger', pattern: /^\s*debugger\b/, allowed: [] },
   { what: 'a leftover', pattern: /\b(TODO|FIXME|XXX|HACK)\b/, allowed: [] },
   { what: 'a silenced type error', pattern: /@ts-(ignore|nocheck|expect-error)/, allowed: [] },
@@ -266,6 +272,7 @@ t.test('the checks find what they are for', async (t) => {
     'Date.now();',
     'setTimeout(f, 1);',
     'console.log(1);',
+    'path.replace(/\\/+$/, "");',
     '// TO' + 'DO: later',
   ];
   for (const text of bad) t.equal(banned({ path: 'src/index/a.ts', text }).length, 1, text);

@@ -55,8 +55,6 @@ export const IAM_ITEMS_MAX = 600_000;
  * at a few thousand.
  */
 export const IAM_NESTING_MAX = 32;
-/** The bytes of a file that are examined before other work gets a turn, in about a millisecond. */
-export const IAM_STEP_BYTES = 128 * 1024;
 /** The sentences in the report of an import, which must fit into one answer. */
 export const IMPORT_NOTES_BYTES_MAX = 256 * 1024;
 
@@ -69,6 +67,8 @@ export const PASSWORD_CHECKS_MAX = 8;
 export const FILE_ENTRIES_MAX = 10_000;
 /** The JSON of those entries, with their policies. Compressed, it must fit into one request. */
 export const FILE_CONTENTS_BYTES_MAX = 16 * 1024 * 1024;
+/** The items of all lists and objects in that JSON. An entry has about 7, and a lifecycle rule up to 30 more. */
+export const FILE_ITEMS_MAX = 50 * FILE_ENTRIES_MAX;
 /** The size of that JSON after gzip. */
 export const PACKED_CONTENTS_BYTES_MAX = 750 * 1024;
 /** The earlier secrets of a key, and the earlier forms of a rule, that the record keeps. */

@@ -5,6 +5,10 @@
  */
 import { constants } from 'node:os';
 import { isBug, reportIfBug } from './bugs.js';
+import { abridged } from './printable.js';
+
+/** A text of an error may quote a whole request, and must still fit into an answer and a line of the log. */
+const TEXT_CHARS_MAX = 16_384;
 
 /** Symbolic errno names as in errno(3). */
 export type ErrnoName = keyof typeof constants.errno | 'ENOTSUP' | 'EDQUOT' | 'ENODATA' | 'ESTALE' | 'ENOKEY';
@@ -37,13 +41,13 @@ export class OperatingError extends Error {
     // Half of all lookups end in "not found". The stack trace is most of that error's cost, and of no use.
     const limit = Error.stackTraceLimit;
     if (code === 'ENOENT' || code === 'ENODATA') Error.stackTraceLimit = 0;
-    super(message, detail.cause === undefined ? undefined : { cause: detail.cause });
+    super(abridged(message, TEXT_CHARS_MAX), detail.cause === undefined ? undefined : { cause: detail.cause });
     Error.stackTraceLimit = limit;
     this.name = 'OperatingError';
     this.code = code;
-    this.disk = detail.disk;
-    this.path = detail.path;
-    this.hint = detail.hint;
+    this.disk = detail.disk && abridged(detail.disk, TEXT_CHARS_MAX);
+    this.path = detail.path && abridged(detail.path, TEXT_CHARS_MAX);
+    this.hint = detail.hint && abridged(detail.hint, TEXT_CHARS_MAX);
     this.subcode = detail.subcode;
     this.brief = detail.brief;
   }

@@ -118,3 +118,6 @@ export const DAEMON_NICE_STEPS = 10;
  * instead.
  */
 export const UNFREED_SEGMENTS_MAX = 2048;
+
+/** The levels of JSON in a request. None needs as many, and a few thousand would overflow the stack. */
+export const REQUEST_DEPTH_MAX = 16;

@@ -8,7 +8,8 @@ import type { Clock } from '../../base/async/clock.js';
 import { text, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
-import { IAM_FILES_BYTES_MAX, IAM_ITEMS_MAX, IAM_NESTING_MAX, IAM_STEP_BYTES } from '../limits.js';
+import { measureJson } from '../../base/values/json-shape.js';
+import { IAM_FILES_BYTES_MAX, IAM_ITEMS_MAX, IAM_NESTING_MAX } from '../limits.js';
 import { unzip } from './zip.js';
 
 const FOLDER = 'iam-assets/';
@@ -60,35 +61,12 @@ const archiveSchema = v.object({
 });
 export type MinioArchive = v.InferOutput<typeof archiveSchema>;
 
-/**
- * Returns an upper bound of the items in a JSON text. A comma in a string counts too, because a mapping is split at its
- * commas.
- */
+/** Returns an upper bound of the items in a JSON text. */
 async function countItems(name: string, json: Buffer, clock: Clock): Promise<number> {
-  let items = 0;
-  let nesting = 0;
-  let inString = false;
-  let isEscaped = false;
-  for (let at = 0; at < json.length; at += IAM_STEP_BYTES) {
-    for (const character of json.toString('latin1', at, at + IAM_STEP_BYTES)) {
-      if (character === ',') items++;
-      if (isEscaped) {
-        isEscaped = false;
-      } else if (character === '"') {
-        inString = !inString;
-      } else if (inString) {
-        isEscaped = character === '\\';
-      } else if (character === '}' || character === ']') {
-        nesting--;
-      } else if (character === '{' || character === '[') {
-        items++;
-        nesting++;
-      }
-      if (nesting > IAM_NESTING_MAX) refuse('EINVAL', `${name} in the archive is nested too deeply`, HINT);
-    }
-    await clock.yield();
-  }
-  return items;
+  const { items, quotedCommas, depth } = await measureJson(json, clock);
+  if (depth > IAM_NESTING_MAX) refuse('EINVAL', `${name} in the archive is nested too deeply`, HINT);
+  // A mapping is split at its commas.
+  return items + quotedCommas;
 }
 
 /** Unpacks and validates an archive. @throws OperatingError EINVAL, EFBIG */
@@ -112,7 +90,7 @@ export async function readMinioArchive(bytes: Buffer, clock: Clock): Promise<Min
   }
 
   await clock.yield();
-  const parsed = v.safeParse(archiveSchema, Object.fromEntries(contents), { abortEarly: true });
+  const parsed = v.safeParse(archiveSchema, Object.fromEntries(contents));
   if (parsed.success) return parsed.output;
   const place = printable(v.getDotPath(parsed.issues[0]) ?? 'its top');
   return refuse('EINVAL', `the archive has an invalid value at ${place}`, HINT);

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { assert } from '../../base/assert.js';
 import { refuse } from '../../base/errors.js';
+import { abridged } from '../../base/printable.js';
 import { asFields } from '../monitoring/audit/filter.js';
 import type { AdminOperation, ParsedRequest } from './operation.js';
 import { listReachFields } from './reach.js';
@@ -36,6 +37,6 @@ export class OperationTable<Op extends TableOperation = AdminOperation> {
     let cause = reason;
     if (expected === 'never') cause = 'there is no such field';
     else if (input === undefined) cause = 'the field is missing';
-    return refuse('EINVAL', `the request is not valid at "${v.getDotPath(issues[0]) ?? ''}": ${cause}`);
+    return refuse('EINVAL', abridged(`the request is not valid at "${v.getDotPath(issues[0]) ?? ''}": ${cause}`));
   }
 }

@@ -3,12 +3,15 @@ import { Buffer } from 'node:buffer';
 import { promisify } from 'node:util';
 import { gunzip } from 'node:zlib';
 import * as v from 'valibot';
+import type { Clock } from '../../base/async/clock.js';
 import { about, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
+import { REQUEST_DEPTH_MAX } from '../../base/limits.js';
+import { measureJson } from '../../base/values/json-shape.js';
 import type { OperationContext, Origin } from '../api/operation-context.js';
 import { operation } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
-import { FILE_CONTENTS_BYTES_MAX } from '../limits.js';
+import { FILE_CONTENTS_BYTES_MAX, FILE_ITEMS_MAX } from '../limits.js';
 import { steps as taskSteps, taskPageSchema } from '../snapshots/task-pages.js';
 import {
   applyModeFields,
@@ -24,14 +27,18 @@ import {
 import { applyRecordOperation } from './released-record.js';
 
 /** A message names the place of a bad value but not the value, which may be a secret. */
-async function unpackContents(packed: string): Promise<FileContents> {
+async function unpackContents(packed: string, clock: Clock): Promise<FileContents> {
   const limit = { maxOutputLength: FILE_CONTENTS_BYTES_MAX };
   const json = await promisify(gunzip)(Buffer.from(packed, 'base64'), limit).catch((thrown: unknown) => {
     // The errors of zlib have codes of their own.
     if (!/^(Z_|ERR_BUFFER_TOO_LARGE)/.test(String((thrown as { code?: unknown }).code))) throw thrown;
     return refuse('EINVAL', 'the contents are too large, or not compressed with gzip');
   });
-  const parsed = v.safeParse(v.pipe(text, v.parseJson(), fileContentsSchema), json.toString(), { abortEarly: true });
+  const { items, depth } = await measureJson(json, clock);
+  if (items > FILE_ITEMS_MAX || depth > REQUEST_DEPTH_MAX) {
+    refuse('EINVAL', `the contents have more than ${FILE_ITEMS_MAX} items or ${REQUEST_DEPTH_MAX} levels`);
+  }
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), fileContentsSchema), json.toString());
   if (!parsed.success) refuse('EINVAL', `the contents are not valid at "${v.getDotPath(parsed.issues[0]) ?? ''}"`);
 
   const { getField, isKnownField } = await import('./fields.js');
@@ -41,7 +48,7 @@ async function unpackContents(packed: string): Promise<FileContents> {
 }
 
 async function startApplying(context: OperationContext, { caller }: Origin, packed: string, mode: ApplyMode) {
-  const file = await unpackContents(packed);
+  const file = await unpackContents(packed, context.clock);
   const { applyFile } = await import('./run.js');
   const progress = { total: 0, examined: 0, unchanged: 0, unapplied: 0, stops_server: false };
   return new PagedTask<ApplyFinding, ApplyProgress>(context.clock, progress, async (task) => {

@@ -55,7 +55,7 @@ export class AdminClient {
     if (pool !== undefined && !/^[!-~]+$/.test(pool)) {
       throw new OperatingError('EINVAL', `"${pool}" is not the name of a pool`);
     }
-    this.#base = new URL(url.href.replace(/(\/api\/v1)?\/*$/, API_PATH));
+    this.#base = new URL(url.href.replace(/(\/api\/v1)?(?<!\/)\/*$/, API_PATH));
     this.#http = new HttpClient(url);
 
     const headers: Record<string, string> = {

@@ -6,6 +6,7 @@ import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { timeName, findScheduledSnapshot } from '../../pool/jobs/snapshot-schedule.js';
 import type { OperationContext } from '../api/operation-context.js';
+import { SECONDS_MAX } from '../limits.js';
 import { operation, always } from '../api/operation.js';
 import {
   holdsWhole,
@@ -223,7 +224,7 @@ export const snapshotOperations = [
     route: 'each',
     access: 'console',
     changes: true,
-    request: { name: text, until: about('Seconds since 1970. A hold can never be shortened.', integer(0)) },
+    request: { name: text, until: about('Seconds since 1970. A hold can never be shortened.', integer(0, SECONDS_MAX)) },
     plan: planHold,
     answer: snapshotReportSchema,
     audit: { fields: ['name', 'until'] },

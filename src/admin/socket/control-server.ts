@@ -13,6 +13,8 @@ import { ConditionVariable } from '../../base/async/waiting.js';
 import { systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { REQUEST_DEPTH_MAX } from '../../base/limits.js';
+import { isPlainJson } from '../../base/values/json-shape.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { callerSchema, type AuditCaller } from '../monitoring/audit/caller.js';
 import { type SerialisedError, serialiseError } from '../../base/serialised-error.js';
@@ -147,7 +149,7 @@ export class ControlServer {
     peer: Peer,
   ): Promise<{ ok: unknown } | { error: SerialisedError }> {
     try {
-      const message = await joinPayload(JSON.parse(line, refuseNul), messages);
+      const message = await joinPayload(parseLine(line), messages);
       const caller = v.safeParse(callerSchema, message);
       if (caller.success) {
         peer.caller = caller.output;
@@ -185,14 +187,13 @@ export class ControlServer {
 }
 
 /**
- * Node throws a TypeError for a path with a NUL byte, which the daemon would take for a programmer error. No request
- * needs that byte.
+ * Node throws a TypeError for a path with a NUL byte, which the daemon would take for a programmer error, like an
+ * overflow of the stack. No request needs that byte.
  */
-function refuseNul(_key: string, value: unknown): unknown {
-  if (typeof value === 'string' && value.includes('\0')) {
-    throw new OperatingError('EINVAL', 'the request contains a NUL byte');
-  }
-  return value;
+function parseLine(line: string): unknown {
+  const value: unknown = JSON.parse(line);
+  if (isPlainJson(value, REQUEST_DEPTH_MAX, (text) => !text.includes('\0'))) return value;
+  throw new OperatingError('EINVAL', 'the request contains a NUL byte, or is nested too deeply');
 }
 
 /** Resolves when the socket has closed. What the client still sends is discarded. */

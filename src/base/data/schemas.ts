@@ -1,6 +1,9 @@
-/** Valibot schemas that several parsers of external data share. */
+/** Valibot schemas that several parsers of external data share, and the configuration of all of them. */
 import * as v from 'valibot';
 import { isUuid, type Uuid } from './ids.js';
+
+// No parser reports more than its first issue, and an issue for each item of a long list would fill the heap.
+v.setGlobalConfig({ abortEarly: true });
 
 /** An integer from `min` to `max`, inclusive. */
 export const integer = (min: number, max = Number.MAX_SAFE_INTEGER): v.GenericSchema<number> =>

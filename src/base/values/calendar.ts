@@ -117,7 +117,7 @@ function parseEvent(event: string): ((day: Date) => boolean) | undefined {
 }
 
 function daysOf(text: string): ((day: Date) => boolean) | undefined {
-  const event = text.trim().replace(/ +utc$/i, '');
+  const event = text.trim().replace(/(?<! ) +utc$/i, '');
   const shorthand = SHORTHANDS.find(([pattern]) => pattern.test(event));
   return parseEvent(shorthand?.[1] ?? event);
 }

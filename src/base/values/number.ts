@@ -37,7 +37,7 @@ export function readNumber(digits: string, text: string, indivisible = false): n
     const spell = (value: number): string => plainText(text).replace(digits, String(value));
     throw ambiguous(text, 'the comma may mark decimals or thousands', spell(decimal), spell(grouped));
   }
-  if (/^\d*[.,]?\d+$/.test(digits)) return Number(digits.replace(',', '.'));
+  if (/^(\d*[.,])?\d+$/.test(digits)) return Number(digits.replace(',', '.'));
   const [, integer, separator = '', fraction = '0'] =
     /^([1-9]\d{0,2}([.,_'\u2019 ])\d{3}(?:\2\d{3})*)(?:(?!\2)[.,](\d+))?$/.exec(digits) ?? [];
   return integer === undefined ? undefined : Number(`${integer.replaceAll(separator, '')}.${fraction}`);

@@ -170,7 +170,7 @@ async function diskName({ output }: CommandContext, { members }: PoolDefinition,
 function storeName(members: PoolDefinition['members'], text: string): string {
   const places = members.map(({ directory }) => directory);
   const address = text.includes('?') ? resolvePlace(text) : undefined;
-  const beforeOptions = `${text.replace(/\/+$/, '')}?`;
+  const beforeOptions = `${text.replace(/(?<!\/)\/+$/, '')}?`;
   const matches = (place: string): boolean =>
     address === undefined ? place.startsWith(beforeOptions) : isSameDiskPlace(place, address);
   const [only, other] = new Set(places.filter(matches));

@@ -58,7 +58,7 @@ async function readLogin({ user, passwordFile }: EtcdSettings): Promise<EtcdAcce
   const text = decodeText(saved) ?? decodeWestern(saved) ?? saved.toString();
   if (trimInvisible(text) === '') refuse('EINVAL', `etcd's password file ${passwordFile ?? ''} is empty`);
   // etcd has the password already, so spaces around it may belong to it.
-  return { name: user, password: text.replace(/[\r\n]+$/, '') };
+  return { name: user, password: text.replace(/(?<![\r\n])[\r\n]+$/, '') };
 }
 
 const readAccess = async (settings: EtcdSettings): Promise<EtcdAccess> => ({

@@ -2,23 +2,16 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { REQUEST_DEPTH_MAX } from '../../base/limits.js';
+import { isPlainJson } from '../../base/values/json-shape.js';
 import type { ApplicationRequest } from '../s3/api/application.js';
-
-/**
- * No request nests as deeply. JSON.parse with a reviver would overflow the stack, which counts as a programmer error.
- */
-const DEPTH_MAX = 16;
 
 export async function* streamRequestBody(request: ApplicationRequest): AsyncGenerator<Uint8Array, void, undefined> {
   for (let piece = await request.next(); piece !== undefined; piece = await request.next()) yield piece;
 }
 
 /** Node throws a TypeError for a path with a NUL, and a URIError for a lone surrogate. */
-function isPlain(value: unknown, depth = 0): boolean {
-  if (typeof value === 'string') return !/[\0\p{Surrogate}]/u.test(value);
-  if (typeof value !== 'object' || value === null) return true;
-  return depth < DEPTH_MAX && Object.values(value).every((each) => isPlain(each, depth + 1));
-}
+const isSafeText = (text: string): boolean => !/[\0\p{Surrogate}]/u.test(text);
 
 /** Reads a JSON body, and validates it against a schema. @throws OperatingError EINVAL, E2BIG */
 export async function readJsonBody<Schema extends v.GenericSchema>(
@@ -45,7 +38,7 @@ export async function readJsonBody<Schema extends v.GenericSchema>(
     crashOnBug(error);
     throw new OperatingError('EINVAL', 'the body is not valid JSON');
   }
-  if (!isPlain(value)) {
+  if (!isPlainJson(value, REQUEST_DEPTH_MAX, isSafeText)) {
     throw new OperatingError('EINVAL', 'the request contains a NUL or invalid Unicode, or is nested too deeply');
   }
   const parsed = v.safeParse(schema, value);

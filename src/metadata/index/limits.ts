@@ -32,6 +32,8 @@ export const REPLICA_STOP_STALL_MS = 20_000;
  * still fits.
  */
 export const INDEX_KEY_BYTES_MAX = 3 * KiB + 128;
+/** A name that is looked up, or from which a listing starts. Its saved row fits a key even if each byte is escaped. */
+export const SOUGHT_NAME_BYTES_MAX = 1.5 * KiB;
 /**
  * The space that is reserved for a log entry's header. The rest of LOG_ENTRY_BYTES_MAX is available for the write set.
  */

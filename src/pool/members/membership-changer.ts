@@ -121,7 +121,8 @@ export class MembershipChanger {
 
   /**
    * Adds an empty directory as a disk or a witness.
-   * @throws OperatingError EROFS; EINVAL for a witness that would get no vote; EEXIST, ENOTEMPTY and others if the directory is unsuitable
+   * @throws OperatingError EROFS; EINVAL for a witness that would get no vote; EEXIST, ENOTEMPTY and others if the
+   * directory is unsuitable
    */
   add(disk: NewDisk): Promise<PoolMember> {
     return this.exclusively(async () => {

@@ -2,6 +2,7 @@
  * Tests the HTTP API's forms of requests, its long work, its limits on failures, and the operations that close its
  * server.
  */
+import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import * as v from 'valibot';
 import { operation, type AdminOperation } from '../../../src/admin/api/operation.js';
@@ -30,6 +31,8 @@ const countDown = operation({
   run: (_, { left }) => ({ items: Array<number>(1000).fill(left), left: left - 1 }),
 });
 
+const packed = (json: string): object => ({ contents: gzipSync(json).toString('base64') });
+
 const rig = await ApiRig.create(t, { table: new OperationTable<AdminOperation>([...operations.all, countDown]) });
 const token = await rig.token('all', { scope: EVERYTHING });
 const client = rig.client(token);
@@ -51,6 +54,12 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
     ['events?limit=many', undefined, 400, /"limit"/],
     ['lost-give-up', { files: [{ ino: 1, snapshot: Number.MAX_SAFE_INTEGER }] }, 400, /snapshot/],
     ['lock-tree', { cursor: [[1, Number.MAX_SAFE_INTEGER]], lock: {} }, 400, /cursor/],
+    ['snapshot-hold', { name: 'a', until: Number.MAX_SAFE_INTEGER }, 400, /until/],
+    ['snapshot-versions', { path: ['a'.repeat(9000)] }, 400, /a name may have 255 bytes/],
+    ['du', { path: 'a'.repeat(900_000) }, 400, /^the request is not valid at "path".{1,1000}$/],
+    ['user-show', { name: 'a'.repeat(900_000) }, 404, /^.{1,20000}$/],
+    ['apply-config', packed('['.repeat(8e6)), 400, /more than 500000 items or 16 levels/],
+    ['apply-config', packed(`[${'{},'.repeat(5e6)}{}]`), 400, /more than 500000 items/],
     ['job', { kind: 'scrub', action: 'start', options: { a: 'a'.repeat(9000) } }, 413, /too long/],
   ];
   for (const [path, body, status, message] of cases) {
@@ -61,6 +70,17 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
     code: 'ENOENT',
     hint: rig.pool.name,
   });
+});
+
+t.test('validation stops at the first wrong item', async (t) => {
+  let examined = 0;
+  const item = v.custom<string>(() => {
+    examined++;
+    return false;
+  });
+  const table = new OperationTable([{ name: 'list', route: 'one' as const, request: { items: v.array(item) } }]);
+  t.throws(() => table.parse({ verb: 'list', items: Array<number>(1000).fill(1) }), /"items.0"/);
+  t.equal(examined, 1);
 });
 
 t.test('what a token reads is recorded among the requests, where it displaces no administrative line', async (t) => {

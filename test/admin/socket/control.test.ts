@@ -92,6 +92,7 @@ t.test('what is no request is refused, what is too long ends the connection', as
   t.match(await answer('{"verb":"format"}\n'), /EPROTO/);
   t.match(await answer('{"verb":"status","more":1}\n'), /EPROTO/);
   t.match(await answer('not JSON\n'), /error/);
+  t.match(await answer(`${'['.repeat(100_000)}${']'.repeat(100_000)}\n`), /nested too deeply/);
   t.equal(await answer('x'.repeat(CONTROL_LINE_BYTES_MAX + 2)), '');
 });
 

@@ -46,7 +46,7 @@ export async function storedPattern(
   const isDotted = /^\.\.?(\/|$)/.test(path);
   const isAbsolute = path.startsWith('/');
   if (parts.length === 0 || (parts.length === 1 && !isDotted && !isAbsolute)) {
-    return { pattern: typed.replace(/\/+$/, '/') };
+    return { pattern: typed.replace(/(?<!\/)\/+$/, '/') };
   }
 
   const cleaned = posix.normalize(path);

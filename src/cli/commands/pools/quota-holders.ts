@@ -45,7 +45,7 @@ export interface QuotaHolder {
 /** getent also knows the names of a directory service. */
 async function unixId({ remote }: CommandContext, kind: 'uid' | 'gid', text: string): Promise<number> {
   const option = `--${kind}`;
-  if (/^\s*[-+]?\d*\s*$/.test(text)) return parseUidOrGid(text, option);
+  if (/^[-+]?\d*$/.test(text.trim())) return parseUidOrGid(text, option);
   if (remote !== undefined) {
     refuseValue(option, text, 'With --endpoint, give a number: the other machine may have other names.');
   }

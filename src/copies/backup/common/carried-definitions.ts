@@ -79,7 +79,7 @@ export type Carried = Infer<typeof carriedSchema>;
 
 /** Parses the JSON of the definitions that a point carries. Returns undefined if it is absent or invalid. */
 export function parseDefinitions(json: string | undefined): Carried | undefined {
-  const parsed = v.safeParse(v.pipe(text, v.parseJson(), carriedSchema), json, { abortEarly: true });
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), carriedSchema), json);
   return parsed.success ? parsed.output : undefined;
 }
 

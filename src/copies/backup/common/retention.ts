@@ -37,7 +37,7 @@ function countsIn(text: string): Map<keyof Keep, number> {
   const counts = new Map<keyof Keep, number>();
   const words = text
     .toLowerCase()
-    .replace(/\s*[=:]\s*/g, '=')
+    .replace(/(?:(?<!\s)\s+)?[=:]\s*/g, '=')
     .split(/[\s,;]+/);
   for (const word of words.filter((each) => each !== '')) {
     const [, name, count = ''] = /^(\w+)=(.+)$/.exec(word) ?? [];

@@ -30,7 +30,7 @@ export function parseSshAddress(text: string): SshAddress {
   if (text.length > ADDRESS_CHARACTERS_MAX || /\p{Cc}/u.test(text)) invalid('is too long, or has a control character');
 
   const [authority = '', ...names] = text.slice('ssh://'.length).split('/');
-  if (/:.*@/.test(authority)) invalid('must not contain a password');
+  if (/^[^:]*:.*@/s.test(authority)) invalid('must not contain a password');
   const [, user, name, ip, port] = AUTHORITY.exec(authority) ?? [];
   const host = name ?? ip ?? invalid('has an invalid user, host or port');
   if (port !== undefined && (Number(port) < 1 || Number(port) > 65_535)) invalid('has an invalid port');

@@ -101,7 +101,7 @@ export class SshChannel<In extends object, Out extends object> {
   }
 
   #parse(json: Buffer): In {
-    const parsed = v.safeParse(v.pipe(text, v.parseJson(), this.schema), json.toString(), { abortEarly: true });
+    const parsed = v.safeParse(v.pipe(text, v.parseJson(), this.schema), json.toString());
     return parsed.success ? parsed.output : unexpected();
   }
 

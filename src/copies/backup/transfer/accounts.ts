@@ -157,7 +157,7 @@ function parse(bytes: Buffer): Exported {
     refuse('ENOTSUP', 'a newer release wrote the accounts in the copy', 'Upgrade Ostraka on this machine.');
   }
 
-  const parsed = v.safeParse(exportSchema, json.output, { abortEarly: true });
+  const parsed = v.safeParse(exportSchema, json.output);
   if (!parsed.success) {
     refuse(
       'EBADMSG',

@@ -3,6 +3,6 @@
 /** Returns the address of one partition's backup, given that of the whole cluster. */
 export function partAddress(whole: string, partition: number): string {
   // The path of a store's address ends at its query.
-  const endOfPath = whole.startsWith('s3://') ? /\/*(?=\?|$)/ : /\/*$/;
+  const endOfPath = whole.startsWith('s3://') ? /(?<!\/)\/*(?=\?|$)/ : /(?<!\/)\/*$/;
   return whole.replace(endOfPath, `/partition-${partition}`);
 }

@@ -58,7 +58,7 @@ export function parseStoreAddress(text: string): StoreAddress {
   if (place === undefined) throw invalid('must begin with "s3://"');
   if (place.includes('@')) throw containsCredentials();
   if (text.length > ADDRESS_CHARACTERS_MAX) throw invalid(`has at most ${ADDRESS_CHARACTERS_MAX} characters`);
-  const [bucket = '', ...names] = place.replace(/\/+$/, '').split('/');
+  const [bucket = '', ...names] = place.replace(/(?<!\/)\/+$/, '').split('/');
   if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) {
     throw invalid('needs a bucket name of 3 to 63 small letters, digits, dots and dashes');
   }
@@ -144,7 +144,7 @@ function parseEndpoint(text: string): string {
       'Give one such as "endpoint=https://s3.example.com:9000". Join options with "&".',
     );
   }
-  return url.origin + url.pathname.replace(/\/+$/, '');
+  return url.origin + url.pathname.replace(/(?<!\/)\/+$/, '');
 }
 
 function sizeOf(text: string | undefined): number | undefined {

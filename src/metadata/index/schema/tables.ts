@@ -3,9 +3,11 @@
  * that a dump is readable. A tag is never reused with another meaning.
  */
 import type { BlobId } from '../../../base/data/ids.js';
+import { refuse } from '../../../base/errors.js';
+import { NAME_BYTES_MAX } from '../../../base/limits.js';
 import type { IndexRange } from '../api/index-store.js';
 import { KeyReader, startKey, parseKey } from '../kv/keys.js';
-import { XATTR_PAGE_ROWS } from '../limits.js';
+import { SOUGHT_NAME_BYTES_MAX, XATTR_PAGE_ROWS } from '../limits.js';
 
 const tag = (letter: string): number => letter.charCodeAt(0);
 
@@ -91,8 +93,11 @@ export const countersKey = (): Buffer => startKey(TABLES.counters).end();
 
 export const inodeKey = (ino: number): Buffer => startKey(TABLES.inode).number(ino).end();
 
-export const direntKey = (parent: number, name: string): Buffer =>
-  startKey(TABLES.dirent).number(parent).restText(name).end();
+/** @throws OperatingError ENAMETOOLONG for a name from a request that no key of the index could hold */
+export function direntKey(parent: number, name: string): Buffer {
+  if (name.length > SOUGHT_NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name may have ${NAME_BYTES_MAX} bytes`);
+  return startKey(TABLES.dirent).number(parent).restText(name).end();
+}
 export const direntRange = (parent: number, limit: number): IndexRange =>
   startKey(TABLES.dirent).number(parent).range(limit);
 
