@@ -13,6 +13,7 @@ import { decodeInode, ROOT_INO } from '../../metadata/index/schema/inode-row.js'
 import { TABLES, direntRange, inodeKey, tableRange } from '../../metadata/index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../metadata/index/schema/version-rows.js';
 import { versionIdText } from '../../engine/namespace/api/version-ids.js';
+import { findEntryName } from '../../engine/namespace/transactions/entry-names.js';
 
 const PAGE_ROWS = 1000;
 /** Deeper paths are longer than PATH_MAX. */
@@ -46,49 +47,44 @@ async function findNames(
   return found;
 }
 
-async function parentOf(index: Readable, directory: number): Promise<number | undefined> {
-  const row = await index.get(inodeKey(directory));
-  return row === undefined ? undefined : decodeInode(directory, row).parent;
-}
-
 /**
  * Returns a directory's path relative to the mount point: '' for the root, and undefined if the directory no longer
  * exists.
  */
 async function directoryPath(index: Readable, clock: Pick<Clock, 'yield'>, ino: number): Promise<string | undefined> {
-  const names: string[] = [];
-  for (let at = ino; at !== ROOT_INO;) {
-    if (names.length === DEPTH_MAX) return undefined;
-    const parent = await parentOf(index, at);
-    if (parent === undefined) return undefined;
-    const name = (await findNames(index, clock, direntRange(parent, PAGE_ROWS), new Set([at]))).get(at)?.name;
-    if (name === undefined) return undefined;
-    names.unshift(name);
-    at = parent;
-  }
-  return names.join('/');
+  const paths = await directoryPaths(index, clock, [ino]);
+  return paths.get(ino);
 }
 
-/** Returns the paths of several directories. Those that share a parent are found in one scan of it. */
+/** Returns the paths of several directories. Only a row without a hint at its name needs a scan of its parent. */
 export async function directoryPaths(
   index: Readable,
   clock: Pick<Clock, 'yield'>,
   inos: readonly number[],
 ): Promise<Map<number, string | undefined>> {
   const names = new Map<number, Name>();
-  for (let unknown = new Set(inos); unknown.size > 0;) {
-    const parents = new Map<number, Set<number>>();
+  const visited = new Set([ROOT_INO]);
+  for (let unknown = new Set(inos).difference(visited); unknown.size > 0;) {
+    const parents = new Set<number>();
+    const unplaced = new Map<number, Set<number>>();
     for (const ino of unknown) {
-      const parent = ino === ROOT_INO ? undefined : await parentOf(index, ino);
-      if (parent !== undefined) parents.set(parent, (parents.get(parent) ?? new Set()).add(ino));
+      visited.add(ino);
+      if (visited.size % PAGE_ROWS === 0) await clock.yield();
+      const value = await index.get(inodeKey(ino));
+      if (value === undefined) continue;
+      const row = decodeInode(ino, value);
+      const { parent } = row;
+      const name = await findEntryName(index, row);
+      parents.add(parent);
+      if (name === undefined) unplaced.set(parent, (unplaced.get(parent) ?? new Set()).add(ino));
+      else names.set(ino, { parent, name });
     }
-    unknown = new Set();
-    for (const [parent, wanted] of parents) {
+    for (const [parent, wanted] of unplaced) {
       for (const [ino, name] of await findNames(index, clock, direntRange(parent, PAGE_ROWS), wanted)) {
         names.set(ino, name);
       }
-      if (!names.has(parent)) unknown.add(parent);
     }
+    unknown = parents.difference(visited);
   }
   const pathOf = (ino: number, depth: number): string | undefined => {
     if (ino === ROOT_INO) return '';

@@ -55,7 +55,7 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
     ['lost-give-up', { files: [{ ino: 1, snapshot: Number.MAX_SAFE_INTEGER }] }, 400, /snapshot/],
     ['lock-tree', { cursor: [[1, Number.MAX_SAFE_INTEGER]], lock: {} }, 400, /cursor/],
     ['snapshot-hold', { name: 'a', until: Number.MAX_SAFE_INTEGER }, 400, /until/],
-    ['snapshot-versions', { path: ['a'.repeat(9000)] }, 400, /a name may have 255 bytes/],
+    ['quota-set', { path: 'é'.repeat(4000), bytes: 1e6 }, 400, /a name may have 255 bytes/],
     ['du', { path: 'a'.repeat(900_000) }, 400, /^the request is not valid at "path".{1,1000}$/],
     ['user-show', { name: 'a'.repeat(900_000) }, 404, /^.{1,20000}$/],
     ['apply-config', packed('['.repeat(8e6)), 400, /more than 500000 items or 16 levels/],

@@ -4,6 +4,7 @@
  * all entries for each range.
  */
 import { Buffer } from 'node:buffer';
+import { LRUCache } from 'lru-cache';
 import { tryDecode } from '../../../base/data/bytes.js';
 import { decodeDirent, decodeOrder, type Dirent } from '../../../metadata/index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
@@ -42,6 +43,8 @@ import {
 } from '../survey/rows.js';
 
 const REMOVED = 'the entry is removed';
+/** The directories that are remembered to be in no loop, so that a walk upwards ends at one. They take a few MiB. */
+const LOOPLESS_DIRECTORIES_MAX = 65_536;
 
 /** Quotes a name for display. */
 function shown(name: string): string {
@@ -236,10 +239,11 @@ async function checkLinks(reading: Reading, findings: FindingCollector, first: n
     }
   }
   const start = inodeKey(first);
+  const loopless = new LRUCache<number, true>({ max: LOOPLESS_DIRECTORIES_MAX });
   for await (const { row } of inodes(reading, { start, end: inodeKey(first + count), limit: 1000 })) {
     if (row === undefined) continue;
     const at = row.ino - first;
-    await checkInode(reading, findings, row, {
+    await checkInode(reading, findings, row, loopless, {
       links: links[at] ?? 0,
       entries: entries[at] ?? 0,
       names: names[at] ?? 0,
@@ -251,6 +255,7 @@ async function checkInode(
   reading: Reading,
   findings: FindingCollector,
   row: InodeRow,
+  loopless: LRUCache<number, true>,
   counted: { links: number; entries: number; names: number },
 ): Promise<void> {
   const { ino } = row;
@@ -293,7 +298,7 @@ async function checkInode(
       changeInode(row, { links }),
     );
   }
-  if (isDir && ino !== ROOT_INO) await checkReach(reading, findings, row);
+  if (isDir && ino !== ROOT_INO) await checkReach(reading, findings, row, loopless);
 }
 
 function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
@@ -312,8 +317,9 @@ function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
  * Detects a loop of directories that is detached from the root. Only the member with the lowest inode number reports
  * it.
  */
-async function checkReach(reading: Reading, findings: FindingCollector, row: InodeRow): Promise<void> {
-  // The loop is Floyd's cycle detection. Most directories are near the root, so the walk is short.
+async function checkReach(reading: Reading, findings: FindingCollector, row: InodeRow, loopless: LRUCache<number, true>): Promise<void> {
+  // The loop is Floyd's cycle detection.
+  const passed = [row.ino];
   let slow = row.ino;
   let fast = row.ino;
   let lowest = row.ino;
@@ -324,7 +330,11 @@ async function checkReach(reading: Reading, findings: FindingCollector, row: Ino
   for (;;) {
     for (let step = 0; step < 2; step++) {
       const next = await up(fast);
-      if (next === undefined) return;
+      if (next === undefined || loopless.has(next)) {
+        for (const ino of passed) loopless.set(ino, true);
+        return;
+      }
+      passed.push(next);
       fast = next;
       lowest = Math.min(lowest, next);
       if (fast === row.ino) {
