@@ -1786,7 +1786,7 @@ export interface Operations {
       yearly: number;
     };
   };
-  /** Add a disk. */
+  /** Add a disk or a witness. */
   'disk-add': {
     request: {
       /** An empty directory of the server, or the address of a store. */
@@ -1795,6 +1795,8 @@ export interface Operations {
       zone?: string | null;
       /** The group of disks, for storage classes. */
       group?: string;
+      /** The directory holds a copy of the index, and no shards. */
+      witness?: boolean;
     };
     answer: {
       disk: {

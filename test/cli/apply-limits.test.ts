@@ -12,7 +12,12 @@ async function messagesOf(text: string): Promise<{ isRefused: boolean; lines: st
   const file = join(folder, 'file');
   await writeFile(file, text);
   let printed = '';
-  const sink = { write: (piece: string) => Boolean((printed += piece)) };
+  const sink = {
+    write(piece: string): boolean {
+      printed += piece;
+      return true;
+    },
+  };
   try {
     const { mistakes } = await readConfig(new Output(sink, sink, {}), file, {});
     return { isRefused: false, lines: mistakes.map(({ message }) => message) };

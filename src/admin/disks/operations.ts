@@ -57,7 +57,10 @@ export const diskOperations = [
     summary: 'Add a disk or a witness',
     access: 'console-or-named',
     ...changing,
-    request: { ...newDisk, witness: about('The directory holds a copy of the index, and no shards.', v.optional(flag)) },
+    request: {
+      ...newDisk,
+      witness: about('The directory holds a copy of the index, and no shards.', v.optional(flag)),
+    },
     answer: diskAnswerSchema,
     audit: { fields: ['directory', 'zone', 'group', 'witness'] },
     async run(context, request) {

@@ -224,7 +224,10 @@ export const snapshotOperations = [
     route: 'each',
     access: 'console',
     changes: true,
-    request: { name: text, until: about('Seconds since 1970. A hold can never be shortened.', integer(0, SECONDS_MAX)) },
+    request: {
+      name: text,
+      until: about('Seconds since 1970. A hold can never be shortened.', integer(0, SECONDS_MAX)),
+    },
     plan: planHold,
     answer: snapshotReportSchema,
     audit: { fields: ['name', 'until'] },

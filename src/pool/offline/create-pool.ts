@@ -25,7 +25,14 @@ import { SUPERBLOCK_FILE } from '../../data/disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../metadata/quorum/format/voter-format.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
 import { checkCandidate, fileSystemWarnings, refuseTwice, type CandidateDirectory } from '../members/candidates.js';
-import { checkCodeFitsDisks, checkIndexCopies, countVoters, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
+import {
+  checkCodeFitsDisks,
+  checkIndexCopies,
+  countVoters,
+  defaultCode,
+  planVoters,
+  type VoterPlan,
+} from '../config/code.js';
 import { creationEnvironment, type CreationEnvironment } from '../creation-environment.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../members/devices.js';

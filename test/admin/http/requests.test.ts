@@ -11,6 +11,7 @@ import { AdminClient } from '../../../src/admin/http/client.js';
 import { GATHERED_ITEMS_MAX } from '../../../src/admin/limits.js';
 import { operations } from '../../../src/admin/operations.js';
 import { systemClock } from '../../../src/base/async/clock.js';
+import { direntKey } from '../../../src/metadata/index/schema/tables.js';
 import { ApiRig, CONSOLE, EVERYTHING } from './rig.js';
 
 /** Each step has a thousand items. */
@@ -55,7 +56,6 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
     ['lost-give-up', { files: [{ ino: 1, snapshot: Number.MAX_SAFE_INTEGER }] }, 400, /snapshot/],
     ['lock-tree', { cursor: [[1, Number.MAX_SAFE_INTEGER]], lock: {} }, 400, /cursor/],
     ['snapshot-hold', { name: 'a', until: Number.MAX_SAFE_INTEGER }, 400, /until/],
-    ['quota-set', { path: 'é'.repeat(4000), bytes: 1e6 }, 400, /a name may have 255 bytes/],
     ['du', { path: 'a'.repeat(900_000) }, 400, /^the request is not valid at "path".{1,1000}$/],
     ['user-show', { name: 'a'.repeat(900_000) }, 404, /^.{1,20000}$/],
     ['apply-config', packed('['.repeat(8e6)), 400, /more than 500000 items or 16 levels/],
@@ -70,6 +70,10 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
     code: 'ENOENT',
     hint: rig.pool.name,
   });
+});
+
+t.test('a name that no key of the index can hold is bad input, and no fault of the program', async (t) => {
+  t.throws(() => direntKey(1, 'a'.repeat(9000)), { code: 'ENAMETOOLONG' });
 });
 
 t.test('validation stops at the first wrong item', async (t) => {

@@ -17,7 +17,8 @@ await t.test('a pool of stores', (t) => checkLife(t, store));
 
 await t.test('a refused init leaves nothing, and repeats no secret', async (t) => {
   const rig = await StorePool.prepare(t, store, 'refused');
-  const init = (...more: string[]): Promise<string> => rig.run('init', '--fewer-index-copies', '--disk', rig.address(0), ...more);
+  const init = (...more: string[]): Promise<string> =>
+    rig.run('init', '--fewer-index-copies', '--disk', rig.address(0), ...more);
   await t.rejects(init(store.address('refused/0/inner', rig.proxies[0]?.endpoint)), /overlaps/);
   await t.rejects(init(rig.address(1).replace('shards', 'absent')), /the bucket does not exist/);
   await t.rejects(init(rig.address(1), '--witness', rig.address(2)), /cannot be a witness/);

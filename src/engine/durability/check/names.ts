@@ -317,7 +317,12 @@ function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
  * Detects a loop of directories that is detached from the root. Only the member with the lowest inode number reports
  * it.
  */
-async function checkReach(reading: Reading, findings: FindingCollector, row: InodeRow, loopless: LRUCache<number, true>): Promise<void> {
+async function checkReach(
+  reading: Reading,
+  findings: FindingCollector,
+  row: InodeRow,
+  loopless: LRUCache<number, true>,
+): Promise<void> {
   // The loop is Floyd's cycle detection.
   const passed = [row.ino];
   let slow = row.ino;

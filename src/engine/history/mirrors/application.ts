@@ -133,7 +133,8 @@ export class Application {
     checkBucketName(carried.name);
     await this.#endRemovedBuckets();
     for (let suffix = 1; suffix <= NAME_SUFFIX_MAX; suffix++) {
-      const name = suffix === 1 ? carried.name : `${carried.name.slice(0, 59).replace(/(?<![.-])[.-]+$/, '')}-${suffix}`;
+      const name =
+        suffix === 1 ? carried.name : `${carried.name.slice(0, 59).replace(/(?<![.-])[.-]+$/, '')}-${suffix}`;
       if (buckets.get(name) !== undefined) continue;
       try {
         await (buckets.names?.claim(name, () => put(name)) ?? put(name));

@@ -242,7 +242,9 @@ export async function putSnowball(call: BucketCall, put: S3Handler): Promise<S3R
   notes.operation = 'PutObjectExtract';
   // Clients choose the archive's own key at random, so a sender who may write only the prefix must get through.
   const prefix = keyPrefix(request);
-  if (Buffer.byteLength(prefix) > KEY_BYTES_MAX) throw new S3Error('InvalidArgument', 'The prefix is longer than a key may be.');
+  if (Buffer.byteLength(prefix) > KEY_BYTES_MAX) {
+    throw new S3Error('InvalidArgument', 'The prefix is longer than a key may be.');
+  }
   const key = prefixedKey(prefix, normalisedPath(request.key));
   demand(call, { action: 's3:PutObject', bucket, key, content: { headers } });
   const { bytes } = body;

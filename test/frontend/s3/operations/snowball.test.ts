@@ -176,7 +176,10 @@ t.test('an entry has the records of all its extended headers, and no others', as
   const [first, second] = ['6 a=1\n', '6 b=2\n'].map((record) => rawEntry('ExtendedHeader', record));
   const archive = Buffer.concat([first, second, rawEntry('File'), rawEntry('File')].flatMap((part) => part ?? []));
   const entries = await readTar(archive, { yield: () => Promise.resolve() });
-  t.same(entries.map(({ readRecords }) => [...readRecords().keys()]), [['a', 'b'], []]);
+  t.same(
+    entries.map(({ readRecords }) => [...readRecords().keys()]),
+    [['a', 'b'], []],
+  );
 });
 
 t.test('every name that PutObject accepts', async (t) => {
