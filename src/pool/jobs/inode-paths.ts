@@ -64,7 +64,8 @@ export async function directoryPaths(
 ): Promise<Map<number, string | undefined>> {
   const names = new Map<number, Name>();
   const visited = new Set([ROOT_INO]);
-  for (let unknown = new Set(inos).difference(visited); unknown.size > 0;) {
+  const unvisited = (some: Iterable<number>): number[] => [...some].filter((ino) => !visited.has(ino));
+  for (let unknown = unvisited(inos); unknown.length > 0;) {
     const parents = new Set<number>();
     const unplaced = new Map<number, Set<number>>();
     for (const ino of unknown) {
@@ -84,7 +85,7 @@ export async function directoryPaths(
         names.set(ino, name);
       }
     }
-    unknown = parents.difference(visited);
+    unknown = unvisited(parents);
   }
   const pathOf = (ino: number, depth: number): string | undefined => {
     if (ino === ROOT_INO) return '';
