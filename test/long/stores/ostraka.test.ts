@@ -44,6 +44,7 @@ await t.test('stores beside local disks, of which the last hands its vote to a w
   const { pool } = rig;
   await rig.run(
     'init',
+    '--fewer-index-copies',
     '--disk',
     ...pool.disks,
     rig.address(0),
