@@ -266,8 +266,13 @@ export const LOCATED_BYTES_MIN = 128 * KiB;
  * each.
  */
 export const SNAPSHOTS_MAX = 4096;
-/** The contents for which it is remembered which snapshots show them. */
-export const VIEWED_CONTENTS_MAX = 4096;
+/**
+ * The earlier sizes of files that are remembered with the snapshots that show them. They take up to 20 MiB, and suffice
+ * for 250 files that change in each of 1,000 snapshots.
+ */
+export const CACHED_VIEWS_MAX = 256 * 1024;
+/** The directories for which it is remembered which snapshots leave their entries out. */
+export const VIEWED_DIRECTORIES_MAX = 4096;
 /**
  * The directories that are remembered to hold no locked file with several names, between the search for one and their
  * renames.

@@ -5,11 +5,13 @@
 import type { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { tryDecode } from '../../../base/data/bytes.js';
+import { partitionPoint } from '../../../base/data/sorted.js';
 import { decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeInode, hasName, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import type { SnapshotRow } from '../../../metadata/index/schema/snapshot-rows.js';
 import { inodeKey, orderKey } from '../../../metadata/index/schema/tables.js';
 import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
-import { DIRECTORY_DEPTH_MAX, FILE_BYTES_MAX, VIEWED_CONTENTS_MAX } from '../limits.js';
+import { CACHED_VIEWS_MAX, DIRECTORY_DEPTH_MAX, FILE_BYTES_MAX, VIEWED_DIRECTORIES_MAX } from '../limits.js';
 import type { States, Timeline } from './timeline.js';
 
 type Content = Pick<InodeRow, 'ino' | 'generation'>;
@@ -20,10 +22,40 @@ export interface Viewer {
   readonly size: number;
 }
 
+/** Consecutive snapshots, from `firstId` to `id`, that show a content with one size. */
+interface View extends Viewer {
+  readonly firstId: number;
+  /** The position of the nearest older view with a larger size, or -1. */
+  readonly larger: number;
+}
+
+/** The views of one inode's contents by generation, oldest first, and those of its damaged rows under `ANY`. */
+type InodeViews = ReadonlyMap<number, readonly View[]>;
+
+const ANY = -1;
+/** A list or a map takes about as much memory as this many views. */
+const LIST_VIEWS = 3;
+
+/** Appends a view. All appends to a list take linear time together. */
+function addView(views: View[], sequence: readonly SnapshotRow[], size: number): void {
+  const firstId = sequence[0]?.id ?? 0;
+  const id = sequence.at(-1)?.id ?? 0;
+  let larger = views.length - 1;
+  for (let older = views[larger]; older !== undefined && older.size <= size; older = views[larger]) {
+    larger = older.larger;
+  }
+  views.push({ id, size, firstId, larger });
+}
+
+function countViews(ofInode: InodeViews): number {
+  return [...ofInode.values()].reduce((sum, views) => sum + views.length + LIST_VIEWS, LIST_VIEWS);
+}
+
 export class SnapshotViewers {
-  readonly #viewers = new LRUCache<string, readonly Viewer[]>({ max: VIEWED_CONTENTS_MAX });
+  /** A count of what snapshots keep asks about the same inode once for each of them. */
+  readonly #views = new LRUCache<number, InodeViews>({ maxSize: CACHED_VIEWS_MAX, sizeCalculation: countViews });
   /** For each directory, the snapshots that leave its entries out. */
-  readonly #emptied = new LRUCache<number, States>({ max: VIEWED_CONTENTS_MAX });
+  readonly #emptied = new LRUCache<number, States>({ max: VIEWED_DIRECTORIES_MAX });
 
   constructor(private readonly timeline: Timeline) {}
 
@@ -33,35 +65,62 @@ export class SnapshotViewers {
    * @param below only snapshots with lower ids count
    * @param ignored snapshots that do not count either
    */
-  async of(content: Content, below = Infinity, ignored: States = 0n): Promise<readonly Viewer[]> {
-    const { timeline } = this;
-    const name = `${content.ino}/${content.generation}/${below}/${ignored.toString(32)}`;
-    const known = this.#viewers.get(name);
-    if (known !== undefined) return known;
-    const counted = timeline.upTo(below - 1) & ~timeline.live & ~ignored;
-    const versions = await timeline.history(inodeKey(content.ino));
+  async of({ ino, generation }: Content, below = Infinity, ignored: States = 0n): Promise<readonly Viewer[]> {
+    const ofInode = this.#views.get(ino) ?? (await this.#readViews(ino));
+    const views = ofInode.get(generation) ?? ofInode.get(ANY) ?? [];
     const viewers: Viewer[] = [];
-    for (const { states, value } of versions.reverse()) {
-      if (value === undefined || (states & counted) === 0n) continue;
-      const shown = await this.#shown(content, value, states & counted);
-      const newest = timeline.newestIn(shown.states);
-      const isLarger = shown.size > (viewers.at(-1)?.size ?? 0);
-      if (newest !== undefined && isLarger) viewers.push({ id: newest.id, size: shown.size });
+    const lastUpTo = (id: number): number => partitionPoint(views.length, (at) => (views[at]?.firstId ?? id) <= id) - 1;
+    let at = lastUpTo(below - 1);
+    for (let view = views[at]; view !== undefined; view = views[at]) {
+      const id = view.id < below && ignored === 0n ? view.id : this.#newestUpTo(Math.min(view.id, below - 1), ignored);
+      if (id < view.firstId) {
+        at = lastUpTo(id);
+        continue;
+      }
+      if (view.size > (viewers.at(-1)?.size ?? 0)) viewers.push({ id, size: view.size });
+      at = view.larger;
     }
-    this.#viewers.set(name, viewers);
     return viewers;
   }
 
+  /** Returns the id of the last snapshot up to `id` that is not ignored, or 0. */
+  #newestUpTo(id: number, ignored: States): number {
+    const { timeline } = this;
+    return timeline.newestIn(timeline.upTo(id) & ~ignored)?.id ?? 0;
+  }
+
+  async #readViews(ino: number): Promise<InodeViews> {
+    const { timeline } = this;
+    const ofInode = new Map<number, View[]>();
+    for (const { states, value } of await timeline.history(inodeKey(ino))) {
+      if (value === undefined || (states & ~timeline.live) === 0n) continue;
+      const shown = await this.#shown(ino, value, states);
+      const own = ofInode.get(shown.generation) ?? [...(ofInode.get(ANY) ?? [])];
+      ofInode.set(shown.generation, own);
+      const lists = shown.generation === ANY ? [...ofInode.values()] : [own];
+      for (const sequence of timeline.sequencesIn(shown.states)) {
+        for (const views of lists) addView(views, sequence, shown.size);
+      }
+    }
+    this.#views.set(ino, ofInode);
+    return ofInode;
+  }
+
   /**
-   * Returns how much of a content an inode row shows, and in which of its states. A damaged row may show all, and must
-   * not keep the file from being changed.
+   * Returns which content an inode row shows, how much of it, and in which of its states. A damaged row may show all of
+   * any content, and must not keep the file from being changed.
    */
-  async #shown({ ino, generation }: Content, value: Buffer, states: States): Promise<{ size: number; states: States }> {
+  async #shown(
+    ino: number,
+    value: Buffer,
+    states: States,
+  ): Promise<{ generation: number; size: number; states: States }> {
     const row = tryDecode(() => decodeInode(ino, value));
-    if (row === undefined) return { size: FILE_BYTES_MAX, states };
-    if (row.links === 0 || row.generation !== generation) return { size: 0, states };
+    if (row === undefined) return { generation: ANY, size: FILE_BYTES_MAX, states };
+    const { generation, size } = row;
+    if (row.links === 0) return { generation, size: 0, states };
     const showing = hasName(row) ? ~(await this.#excluding(row)) : await this.#havingVersion(ino);
-    return { size: row.size, states: states & showing };
+    return { generation, size, states: states & showing };
   }
 
   /** Returns the states that hold the inode as an older version. The other hidden inodes are parts of uploads. */

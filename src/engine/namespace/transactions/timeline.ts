@@ -84,8 +84,17 @@ export class Timeline {
 
   /** Returns the snapshots in a set, oldest first. */
   snapshotsIn(states: States): SnapshotRow[] {
-    const bits = states.toString(2);
-    return this.snapshots.filter((_, at) => bits[bits.length - 1 - at] === '1');
+    return this.sequencesIn(states).flat();
+  }
+
+  /** Returns the sequences of consecutive snapshots in a set, oldest first. */
+  sequencesIn(states: States): SnapshotRow[][] {
+    const bits = (states & (this.live - 1n)).toString(2);
+    const sequences = [...bits.matchAll(/1+/g)].map(({ 0: ones, index }) => {
+      const end = bits.length - index;
+      return this.snapshots.slice(end - ones.length, end);
+    });
+    return sequences.reverse();
   }
 
   newestIn(states: States): SnapshotRow | undefined {

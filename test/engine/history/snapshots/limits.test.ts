@@ -1,6 +1,7 @@
 /** Tests snapshots where they meet quotas, a full pool, open files, reserved names and the bounds of a step. */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
+import { when } from '../../../../src/base/async/awaitable.js';
 import { CHANGE_STEP_ROWS } from '../../../../src/base/limits.js';
 import { findUnsavedRanges } from '../../../../src/engine/namespace/content/saved-ranges.js';
 import { SavedState } from '../../../../src/engine/history/snapshots/saved-state.js';
@@ -52,6 +53,34 @@ void t.test('a restore works on a pool that overwrites have filled, as long as t
   storage.indexRoom = 0;
   await namespace.space.refresh(true);
   test.equal(await codeOf(() => namespace.snapshots.restore(snapshot, ['file'], ['copy'])), 'ENOSPC');
+});
+
+void t.test('what each snapshot frees is counted without reading the history of a file for each', async (test) => {
+  const COUNT = 100;
+  const { namespace, index } = await openPool(test);
+  const ino = await writeFile(namespace, ROOT, 'file', pattern(100, 0));
+  for (let at = 0; at < COUNT; at++) {
+    await namespace.snapshots.create(`s${at}`);
+    const handle = await namespace.open(ino, O_RDWR, root);
+    await namespace.write(ino, handle, 0, pattern(101 + at, at), root);
+    await namespace.flush(ino, handle);
+    await namespace.release(ino, handle);
+  }
+  namespace.metadataStore.snapshots.forgetViewers();
+  const scan = index.scan.bind(index);
+  let rowsRead = 0;
+  index.scan = (range) =>
+    when(scan(range), (rows) => {
+      rowsRead += rows.length;
+      return rows;
+    });
+  const freed: number[] = [];
+  for (const snapshot of namespace.snapshots.all()) freed.push(await namespace.snapshots.freedBytes(snapshot));
+  test.same(
+    freed,
+    Array.from({ length: COUNT }, (_, at) => 100 + at),
+  );
+  test.ok(rowsRead >= COUNT && rowsRead < 10 * COUNT, `${rowsRead} rows`);
 });
 
 void t.test('a change under a snapshot waits for room in the index, and fails only if none comes', async (test) => {
