@@ -159,6 +159,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   writeBack.commit = (active) => committer.commit(active);
   writeBack.poolRoom.commitOverwrites = () =>
     scheduler.commitOverwrites(activeInodes.all(), metadataStore.preallocations);
+  writeBack.poolRoom.commitForQuota = () => scheduler.commitForQuota(activeInodes.all(), metadataStore);
   writeBack.poolRoom.commitAll = () =>
     scheduler.commitAll(activeInodes.all().filter(({ top, restoring }) => top !== undefined && !restoring));
   const { changes, buckets, keyTree } = objects;

@@ -10,6 +10,7 @@ const BLOCK = 'x'.repeat(5 * KiB);
 async function limited(t: Test, limit: 'pool' | 'quota'): Promise<Partition> {
   const partition = await Partition.create(t);
   const { namespace, storage } = partition.pool;
+  storage.reserveForIndexBackup(() => namespace.metadataStore.unpackedBytes);
   if (limit === 'pool') storage.capacityBytes = ROOM_BYTES;
   else await namespace.setQuota(ROOT, { bytesMax: ROOM_BYTES });
   await namespace.space.refresh(true);

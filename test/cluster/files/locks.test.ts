@@ -86,9 +86,9 @@ void t.test('locks survive a change of leader and a short cut, but not a long on
   await partition.advance(2 * SESSION_MS);
   t.equal(await codeOf(() => b.lock(other)), 'EAGAIN', 'an idle mount keeps its locks');
 
+  await partition.pass(a.write(file, 0, 'bad'));
+  await partition.pass(a.write(data, 0, 'bad'));
   a.cut();
-  await a.write(file, 0, 'bad');
-  await a.write(data, 0, 'bad');
   const unlinked = codeOf(() => a.namespace.unlink(ROOT, 'data', root));
   await partition.advance(SESSION_MS + 2 * RENEWAL_MS);
   await b.lock(other);

@@ -188,9 +188,7 @@ t.test('a file that changes while it is being packed keeps the change', async (t
 
 for (const moment of ['while it is stored', 'while its row waits']) {
   t.test(`a write-back is poisoned ${moment}: the part is nobody’s`, async (test) => {
-    let laterMs = 0;
-    const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
-    const { namespace, storage, index } = await openPool(test, { clock });
+    const { namespace, storage, index } = await openPool(test);
     const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
     const { ino } = attributes;
     storage.hold();
@@ -203,14 +201,10 @@ for (const moment of ['while it is stored', 'while its row waits']) {
       await until(() => storage.blobs.size === 1);
       await systemClock.yield();
     }
-    storage.capacityBytes = 0;
-    laterMs = 2000;
-    await namespace.statfs();
-    test.equal(await codeOf(() => namespace.write(ino, handle, 70_000, Buffer.from('x'), root)), 'ENOSPC');
-    storage.capacityBytes = 2 ** 40;
+    namespace.takeover.loseWrite(ino);
     storage.letGo();
     letGo();
-    test.equal(await codeOf(() => namespace.flush(ino, handle)), 'ENOSPC');
+    test.equal(await codeOf(() => namespace.flush(ino, handle)), 'EIO');
     await namespace.release(ino, handle);
     await namespace.close();
     const tables = await rowsByTable(index);

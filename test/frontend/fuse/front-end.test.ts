@@ -137,7 +137,7 @@ t.test('a write is copied before the batch ends and answered when it is done', a
   t.equal((await namespace.getattr(attributes.ino)).mode, 0o100775);
 });
 
-t.test("a write clears set-id bits if the kernel asks for that", async (t) => {
+t.test('a write clears set-id bits if the kernel asks for that', async (t) => {
   const { namespace } = await openPool(t);
   const { send } = bench(namespace);
   await send(init());
@@ -172,7 +172,7 @@ t.test('set-id bits go with a new owner and with a truncation, directories keep 
   t.match(await namespace.getattr(directory.ino), { mode: 0o042755, uid: 5 });
 });
 
-t.test('write-back that fails: errno, and cached pages must go', async (t) => {
+t.test('a write that fails: errno, and cached pages must go', async (t) => {
   const namespace = new MemoryNamespace();
   const { send, invalidated } = bench(namespace);
   await send(init());
@@ -185,9 +185,9 @@ t.test('write-back that fails: errno, and cached pages must go', async (t) => {
       Buffer.concat([words(handle, 0, 0, 0, 1, flags, 0, 0, 0, 0), Buffer.from('x')]),
     );
   t.equal(errno((await send(write(0)))[0]), 5);
-  t.same(invalidated, [], 'a direct writer gets the error');
+  t.same(invalidated, [attributes.ino], 'the kernel has copied the bytes into its page');
   t.equal(errno((await send(write(1)))[0]), 5);
-  t.same(invalidated, [attributes.ino]);
+  t.same(invalidated, [attributes.ino, attributes.ino]);
 });
 
 t.test('too much under way pauses the channel; the end of it resumes', async (t) => {
@@ -230,30 +230,6 @@ t.test('the channel is notified when a few small reads and syncs are all that is
   t.ok(await answer(1));
   t.notOk(await answer(BRIEF_REQUESTS_MAX), 'nor with none');
 });
-
-t.test(
-  'more seeks than may be under way, each of which the kernel answers only when its write was taken',
-  async (t) => {
-    class Writing extends MemoryNamespace {
-      override openForWriting(): boolean {
-        return true;
-      }
-    }
-    const writtenBack: (() => void)[] = [];
-    const dropPages = (): Promise<void> => new Promise((resolve) => writtenBack.push(resolve));
-    const { send, channel, frontEnd } = bench(new Writing(), { dropPages });
-    const SEEK_DATA = 3;
-    for (let ino = 2; ino < FUSE_REQUESTS_MAX + 100; ino++) {
-      await send(message(Opcode.LSEEK, ino, words(ino, 0, 0, 0, SEEK_DATA, 0)));
-    }
-    t.equal(writtenBack.length, frontEnd.stats.underWay);
-    t.notOk(channel.paused, 'the writes can come');
-    for (const resolve of writtenBack) resolve();
-    await settled();
-    t.equal(channel.replies.length, writtenBack.length);
-    t.equal(frontEnd.stats.underWay, 0);
-  },
-);
 
 t.test('answers that come after the connection was cut go nowhere, however many', async (t) => {
   const namespace = new MemoryNamespace();

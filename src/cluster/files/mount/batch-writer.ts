@@ -78,13 +78,16 @@ export class BatchWriter {
   /**
    * Sends a write for which no room was granted, behind the earlier ones. The leader decides whether it fits.
    * @param id identifies the change
+   * @param check is called after the wait for the earlier ones, and throws if the write must now be refused
    * @throws the leader's refusal, which affects no other write; the error with which earlier writes were lost
    */
-  async sendAlone(id: string, { handle, offset, data, appends, caller }: Omit<FileWrite, 'time'>): Promise<void> {
+  async sendAlone(id: string, write: Omit<FileWrite, 'time'>, check: () => void): Promise<void> {
+    const { handle, offset, data, appends, caller } = write;
     const errorBefore = this.#lastError;
     this.send();
     await this.#commits.enqueue(async () => {
       if (this.#lastError !== errorBefore) throw must(this.#lastError, 'a batch has failed');
+      check();
       this.room.expire();
       this.#lastTime = laterThan(this.#lastTime, this.resources.clock.now());
       const ranges = [{ offset, bytes: data.length, content: data }];

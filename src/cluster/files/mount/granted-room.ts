@@ -1,6 +1,6 @@
 /** The room that a leader has claimed for one file, within which the mount accepts writes by itself (I22). */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreOptionalStep } from '../../../base/expected-errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import type { OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import { FIRST_GRANT_BYTES, GRANT_GROWTH, GRANT_USE_MS } from '../limits.js';
 import type { LeaderLink } from './leader-link.js';
@@ -41,11 +41,11 @@ export class GrantedRoom {
     return true;
   }
 
-  /** Works like `take`, after it has asked the leader for more room. */
+  /** Works like `take`, after it has asked the leader for more room. A leader of 0.6.0 grants none. */
   async claim(handle: OpenHandle, bytes: number): Promise<boolean> {
     this.#expireIfOld();
     const wantedBytes = Math.max(FIRST_GRANT_BYTES, GRANT_GROWTH * (this.#takenBytes + bytes));
-    const answer = await this.link.ask('claim', [handle, wantedBytes, this.takeExpired()]).catch(ignoreOptionalStep);
+    const answer = await this.link.ask('claim', [handle, wantedBytes, this.takeExpired()]).catch(ignoreCodes('EPROTO'));
     this.#add(answer?.ok ?? 0);
     return this.take(bytes);
   }

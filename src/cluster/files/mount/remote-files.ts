@@ -192,7 +192,10 @@ export class MountedFiles {
       file.errors.refuseGap(offset, size);
     }
     // The kernel would report the failure of a mapping's page to nobody.
-    if (!isMapping || file.lost !== undefined) this.#reportToWriter(file);
+    const check = (): void => {
+      if (!isMapping || file.lost !== undefined) this.#reportToWriter(file);
+    };
+    check();
     if (wasAccepted) return data.length;
     const sent = { ...sentCaller(caller, setGroup), writesMapping: isMapping };
     const write = {
@@ -205,7 +208,7 @@ export class MountedFiles {
       request,
     };
     if (isGranted) writer.add(write);
-    else await writer.sendAlone(this.partitions.changeId('commit', caller), write);
+    else await writer.sendAlone(this.partitions.changeId('commit', caller), write, check);
     // An append may end up at another offset than the kernel's.
     if (isAppend || bypassesPages) partition.kernel.doubtPages(ino);
     // Linux 6.1 leaves the last page alone, and a mapping would write its zeros over the new bytes.

@@ -53,12 +53,12 @@ export class IndexSpace {
 
   /** Works like `available`, after log entries of this size and those that are claimed. */
   takes(entryBytes: number): boolean {
-    return this.#measuredBytes > this.comingBytes + GROWTH_FACTOR * entryBytes;
+    return this.#measuredBytes > this.comingBytes + GROWTH_FACTOR * (this.#claims.indexBytes + entryBytes);
   }
 
-  /** The space on each voter's disk that the backlog and the claims will take, and that the measurement lacks. */
+  /** The space on each voter's disk that the backlog will take, and that the measurement lacks. */
   get comingBytes(): number {
-    return GROWTH_FACTOR * (this.#index.appendedBytes - this.#appliedBytes + this.#claims.indexBytes);
+    return GROWTH_FACTOR * (this.#index.appendedBytes - this.#appliedBytes);
   }
 
   get hasLongBacklog(): boolean {

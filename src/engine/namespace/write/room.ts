@@ -30,6 +30,8 @@ export class PoolRoom {
   commitOverwrites: () => Promise<void> = () => Promise.resolve();
   /** Commits all writes, which turns the estimates of their claims into exact figures. */
   commitAll: () => Promise<void> = () => Promise.resolve();
+  /** Commits the writes and truncations whose files may then count less in a quota. */
+  commitForQuota: () => Promise<void> = () => Promise.resolve();
   /** The files whose accepted data has found no space, and waits in memory. Their disks count as full meanwhile. */
   readonly stalled = new Set<ActiveInode>();
 
@@ -63,7 +65,7 @@ export class PoolRoom {
     // Committing everything comes last, because a file that is being replaced loses its old content then.
     for (const commit of [this.commitOverwrites, this.commitAll]) {
       if (isSuccess(outcome)) break;
-      await commit();
+      await (outcome instanceof OperatingError ? this.commitForQuota() : commit());
       outcome = await this.#reclaim(attempt);
     }
     if (isSuccess(outcome)) return outcome.value;

@@ -11,6 +11,7 @@ import type { Committer } from './commits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { COMMITS_IN_FLIGHT_MAX } from '../limits.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Preallocations } from '../transactions/preallocations.js';
 import type { WriteBack } from './write-back.js';
 import type { NamespaceSettings } from '../api/namespace.js';
@@ -125,6 +126,16 @@ export class CommitScheduler {
     return this.commitAll(activeInodes.filter((active) => overwrites(active) || fillsPreallocation(active)));
   }
 
+  /** Commits those of the files whose usage and claims together may be more than they will take of a quota. */
+  commitForQuota(activeInodes: readonly ActiveInode[], metadataStore: MetadataStore): Promise<void> {
+    const { ownerQuotas, preallocations } = metadataStore;
+    const hasQuota = ({ row }: ActiveInode): boolean => row.quota !== 0 || ownerQuotas.limiting(row).length > 0;
+    const mayShrink = (active: ActiveInode): boolean =>
+      isEstimated(active) || preallocations.get(active.ino) !== undefined;
+    const changed = activeInodes.filter(({ top, restoring }) => top !== undefined && !restoring);
+    return this.commitAll(changed.filter((active) => hasQuota(active) && mayShrink(active)));
+  }
+
   async #commit(active: ActiveInode): Promise<void> {
     const isRemoved = active.row.links === 0 && active.handles.length + active.holds === 0;
     await (isRemoved ? this.#committer.discard(active) : this.#committer.commit(active));
@@ -161,6 +172,13 @@ function overwrites({ current, committing, row, restoring }: ActiveInode): boole
   const writeBuffers = [committing, current].filter((writeBuffer) => writeBuffer !== undefined);
   if (restoring || writeBuffers.some(({ cutOffset }) => cutOffset < Infinity)) return false;
   return writeBuffers.some((writeBuffer) => writeBuffer.coveredBytes(0, row.size) > 0 || writeBuffer.hasDeadBlobs);
+}
+
+/** Returns true if a file is truncated, or `estimateHoleBytes` may have counted some of its data as holes. */
+function isEstimated({ current, committing, row }: ActiveInode): boolean {
+  const writeBuffers = [committing, current].filter((writeBuffer) => writeBuffer !== undefined);
+  const isSparse = row.allocatedBytes < row.size;
+  return isSparse || writeBuffers.length > 1 || writeBuffers.some(({ cutOffset }) => cutOffset < Infinity);
 }
 
 /**

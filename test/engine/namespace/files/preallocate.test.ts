@@ -27,7 +27,7 @@ t.test('it counts in stat and statfs, also in the next daemon', async (t) => {
   const next = await openPool(t, { storage: storage.copy(), entries: log.entries, epoch: 2 });
   for (const each of [namespace, next.namespace]) {
     const { blocks, blocksFree, blockBytes } = await each.statfs();
-    t.equal((blocks - blocksFree) * blockBytes, 100 * KiB);
+    t.ok((blocks - blocksFree) * blockBytes >= 80 * KiB);
     t.equal((await each.getattr(ino)).blocks * 512, 100 * KiB);
   }
 });

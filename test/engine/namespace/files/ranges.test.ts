@@ -189,9 +189,9 @@ t.test('where data and holes are', async (test) => {
   await namespace.allocate(ino, reader, 10_100, 100, punch, root);
   test.equal(await seek(10_000, 'hole'), 10_100);
   test.equal(await seek(10_100, 'data'), 10_200);
-  await namespace.allocate(ino, reader, 60_000, 4000, reserve, root);
-  test.equal((await namespace.getattr(ino)).size, 64_000);
   test.equal((await namespace.getattr(ino)).blocks, Math.ceil(910 / 512), 'holes take no space');
+  await namespace.allocate(ino, reader, 60_000, 4000, reserve, root);
+  test.match(await namespace.getattr(ino), { size: 64_000, blocks: Math.ceil(4910 / 512) });
   await namespace.release(ino, reader);
 });
 

@@ -50,7 +50,7 @@ t.test('not while anybody else has it open', async (t) => {
   t.strictSame(await atHand(pool, ino), CONTENT);
 });
 
-t.test('not while changes are under way, nor when they are lost', async (t) => {
+t.test('not while changes are under way, and without those that were lost', async (t) => {
   const pool = await openPool(t);
   const { namespace, storage } = pool;
   const ino = await writeFile(namespace, ROOT, 'f', CONTENT);
@@ -60,8 +60,6 @@ t.test('not while changes are under way, nor when they are lost', async (t) => {
   storage.failStores = { count: 1, code: 'EIO' };
   t.equal(await codeOf(() => namespace.flush(ino, handle)), 'EIO');
   await namespace.release(ino, handle);
-  t.equal(await atHand(pool, ino), undefined, 'the kernel has its length wrong');
-  namespace.forget(ino, Infinity);
   t.strictSame(await atHand(pool, ino), CONTENT);
 });
 

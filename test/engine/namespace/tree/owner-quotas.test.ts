@@ -99,7 +99,7 @@ t.test('files count for their owner and group, once for all links, until they ar
   await checkRows(pool.index);
 });
 
-t.test('a write fails at once if unwritten data takes the room, and at close if it fills a hole', async (t) => {
+t.test('a write fails at once if unwritten data takes the room, or if it fills a hole', async (t) => {
   const pool = await openPool(t);
   const { namespace } = pool;
   await limit(pool, 'gid:100', { bytesMax: 5000 });
@@ -113,8 +113,7 @@ t.test('a write fails at once if unwritten data takes the room, and at close if 
   await file(pool, 'fits', 1000);
   await namespace.setattr(a, { size: 100_000 }, ann);
   await namespace.flush(a, first);
-  await namespace.write(a, first, 50_000, pattern(10, 1), ann);
-  t.equal(await codeOf(() => namespace.flush(a, first)), 'EDQUOT');
+  t.equal(await codeOf(() => namespace.write(a, first, 50_000, pattern(10, 1), ann)), 'EDQUOT');
   for (const [ino, handle] of [[a, first] as const, [b, second] as const]) await namespace.release(ino, handle);
   t.strictSame(used(pool, 'gid:100'), [3, 5000]);
 });

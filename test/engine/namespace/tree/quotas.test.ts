@@ -130,7 +130,7 @@ t.test('EDQUOT for the inode that is too many, whichever way it comes', async (t
   await checkRows(pool.index);
 });
 
-t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file stays as it was', async (test) => {
+t.test('EDQUOT for bytes comes from the write, and harms no other', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
   const dir = await mkdir(pool, ROOT, 'dir');
@@ -143,9 +143,8 @@ t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file
     'EDQUOT',
     'with what is not committed yet',
   );
-  test.equal(await codeOf(() => namespace.flush(file, handle)), 'EDQUOT', 'reported by close');
-  test.equal(await codeOf(() => namespace.fsync(file, handle)), 'EDQUOT', 'and by fsync');
-  test.ok((await contentOf(namespace, file)).equals(pattern(90_000, 1)), 'the last committed version stands');
+  await namespace.fsync(file, handle);
+  test.ok((await contentOf(namespace, file)).equals(Buffer.concat([pattern(90_000, 1), pattern(8000, 2)])));
   await namespace.setattr(file, { size: 90_000 }, root);
   await namespace.flush(file, handle);
   await namespace.write(file, handle, 0, pattern(50_000, 4), root);
@@ -166,8 +165,7 @@ t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file
     'EDQUOT',
     'copies that share blobs',
   );
-  await namespace.write(file, handle, 500_000, pattern(10, 6), root);
-  test.equal(await codeOf(() => namespace.flush(file, handle)), 'EDQUOT', 'a hole that is filled');
+  test.equal(await codeOf(() => namespace.write(file, handle, 500_000, pattern(10, 6), root)), 'EDQUOT', 'a hole');
   test.same(used(pool, dir), [2, 100_000]);
   await namespace.release(file, handle);
 
@@ -182,26 +180,6 @@ t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file
   test.same(used(pool, dir), [2, 50_000], 'above a limit that was lowered: less is allowed, more is not');
   test.equal(await tryToWrite(pool, dir, 'more', pattern(1, 8)), 'EDQUOT');
   await checkRows(pool.index);
-});
-
-t.test('a write that says EDQUOT takes nothing from fsync: what was written before it is lost', async (test) => {
-  const pool = await openPool(test);
-  const { namespace } = pool;
-  const dir = await mkdir(pool, ROOT, 'dir');
-  const file = await writeFile(namespace, dir, 'image', pattern(10, 1));
-  await namespace.setattr(file, { size: 1_000_000 }, root);
-  await set(pool, dir, null, 10_000);
-  const handle = await namespace.open(file, O_RDWR, root);
-  // Into a hole: only the commit finds out.
-  await namespace.write(file, handle, 500_000, pattern(20_000, 2), root);
-  await namespace.syncAll();
-  test.equal(await codeOf(() => namespace.getattr(file, handle)), 'EDQUOT', 'as the kernel asks before a write');
-  await set(pool, dir, null, 100_000);
-  test.equal(await codeOf(() => namespace.getattr(file, handle)), 'none');
-  await namespace.write(file, handle, 0, pattern(10, 3), root);
-  test.equal(await codeOf(() => namespace.fsync(file, handle)), 'EDQUOT');
-  await namespace.release(file, handle);
-  test.ok((await contentOf(namespace, file)).subarray(0, 10).equals(pattern(10, 3)), 'what was written since is there');
 });
 
 t.test('quotas within quotas: all of them count, each limits', async (test) => {

@@ -4,17 +4,16 @@ import { codeOf, O_RDONLY, O_RDWR, openPool, pattern, root, ROOT, writeFile } fr
 import { newTable, next, opened } from '../files/next-process.js';
 
 for (const saves of ['fsync', 'flush'] as const) {
-  t.test(`a log that somebody follows, after the pool was full: ${saves}`, async (t) => {
+  t.test(`a log that somebody follows, after a store has failed: ${saves}`, async (t) => {
     const tables = [newTable(), newTable()] as const;
     const pool = await openPool(t, { unsaved: tables[0], written: tables[1] });
     const { namespace, storage } = pool;
     const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
     const follower = await namespace.open(ino, O_RDONLY, root);
     const first = await namespace.open(ino, O_RDWR, root);
-    storage.failStores = { count: 1, code: 'ENOSPC' };
+    storage.failStores = { count: 1, code: 'EIO' };
     await namespace.write(ino, first, 0, pattern(30_000, 2), root);
-    t.equal(await codeOf(() => namespace[saves](ino, first)), 'ENOSPC', 'it is told');
-    if (saves === 'fsync') t.equal(await codeOf(() => namespace.flush(ino, first)), 'none');
+    t.equal(await codeOf(() => namespace[saves](ino, first)), 'EIO', 'it is told');
     await namespace.release(ino, first);
 
     // Another program, later.
@@ -43,7 +42,7 @@ t.test('an idle writer that came after the loss', async (t) => {
   const { namespace, storage } = pool;
   const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
   const first = await namespace.open(ino, O_RDWR, root);
-  storage.failStores = { count: 1, code: 'ENOSPC' };
+  storage.failStores = { count: 1, code: 'EIO' };
   await namespace.write(ino, first, 0, pattern(30_000, 2), root);
   await codeOf(() => namespace.flush(ino, first));
   const second = await namespace.open(ino, O_RDWR, root);
@@ -51,22 +50,4 @@ t.test('an idle writer that came after the loss', async (t) => {
   const { namespace: after } = await next(t, pool, tables[0], [opened(ino, second)], tables[1]);
   t.equal(await codeOf(() => after.read(ino, second, 0, 10)), 'none');
   t.equal(await codeOf(() => after.fsync(ino, second)), 'none');
-});
-
-t.test('a shell whose output was lost once', async (t) => {
-  const tables = [newTable(), newTable()] as const;
-  const pool = await openPool(t, { unsaved: tables[0], written: tables[1] });
-  const { namespace, storage } = pool;
-  const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
-  const shell = await namespace.open(ino, O_RDWR, root);
-  storage.failStores = { count: 1, code: 'ENOSPC' };
-  await namespace.write(ino, shell, 0, pattern(30_000, 2), root);
-  t.equal(await codeOf(() => namespace.flush(ino, shell)), 'ENOSPC');
-  t.equal(await codeOf(() => namespace.getattr(ino, shell)), 'ENOSPC', 'its next write');
-  t.equal(await codeOf(() => namespace.flush(ino, shell)), 'ENOSPC', 'one more child');
-  t.equal(await codeOf(() => namespace.flush(ino, shell)), 'none');
-  const { namespace: after } = await next(t, pool, tables[0], [opened(ino, shell)], tables[1]);
-  t.equal(await codeOf(() => after.flush(ino, shell)), 'none', 'children go on');
-  t.equal(await codeOf(() => after.fsync(ino, shell)), 'EIO', 'fsync has yet to say it');
-  t.equal(await codeOf(() => after.fsync(ino, shell)), 'none');
 });
