@@ -202,8 +202,11 @@ export function heldAtRest(world: World): string | undefined {
   for (const [what, count] of Object.entries(held)) {
     if (count !== 0) return `${what} is ${count}`;
   }
-  const { quotas } = namespace.metadataStore;
-  for (const [quota] of quotas.all()) {
+  const { quotas, claims, preallocations } = namespace.metadataStore;
+  if (claims.size !== preallocations.size) return `${claims.size} claims are left for ${preallocations.size} files`;
+  // Preallocations count in their files' quotas for good.
+  const isPreallocated = preallocations.size > 0;
+  for (const [quota] of isPreallocated ? [] : quotas.all()) {
     const left = Math.min(
       ...quotas.chain(quota).map(([, row]) => (row.bytesMax ?? Infinity) - countedUsage(row).bytes),
     );
@@ -214,7 +217,7 @@ export function heldAtRest(world: World): string | undefined {
   for (const [owner, { usedBytes, bytesMax = Infinity }] of ownerQuotas.rows) {
     if (
       ownerQuotas.usage(owner).bytes !== usedBytes ||
-      ownerQuotas.refusal([owner], bytesMax - usedBytes) !== undefined
+      (!isPreallocated && ownerQuotas.refusal([owner], bytesMax - usedBytes) !== undefined)
     ) {
       return `the quota of ${owner} still has reserved or exempt bytes`;
     }

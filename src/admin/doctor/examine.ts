@@ -461,8 +461,7 @@ function startAtBoot({ status: { pool, state, mountpoint }, boot }: DoctorEviden
 
 function kernel({ status, isKernelTested }: DoctorEvidence): Verdict | undefined {
   const message =
-    'This kernel is older than Linux 6.1, the oldest that Ostraka is tested on. A new mount therefore works without ' +
-    "the kernel's write-back cache, which makes small writes slower. Upgrade the kernel, or dismiss this.";
+    'This kernel is older than Linux 6.1, the oldest that Ostraka is tested on. Upgrade it, or dismiss this.';
   return isKernelTested === false ? open(status.front_end?.kernel_protocol ?? '', message) : undefined;
 }
 

@@ -47,6 +47,7 @@ export const RULES = {
   'xattr-stray': rule('warning', 1),
   'symlink-missing': rule('error', 1),
   'symlink-stray': rule('warning', 1),
+  'preallocation-stray': rule('warning', 1),
   'extent-overlap': rule('error', 1),
   'extent-beyond': rule('error', 1),
   'extent-outside': rule('error', 1),

@@ -24,6 +24,7 @@ import {
   xattrRange,
   garbageKey,
 } from '../../../metadata/index/schema/tables.js';
+import { preallocationKey } from '../../../metadata/index/schema/preallocation-row.js';
 import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
 import { dropXattrs } from '../../namespace/content/content.js';
@@ -362,13 +363,14 @@ function loopFound(findings: FindingCollector, { ino, parent }: InodeRow): void 
 }
 
 /**
- * Checks the rows that are attached to inodes: extended attributes, symbolic link targets and markers of unlinked open
- * files.
+ * Checks the rows that are attached to inodes: extended attributes, symbolic link targets, preallocations and markers
+ * of unlinked open files.
  */
 async function checkAttachedRows(reading: Reading, findings: FindingCollector): Promise<void> {
   const xattrs = await Peeked.of(scanTableKeys(reading, TABLES.xattr, (key) => parseXattrKey(key).ino));
   const symlinks = await Peeked.of(scanTableKeys(reading, TABLES.symlink, parseNumberKey));
   const orphans = await Peeked.of(scanTableKeys(reading, TABLES.orphan, parseNumberKey));
+  const preallocations = await Peeked.of(scanTableKeys(reading, TABLES.preallocation, parseNumberKey));
   const before = async (ino: number): Promise<void> => {
     while (xattrs.current !== undefined && xattrs.current < ino) {
       await strayXattr(reading, findings, xattrs.current);
@@ -388,6 +390,10 @@ async function checkAttachedRows(reading: Reading, findings: FindingCollector): 
       strayOrphan(findings, orphans.current, 'does not exist');
       await orphans.advance();
     }
+    while (preallocations.current !== undefined && preallocations.current < ino) {
+      strayPreallocation(findings, preallocations.current);
+      await preallocations.advance();
+    }
   };
   for await (const { ino, row } of inodes(reading)) {
     await before(ino);
@@ -397,6 +403,7 @@ async function checkAttachedRows(reading: Reading, findings: FindingCollector): 
     if (hasTarget) await symlinks.advance();
     const isOrphan = orphans.current === ino;
     if (isOrphan) await orphans.advance();
+    if (preallocations.current === ino) await preallocations.advance();
     if (row === undefined) continue;
     if (isOrphan && row.links > 0) strayOrphan(findings, ino, 'has a name');
     if (fileType(row.mode) === S_IFLNK && !hasTarget) {
@@ -420,6 +427,11 @@ async function strayXattr({ view }: Reading, findings: FindingCollector, ino: nu
     await dropXattrs(tx, ino);
     return true;
   });
+}
+
+function strayPreallocation(findings: FindingCollector, ino: number): void {
+  const message = `space is reserved for inode ${ino}, which does not exist`;
+  findings.add('preallocation-stray', { ino }, message, 'the reservation is removed', dropRow(preallocationKey(ino)));
 }
 
 function strayOrphan(findings: FindingCollector, ino: number, why: string): void {

@@ -13,7 +13,6 @@ import {
   type InodeRow,
 } from '../../../metadata/index/schema/inode-row.js';
 import { xattrKey } from '../../../metadata/index/schema/tables.js';
-import { sameTime } from '../api/file-times.js';
 import { ACCESS_ACL, aclWithMode, decodePosixAcl, encodePosixAcl } from '../api/acl.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Files } from './files.js';
@@ -34,12 +33,6 @@ interface Dated extends Pick<AttributeChange, 'size' | 'mode' | 'uid' | 'gid'> {
   readonly owned: boolean;
   /** The open file through which the change was requested. */
   readonly handle: OpenHandle | undefined;
-}
-
-/** Compares the fields that setattr can change. The ACL follows the mode. */
-function same(a: InodeRow, b: InodeRow): boolean {
-  const owner = a.mode === b.mode && a.uid === b.uid && a.gid === b.gid;
-  return owner && sameTime(a.ctime, b.ctime) && sameTime(a.mtime, b.mtime) && sameTime(a.atime, b.atime);
 }
 
 /** Clamps a time to the range that a row can store, as the kernel does for other file systems. */
@@ -120,7 +113,6 @@ export class AttributeChanges {
             }
           });
         }
-        if (same(updated, committed)) return;
         return when(mode === undefined ? undefined : this.#changeAcl(change, row, newMode), () => {
           change.putInode(updated);
           caller.recordChange?.(change);

@@ -10,8 +10,8 @@ import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 
 /**
- * A caller gives up after this many rounds of reclaiming that leave it no better off. Programs that overwrite their
- * files on a full pool free something in every round.
+ * A caller gives up after this many rounds of reclaiming that leave it no better off, while others succeed. Programs
+ * that overwrite their files on a full pool free something in every round.
  */
 const FRUITLESS_ROUNDS_MAX = 4;
 
@@ -34,6 +34,8 @@ export class PoolRoom {
   commitForQuota: () => Promise<void> = () => Promise.resolve();
   /** The files whose accepted data has found no space, and waits in memory. Their disks count as full meanwhile. */
   readonly stalled = new Set<ActiveInode>();
+  /** The calls of `retry` that have succeeded. */
+  #successCount = 0;
 
   constructor(private readonly options: Pick<CoreDependencies, 'metadataStore' | 'space'>) {}
 
@@ -68,8 +70,9 @@ export class PoolRoom {
       await (outcome instanceof OperatingError ? this.commitForQuota() : commit());
       outcome = await this.#reclaim(attempt);
     }
-    if (isSuccess(outcome)) return outcome.value;
-    throw outcome instanceof OperatingError ? outcome : this.#refusal(outcome.storageClass);
+    if (!isSuccess(outcome)) throw outcome instanceof OperatingError ? outcome : this.#refusal(outcome.storageClass);
+    this.#successCount++;
+    return outcome.value;
   }
 
   async #reclaim<T>(attempt: () => Awaitable<Attempt<T>>): Promise<Attempt<T>> {
@@ -83,12 +86,14 @@ export class PoolRoom {
       if (!hasGained || fruitlessRounds === FRUITLESS_ROUNDS_MAX) return outcome;
       const { bytes, storageClass, use } = outcome;
       if ((await space.settleIndex(outcome)) && this.has(bytes, storageClass, use)) continue;
+      const successCount = this.#successCount;
       hasGained = await space.reclaimForWrite({ bytes, storageClass });
       if (this.stalled.size > 0) await this.commitAll();
       const freeBytes = space.blobRoomOf(storageClass);
       const isHopeless =
         use === 'growth' && freeBytes <= mostBytes && (await space.capacity(storageClass)).availableBytes < bytes;
-      fruitlessRounds = isHopeless ? fruitlessRounds + 1 : 0;
+      if (!isHopeless) fruitlessRounds = 0;
+      else if (this.#successCount > successCount) fruitlessRounds++;
       mostBytes = Math.max(mostBytes, freeBytes);
     }
   }

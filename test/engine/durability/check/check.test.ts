@@ -17,6 +17,7 @@ import {
 import { encodeDirent } from '../../../../src/metadata/index/schema/dirent-row.js';
 import { decodeExtent, encodeExtent } from '../../../../src/metadata/index/schema/extent-row.js';
 import { decodeInode } from '../../../../src/metadata/index/schema/inode-row.js';
+import { encodePreallocation, preallocationKey } from '../../../../src/metadata/index/schema/preallocation-row.js';
 import * as tables from '../../../../src/metadata/index/schema/tables.js';
 import { decodeCounters, encodeCounters, encodeNumber } from '../../../../src/metadata/index/schema/work-rows.js';
 import { MetadataStore } from '../../../../src/engine/namespace/transactions/metadata-store.js';
@@ -247,6 +248,14 @@ const cases: readonly Case[] = [
       tx.delete(tables.symlinkKey(inos.link));
     },
     stays: true,
+  },
+  {
+    code: 'preallocation-stray',
+    name: 'reserved space without a file',
+    break: async (tx) => {
+      tx.put(preallocationKey(99_999), encodePreallocation({ start: 0, end: 4096, bytes: 4096 }));
+    },
+    also: ['next-inode'],
   },
   {
     code: 'symlink-stray',
