@@ -42,5 +42,7 @@ export const ostrakaExceptions: readonly Exception[] = [
   },
 ];
 
-/** This case would never end in a cluster, whose leader does not look for processes that wait for each other's locks. */
+/**
+ * This case would never end in a cluster, whose leader does not look for processes that wait for each other's locks.
+ */
 export const ENDLESS_ON_A_NODE = /EDEADLK$/;

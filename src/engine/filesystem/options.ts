@@ -9,7 +9,7 @@ import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import type { Ino, NamespaceSettings } from '../namespace/api/namespace.js';
 import type { TakenOverState } from '../namespace/files/takeover.js';
-import type { WriteJournal } from '../namespace/inodes/write-journal.js';
+import type { WriteJournalRing } from '../namespace/inodes/write-journal.js';
 
 export interface NamespaceOptions {
   readonly index: IndexStore;
@@ -45,6 +45,6 @@ export interface NamespaceOptions {
   /** The table of their written ranges, if the kernel can be asked for the pages again (`NamespaceTakeover`). */
   readonly written?: SlotTable;
   /** Has the written bytes for which the kernel cannot be asked. */
-  readonly journal?: WriteJournal;
+  readonly journal?: WriteJournalRing;
   readonly inherited?: TakenOverState;
 }

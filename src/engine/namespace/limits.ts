@@ -78,7 +78,9 @@ export const BATCH_SKEW_SECONDS = 30;
 export const RANGE_INDEX_BYTES = 256;
 /** A writer that empties a file keeps room for this much new content. A larger claim would withhold freed space. */
 export const REPLACEMENT_BYTES_MAX = 1 * MiB;
-/** Pages of mappings may exceed a quota by this much. It is four times what the kernel keeps dirty for root's mounts. */
+/**
+ * Pages of mappings may exceed a quota by this much. It is four times what the kernel keeps dirty for root's mounts.
+ */
 export const MAPPING_QUOTA_RESERVE_BYTES = 64 * MiB;
 /** The files that have a preallocation. Each takes about 300 bytes of memory. */
 export const PREALLOCATIONS_MAX = 100_000;

@@ -18,7 +18,7 @@ import { nativeIo } from '../../base/native/native-io.js';
 import {
   WRITE_JOURNAL_BYTES,
   WRITE_JOURNAL_BYTES_MIN,
-  WriteJournal,
+  WriteJournalRing,
 } from '../../engine/namespace/inodes/write-journal.js';
 import {
   MOUNT_STATE_BYTES,
@@ -170,7 +170,7 @@ export async function openMountState(
     !inherited,
     written,
     new OutdatedRecords(outdated, stateCipher(keys)),
-    new WriteJournal(journal, stateCipher(keys)),
+    new WriteJournalRing(journal, stateCipher(keys)),
   );
 }
 

@@ -9,7 +9,7 @@ import { ignoreInCleanup } from '../../../base/expected-errors.js';
 import { opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Ino, Namespace, OpenHandle } from '../../../engine/namespace/api/namespace.js';
 import type { RemoteFiles } from '../../../engine/namespace/files/remote-files.js';
-import type { Grant } from '../../../engine/namespace/write/grant.js';
+import type { RoomGrant } from '../../../engine/namespace/write/grant.js';
 import { FIRST_GRANT_BYTES, OPEN_FILES_MAX } from '../limits.js';
 
 /** An open file, or an inode that is only held. */
@@ -25,7 +25,7 @@ interface Open {
 export class SessionFiles {
   readonly #open = new Map<OpenHandle, Open & { endUse(): void }>();
   readonly #inodes = new UseCounts<Ino>();
-  readonly #grants = new Map<Ino, Grant>();
+  readonly #grants = new Map<Ino, RoomGrant>();
 
   get handles(): OpenHandle[] {
     return [...this.#open.keys()];
@@ -54,7 +54,7 @@ export class SessionFiles {
   }
 
   /** Returns the room that the mount has for a file, which all its handles share. */
-  grant(remoteFiles: RemoteFiles, chosen: OpenHandle): Grant {
+  grant(remoteFiles: RemoteFiles, chosen: OpenHandle): RoomGrant {
     const [ino, handle] = this.file(chosen);
     const grant = this.#grants.get(ino) ?? remoteFiles.newGrant(ino, handle);
     this.#grants.set(ino, grant);

@@ -31,7 +31,9 @@ export interface BlobProfile {
   readonly m: number;
   /** The zstd level, or 0 for no compression. */
   readonly compressionLevel: number;
-  /** The blob may use most of the disks' reserve, because its data was accepted, or its caller frees more than it takes. */
+  /**
+   * The blob may use most of the disks' reserve, because its data was accepted, or its caller frees more than it takes.
+   */
   readonly usesReserve?: boolean;
 }
 

@@ -47,7 +47,9 @@ export class BlobWriter {
     return this.#inSlot(streamed, () => this.#store(data, storageClass, streamed, false));
   }
 
-  /** Works like `store`, for pieces whose room is claimed. If that was too little, they take the disks' reserve (I22). */
+  /**
+   * Works like `store`, for pieces whose room is claimed. If that was too little, they take the disks' reserve (I22).
+   */
   storeClaimed(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
     const [only] = parts;
     if (only === undefined || parts.length > 1) {

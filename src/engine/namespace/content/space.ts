@@ -60,14 +60,14 @@ export interface Need {
  * What space is wanted for. `growth` must leave the disks' reserve alone, of which `overwrite` and `mapping` may take a
  * share. `preallocated` data has its claim already, and needs only room on the disks.
  */
-export type SpaceUse = 'growth' | 'overwrite' | 'mapping' | 'preallocated';
+export type RoomUse = 'growth' | 'overwrite' | 'mapping' | 'preallocated';
 
 const FREE_BYTES_OF_USE = {
   growth: 'usableFreeBytes',
   overwrite: 'overwriteFreeBytes',
   mapping: 'mappingFreeBytes',
   preallocated: 'mappingFreeBytes',
-} as const satisfies Record<SpaceUse, keyof PoolCapacity>;
+} as const satisfies Record<RoomUse, keyof PoolCapacity>;
 
 /** Frees space of one kind, and resolves with true if there was any. */
 type Reclaimer = () => Promise<boolean>;
@@ -451,7 +451,7 @@ export class PoolSpace {
    * Works like `freeBytesOf`, whether or not the index may grow. Everything stored since the measurement counts as
    * used.
    */
-  blobRoomOf(storageClass: number | undefined, use: SpaceUse = 'growth'): number {
+  blobRoomOf(storageClass: number | undefined, use: RoomUse = 'growth'): number {
     const usedBytes = this.#storedBytes + this.#unpackedBytes;
     if (storageClass !== undefined || this.#capacities.size <= 1) {
       const number = storageClass ?? 0;
@@ -461,7 +461,7 @@ export class PoolSpace {
   }
 
   /** Returns true if the disks and the index have room for this much data, by the last measurement. */
-  fits(bytes: number, storageClass: number | undefined, use: SpaceUse): boolean {
+  fits(bytes: number, storageClass: number | undefined, use: RoomUse): boolean {
     if (this.#isOld) this.refresh().catch(ignoreUntilRetry);
     const hasIndexRoom = this.#indexSpace.takes(Math.min(bytes, COMMIT_INLINE_BYTES_MAX));
     const indexBytes = use === 'growth' ? this.#indexShareOf(storageClass) : 0;
@@ -473,7 +473,9 @@ export class PoolSpace {
     return this.#indexSpace.comingBytes * this.#classes.get(storageClass).k;
   }
 
-  /** If only the estimate of the index's growth leaves no room, waits for the replicas. Resolves with true if it has. */
+  /**
+   * If only the estimate of the index's growth leaves no room, waits for the replicas. Resolves with true if it has.
+   */
   async settleIndex({ bytes, storageClass }: Need): Promise<boolean> {
     const spareBytes = this.blobRoomOf(storageClass) - bytes;
     if (spareBytes < 0 || spareBytes >= this.#indexShareOf(storageClass)) return false;
@@ -483,7 +485,7 @@ export class PoolSpace {
   }
 
   /** Returns the claims on the disks of a class, as user data of that class. */
-  #claimedBytes(storageClass: number, use: SpaceUse): number {
+  #claimedBytes(storageClass: number, use: RoomUse): number {
     let claimedBytes = 0;
     for (const [other, { pendingBytes, preallocatedBytes }] of this.#claims.byClass) {
       const bytes = use === 'preallocated' ? pendingBytes : pendingBytes + preallocatedBytes;

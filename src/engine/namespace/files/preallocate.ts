@@ -9,7 +9,7 @@ import { NO_ROOM } from '../transactions/claims.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { preallocatedOverlap, spanningRange } from '../transactions/preallocations.js';
 import { findHoles, totalRangeBytes } from '../write/holes.js';
-import type { Attempt } from '../write/room.js';
+import type { RoomAttempt } from '../write/room.js';
 import type { WriteBack } from '../write/write-back.js';
 
 interface Dependencies {
@@ -44,7 +44,7 @@ export async function preallocate(dependencies: Dependencies, active: ActiveInod
   }
   const storageClass = inodeStorageClass(active.row);
   const holder = {};
-  await writeBack.poolRoom.retry((): Attempt<void> => {
+  await writeBack.poolRoom.retry((): RoomAttempt<void> => {
     const refusal = writeBack.admission.quotaRefusal(
       active.row,
       bytes - writeBack.admission.replacedBytes(active, bytes),

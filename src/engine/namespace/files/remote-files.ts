@@ -19,7 +19,7 @@ import type { ActiveInode } from '../inodes/active-inode.js';
 import { BATCH_SKEW_SECONDS, FILE_BYTES_MAX, LOCATED_BYTES_MIN } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { WriteCost } from '../write/admission.js';
-import { Grant } from '../write/grant.js';
+import { RoomGrant } from '../write/grant.js';
 import type { WriteBack, BatchRange } from '../write/write-back.js';
 import type { Files } from './files.js';
 import type { LockedFiles } from './locked-files.js';
@@ -71,8 +71,8 @@ export class RemoteFiles {
   }
 
   /** Returns an empty grant for a file. The caller must end it when it has closed the file. */
-  newGrant(ino: Ino, handle: OpenHandle): Grant {
-    return new Grant(this.options, this.options.files.active(ino, handle));
+  newGrant(ino: Ino, handle: OpenHandle): RoomGrant {
+    return new RoomGrant(this.options, this.options.files.active(ino, handle));
   }
 
   /**
@@ -98,7 +98,7 @@ export class RemoteFiles {
    * Commits a batch, or nothing of it. Nothing else may change the file's content meanwhile.
    * @throws OperatingError EFBIG, ENOSPC, EDQUOT, EPERM, EROFS, EIO
    */
-  async write(ino: Ino, handle: OpenHandle, batch: WriteBatch, caller: FileCaller, grant?: Grant): Promise<void> {
+  async write(ino: Ino, handle: OpenHandle, batch: WriteBatch, caller: FileCaller, grant?: RoomGrant): Promise<void> {
     const { files, writeBack, activity, checkWritable } = this.options;
     checkWritable();
     const active = files.active(ino, handle);

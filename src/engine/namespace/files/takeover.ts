@@ -17,7 +17,7 @@ import type { FileCaller, Ino, OpenHandle } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { setState, type UnsavedFile } from '../inodes/unsaved-records.js';
-import { CACHED_PAGE_BYTES, type JournaledContent, type WriteJournal } from '../inodes/write-journal.js';
+import { CACHED_PAGE_BYTES, type JournaledContent, type WriteJournalRing } from '../inodes/write-journal.js';
 import type { WriteBack } from '../write/write-back.js';
 
 /** Yields a range of a file from the kernel's cache, in order. It ends early at the first page that is not cached. */
@@ -38,7 +38,7 @@ export interface TakenOverState {
 interface Notes {
   readonly unsaved?: SlotTable;
   readonly written?: SlotTable;
-  readonly journal?: WriteJournal;
+  readonly journal?: WriteJournalRing;
 }
 
 interface Dependencies {

@@ -1,8 +1,8 @@
 /**
- * The memory budget for the dirty data of all files. Data is always taken, because the request's memory must be released.
- * A writer that overdraws the budget then waits, in order of arrival, until usage is back within it. The excess is
- * bounded by the requests in flight. Waiters hold no lock, and `relieve` commits the oldest write buffers, so memory is
- * always released eventually.
+ * The memory budget for the dirty data of all files. Data is always taken, because the request's memory must be
+ * released. A writer that overdraws the budget then waits, in order of arrival, until usage is back within it. The
+ * excess is bounded by the requests in flight. Waiters hold no lock, and `relieve` commits the oldest write buffers, so
+ * memory is always released eventually.
  *
  * Large writes also wait while much is being stored. A large budget is meant for many files, and not for a long queue
  * at the disks.

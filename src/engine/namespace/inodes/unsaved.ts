@@ -9,10 +9,10 @@ import { MISSING, NO_PLACE, type SlotTable } from '../../../base/data/slot-table
 import type { WriteBuffer } from './write-buffer.js';
 import type { ActiveInode } from './active-inode.js';
 import { putRecord } from './unsaved-records.js';
-import { CACHED_PAGE_BYTES, type WriteJournal } from './write-journal.js';
+import { CACHED_PAGE_BYTES, type WriteJournalRing } from './write-journal.js';
 
 export class UnsavedFiles {
-  readonly journal: WriteJournal | undefined;
+  readonly journal: WriteJournalRing | undefined;
   readonly #table: SlotTable | undefined;
   readonly #written: SlotTable | undefined;
 
@@ -21,7 +21,7 @@ export class UnsavedFiles {
    * @param written the table of written ranges, if the kernel can be asked for their pages
    * @param journal has the written bytes that the kernel cannot return
    */
-  constructor(table: SlotTable | undefined, written?: SlotTable, journal?: WriteJournal) {
+  constructor(table: SlotTable | undefined, written?: SlotTable, journal?: WriteJournalRing) {
     this.journal = journal;
     this.#table = table;
     this.#written = written;
@@ -66,7 +66,9 @@ export class UnsavedFiles {
     this.changed(active);
   }
 
-  /** Records the modification time, so that a restore keeps it. If the table is full, a restore sets the current time. */
+  /**
+   * Records the modification time, so that a restore keeps it. If the table is full, a restore sets the current time.
+   */
   dated(active: ActiveInode, mtime: Time): void {
     if (this.#written === undefined) return;
     active.dateNote = this.#written.put(active.dateNote, -active.ino, mtime.seconds, mtime.nanoseconds);

@@ -31,7 +31,7 @@ const RECORD_HEADER_BYTES = 24;
 /** The journaled bytes of a file. A range without a value was written later, in whole pages. */
 export type JournaledContent = RangeMap<{ readonly offset: number; readonly data: Buffer } | undefined>;
 
-export class WriteJournal {
+export class WriteJournalRing {
   /** The head and the tail. They only grow, until the ring is empty. */
   readonly #positions: Float64Array;
   readonly #ring: Buffer;

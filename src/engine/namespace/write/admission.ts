@@ -10,7 +10,7 @@ import { COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
 import type { ByteRange } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import type { SpaceUse } from '../content/space.js';
+import type { RoomUse } from '../content/space.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
@@ -23,13 +23,13 @@ import {
 import { NO_ROOM } from '../transactions/claims.js';
 import { preallocatedOverlap } from '../transactions/preallocations.js';
 import { estimateHoleBytes, findHoles, totalRangeBytes } from './holes.js';
-import type { Attempt, PoolRoom } from './room.js';
+import type { RoomAttempt, PoolRoom } from './room.js';
 
 /** What a write adds to a file. */
 export interface WriteCost {
   /** The bytes that fill holes, or an upper bound for them. */
   readonly holeBytes: number;
-  /** Those of them that a preallocation covers. */
+  /** The part of them that a preallocation covers. */
   readonly preallocatedBytes: number;
 }
 
@@ -67,7 +67,7 @@ export class Admission {
     accept: (cost: WriteCost) => T,
   ): Promise<T> {
     const { metadataStore, clock } = this.options;
-    return this.room.retry(async (): Promise<Attempt<T>> => {
+    return this.room.retry(async (): Promise<RoomAttempt<T>> => {
       const ranges = listRanges();
       const holes: ByteRange[] = [];
       for (const range of ranges)
@@ -90,7 +90,12 @@ export class Admission {
     return Math.min(holeBytes, this.#replacements.get(active)?.bytes ?? 0);
   }
 
-  #findShortage(active: ActiveInode, bytes: number, cost: WriteCost, isMapping: boolean): Attempt<never> | undefined {
+  #findShortage(
+    active: ActiveInode,
+    bytes: number,
+    cost: WriteCost,
+    isMapping: boolean,
+  ): RoomAttempt<never> | undefined {
     const unpromisedBytes = cost.holeBytes - cost.preallocatedBytes;
     const replacedBytes = this.replacedBytes(active, unpromisedBytes);
     const growthBytes = unpromisedBytes - replacedBytes;
@@ -102,7 +107,7 @@ export class Admission {
     if (growthBytes > 0 && !isMapping && !this.room.has(growthBytes, storageClass)) {
       return { bytes: growthBytes, storageClass, use: 'growth' };
     }
-    let use: SpaceUse = isMapping ? 'mapping' : 'overwrite';
+    let use: RoomUse = isMapping ? 'mapping' : 'overwrite';
     if (cost.preallocatedBytes > 0 && growthBytes === 0) use = 'preallocated';
     return this.room.has(bytes, storageClass, use) ? undefined : { bytes, storageClass, use };
   }

@@ -151,7 +151,9 @@ export class Committer {
     await writer.drained(clock, Math.min(SYNC_GATHER_MS_MAX, ageMs));
   }
 
-  /** @param failures those of the inode before the call, which makes only one attempt at a commit that finds no space */
+  /**
+   * @param failures those of the inode before the call, which makes only one attempt at a commit that finds no space
+   */
   #commitUpTo(active: ActiveInode, target: number, failures: number): Promise<void> | undefined {
     while (active.settledSequence < target) {
       if (active.commitDone === undefined && (active.top === undefined || active.failures !== failures)) break;

@@ -20,7 +20,7 @@ interface Dependencies extends Pick<CoreDependencies, 'metadataStore' | 'clock'>
   readonly writeBack: Pick<WriteBack, 'admission' | 'poolRoom'>;
 }
 
-export class Grant {
+export class RoomGrant {
   #bytes = 0;
   #cancelTimer: Cancel | undefined;
 

@@ -5,7 +5,7 @@
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
-import type { SpaceUse } from '../content/space.js';
+import type { RoomUse } from '../content/space.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 
@@ -19,11 +19,11 @@ const FRUITLESS_ROUNDS_MAX = 4;
 export interface Shortage {
   readonly bytes: number;
   readonly storageClass: number | undefined;
-  readonly use: SpaceUse;
+  readonly use: RoomUse;
 }
 
 /** The result of a caller's work, or what it lacks. An error is that of a quota. */
-export type Attempt<T> = { readonly value: T } | Shortage | OperatingError;
+export type RoomAttempt<T> = { readonly value: T } | Shortage | OperatingError;
 
 export class PoolRoom {
   /** Commits the writes that replace stored data, whose space can be freed only afterwards. */
@@ -40,7 +40,7 @@ export class PoolRoom {
   constructor(private readonly options: Pick<CoreDependencies, 'metadataStore' | 'space'>) {}
 
   /** Returns true if the disks and the index have room for this much data now. */
-  has(bytes: number, storageClass?: number, use: SpaceUse = 'growth'): boolean {
+  has(bytes: number, storageClass?: number, use: RoomUse = 'growth'): boolean {
     const { space } = this.options;
     for (const { row } of this.stalled) {
       if (space.mayShareDisks(storageClass, inodeStorageClass(row))) return false;
@@ -62,7 +62,7 @@ export class PoolRoom {
    * Repeats an attempt, and makes room in between for as long as that helps.
    * @throws OperatingError ENOSPC, EDQUOT; EIO or EROFS if too few disks are online
    */
-  async retry<T>(attempt: () => Awaitable<Attempt<T>>): Promise<T> {
+  async retry<T>(attempt: () => Awaitable<RoomAttempt<T>>): Promise<T> {
     let outcome = await attempt();
     // Committing everything comes last, because a file that is being replaced loses its old content then.
     for (const commit of [this.commitOverwrites, this.commitAll]) {
@@ -75,7 +75,7 @@ export class PoolRoom {
     return outcome.value;
   }
 
-  async #reclaim<T>(attempt: () => Awaitable<Attempt<T>>): Promise<Attempt<T>> {
+  async #reclaim<T>(attempt: () => Awaitable<RoomAttempt<T>>): Promise<RoomAttempt<T>> {
     const { space } = this.options;
     let mostBytes = -Infinity;
     let fruitlessRounds = 0;
@@ -110,6 +110,6 @@ export class PoolRoom {
   }
 }
 
-function isSuccess<T>(outcome: Attempt<T>): outcome is { readonly value: T } {
+function isSuccess<T>(outcome: RoomAttempt<T>): outcome is { readonly value: T } {
   return 'value' in outcome;
 }

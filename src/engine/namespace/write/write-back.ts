@@ -4,9 +4,9 @@
  * `Committer` commits it.
  *
  * A write enters a buffer only with a claim on its room (admission.ts). If the room is gone all the same, because
- * another program has filled the disks, the file is stalled: its data stays in memory, and its commit is repeated (I22).
- * After any other failure the write-back is poisoned: none of it commits, every open handle gets the error, and the
- * last committed version stays.
+ * another program has filled the disks, the file is stalled: its data stays in memory, and its commit is repeated
+ * (I22). After any other failure the write-back is poisoned: none of it commits, every open handle gets the error, and
+ * the last committed version stays.
  *
  *   write ──▶ write buffer ──window full──▶ staged blob ──commit──▶ extents
  *                └──────────────────commit──────────────────▶ extents

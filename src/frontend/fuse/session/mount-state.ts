@@ -12,7 +12,7 @@ import { opensForWrite, staysUnnamed, truncatesOnOpen } from '../../../engine/na
 import type { OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
 import type { TakenOverState } from '../../../engine/namespace/files/takeover.js';
 import { decodeUnsavedFiles } from '../../../engine/namespace/inodes/unsaved-records.js';
-import { WriteJournal } from '../../../engine/namespace/inodes/write-journal.js';
+import { WriteJournalRing } from '../../../engine/namespace/inodes/write-journal.js';
 import { FUSE_REQUESTS_MAX } from '../../limits.js';
 import { isControlInode } from './control-directory.js';
 import { decodeNegotiated, encodeNegotiated, type Negotiated } from '../wire/negotiate.js';
@@ -57,7 +57,7 @@ export class MountState {
   /** The tables in which the namespace records uncommitted changes: the files, and their written ranges. */
   readonly unsaved: SlotTable;
   readonly written: SlotTable;
-  readonly journal: WriteJournal;
+  readonly journal: WriteJournalRing;
   readonly outdated: OutdatedRecords;
   /** True if an earlier process maintained `written`. */
   readonly #knowsWritten: boolean;
@@ -77,7 +77,7 @@ export class MountState {
     isNew = true,
     written = new ArrayBuffer(WRITTEN_BYTES),
     outdated = new OutdatedRecords(),
-    journal = new WriteJournal(),
+    journal = new WriteJournalRing(),
   ) {
     this.journal = journal;
     this.outdated = outdated;

@@ -5,7 +5,7 @@ import { createCipher } from '../../../../src/base/crypto/message-cipher.js';
 import { PoolKeys } from '../../../../src/base/crypto/pool-keys.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { decodeUnsavedFiles } from '../../../../src/engine/namespace/inodes/unsaved-records.js';
-import { WRITE_JOURNAL_BYTES_MIN, WriteJournal } from '../../../../src/engine/namespace/inodes/write-journal.js';
+import { WRITE_JOURNAL_BYTES_MIN, WriteJournalRing } from '../../../../src/engine/namespace/inodes/write-journal.js';
 import { newTable, opened } from '../files/next-process.js';
 import { codeOf, contentOf, O_RDWR, openPool, pattern, ROOT, root } from '../fixture.js';
 
@@ -17,8 +17,8 @@ async function mountedFile(t: Test, keys?: PoolKeys) {
   const unsaved = newTable();
   const written = newTable();
   const memory = new ArrayBuffer(WRITE_JOURNAL_BYTES_MIN);
-  const newJournal = (): WriteJournal =>
-    new WriteJournal(memory, createCipher('mount-state', { keys, random: systemRandom }));
+  const newJournal = (): WriteJournalRing =>
+    new WriteJournalRing(memory, createCipher('mount-state', { keys, random: systemRandom }));
   const settings = { writeBackBytesMax: 16 * MiB };
   let pool = await openPool(t, { unsaved, written, journal: newJournal(), settings });
   const { attributes, handle } = await pool.namespace.create(ROOT, 'file', 0o644, O_RDWR, root);
