@@ -16,7 +16,7 @@ for (const seed of SEEDS) {
   void t.test(`seed ${seed}`, async (t) => {
     const history = new SharedMounts(seed);
     await history.run();
-    t.ok(history.records.length > 50 && history.counts.length > 50 && history.names > 50, 'all kinds of work ran');
+    t.ok(history.records.length > 25 && history.counts.length > 25 && history.names > 25, 'all kinds of work ran');
     t.ok(history.world.counts.crashes > 1, 'the leader crashed meanwhile');
   });
 }

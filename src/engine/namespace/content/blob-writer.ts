@@ -178,7 +178,7 @@ export class BlobWriter {
 
   #expect(stored: StoredBlob): StoredBlob {
     this.#metadataStore.locations.expect(stored);
-    this.#space.stored(stored.location.bytes);
+    this.#space.stored(stored.location);
     return stored;
   }
 

@@ -17,6 +17,8 @@ import {
   NO_SPACE,
   type SpaceTotals,
 } from '../../../metadata/index/schema/usage-rows.js';
+import type { Location } from '../../../base/data/location.js';
+import type { Code } from '../../../base/values/code.js';
 import type { PoolCapacity, Storage } from '../../../data/storage/api/storage.js';
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
@@ -88,6 +90,11 @@ export function buildStatfs({ usableBytes, availableBytes }: SpaceFigures, inode
   };
 }
 
+/** Returns the user data that this much space on the disks holds in full blobs. */
+function fullBlobBytes(code: Code, diskBytes: number): number {
+  return Math.floor((diskBytes * BLOB_BYTES_MAX) / blobDiskBytes(code, BLOB_BYTES_MAX));
+}
+
 const NO_CAPACITY: PoolCapacity = {
   rawFreeBytes: 0,
   rawTotalBytes: 0,
@@ -155,9 +162,9 @@ export class PoolSpace {
     this.#unpackedBytes += bytes;
   }
 
-  /** Records the size of a stored blob. */
-  stored(bytes: number): void {
-    this.#storedBytes += bytes;
+  /** Records a stored blob. A small one takes much more than its size, for headers and padding. */
+  stored(location: Location): void {
+    this.#storedBytes += fullBlobBytes(location, blobDiskBytes(location, location.bytes));
   }
 
   /** Measures and returns the capacity of a class. */
@@ -200,7 +207,7 @@ export class PoolSpace {
 
   /** Returns the user data of a class that this much space on the disks holds. */
   userBytesOf(diskBytes: number, storageClass?: number): number {
-    return Math.floor((diskBytes * BLOB_BYTES_MAX) / blobDiskBytes(this.#classes.get(storageClass), BLOB_BYTES_MAX));
+    return fullBlobBytes(this.#classes.get(storageClass), diskBytes);
   }
 
   /** Returns what the blobs of each class take. */
