@@ -3,7 +3,7 @@ import { refuse } from '../../base/errors.js';
 import type { ClusterRegistry } from './registry.js';
 
 /** The oldest release whose nodes can run beside this one. */
-export const PREVIOUS_RELEASE = '0.5.0';
+export const PREVIOUS_RELEASE = '0.6.0';
 
 /** A node and the version that it announces, or null if it is offline. */
 interface NodeVersion {

@@ -11,7 +11,7 @@ t.test('the previous release is the second in the changelog', async (t) => {
 });
 
 t.test('only other running nodes of older releases prevent a start', async (t) => {
-  const versions = ['0.2.0', '0.4.0-dev+0123abcd', '0.5.0-dev', '0.10.0', '1.0.0', null];
+  const versions = ['0.2.0', '0.5.0-dev+0123abcd', '0.6.0', '0.10.0', '1.0.0', null];
   const nodes = versions.map((version, number) => ({ name: `n${number}`, version }));
   t.same(findOutdatedNodes(nodes), ['n0', 'n1']);
   t.throws(() => refuseOutdatedNodes(nodes, 'n0'), { code: 'EPROTO', message: /: n1$/ });

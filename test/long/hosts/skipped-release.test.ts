@@ -22,7 +22,7 @@ t.test(
     await cluster.run('h3', 'cluster stop big');
     t.match((await cluster.run('h3', 'restart big', true)).stderr, /Start it with: ostraka cluster start big/);
     const refused = await cluster.run('h3', 'cluster start big', true);
-    t.match(refused.stderr, /a release before 0\.5\.0.*: h1, h2\b[^]*Stop all nodes/);
+    t.match(refused.stderr, /a release before 0\.6\.0.*: h1, h2\b[^]*Stop all nodes/);
 
     cluster.variables.clear();
     for (const host of HOSTS) await cluster.run(host, 'cluster stop big');

@@ -71,9 +71,9 @@ export function release020(t: Teardown): ReturnType<typeof releasedProgram> {
   return releasedProgram(t, '89bcf40b', process.env.OSTRAKA_RELEASE_0_2, dropped);
 }
 
-/** Builds release 0.5.0, unless OSTRAKA_RELEASE_0_5 names a directory with a build. */
+/** Builds release 0.6.0, unless OSTRAKA_RELEASE_0_6 names a directory with a build. */
 export function previousRelease(t: Teardown): ReturnType<typeof releasedProgram> {
-  return releasedProgram(t, 'ce833b7b', process.env.OSTRAKA_RELEASE_0_5, ['tar@7.5.23']);
+  return releasedProgram(t, '9ca64b59', process.env.OSTRAKA_RELEASE_0_6);
 }
 
 /** Upgrades a cluster whose release is too old to run beside this one. */

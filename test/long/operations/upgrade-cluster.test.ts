@@ -1,5 +1,5 @@
 /** Upgrades clusters with an ordinary and a split bucket: one of the previous release, and one of release 0.3.0. */
-import { open, readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -56,41 +56,27 @@ t.test(
     for (const node of nodes) await mount(node);
     await writeFile(at(first), 'one');
 
+    const expectShared = async (what: string): Promise<void> => {
+      for (const writing of nodes) {
+        const text = `${what}, from ${writing.name}`;
+        await writeFile(at(writing), text);
+        await utimes(at(writing), 1, 1);
+        for (const reading of nodes) t.equal(await read(reading), text, text);
+      }
+    };
+
     // The client's own node goes away too, so some requests fail.
     await writer.during(async () => {
       await upgrade(second);
       await first.lead(0);
       t.equal(await read(second), 'one', 'an old mount outlives the upgrade of its node');
       await second.ostraka(['unmount', CLUSTER]);
-      t.match(await mount(second), { read_only_reason: /node "node1" leads it, and runs an earlier release/ });
-      await t.test('a new mount under an old leader only reads', async (t) => {
-        t.equal(await read(second), 'one');
-        await writeFile(at(first), 'two', { flag: 'r+' });
-        t.equal(await read(second), 'two');
-        t.same((await readdir(second.mountpoint)).sort(), ['file', 'split'], 'it shows partition 0');
-        await t.rejects(writeFile(at(second), 'no'), { code: 'EROFS' });
-        await t.rejects(writeFile(at(second, 'new'), 'no'), { code: 'EROFS' });
-      });
-
-      await t.test('under a new leader, the new mount writes, and an old one on another node reads', async (t) => {
-        const file = await open(at(second));
-        t.teardown(() => file.close());
-        await second.lead(0);
-        await writeFile(at(second), 'six', { flag: 'r+' });
-        t.equal(await read(first), 'six');
-        t.equal(await file.readFile('utf8'), 'six');
-        await t.rejects(writeFile(at(first), 'no'), { code: 'EROFS' });
-      });
-
+      await mount(second);
+      await expectShared('an old and a new mount under an old leader');
+      await second.lead(0);
+      await expectShared('under a new leader');
       await upgrade(first);
-      await t.test("an old mount on the new leader's node writes, and the new mount sees it", async (t) => {
-        for (const text of ['ten', 'new', 'old']) {
-          await writeFile(at(first), text, { flag: 'r+' });
-          t.equal(await read(second), text);
-        }
-        await writeFile(at(second), 'end', { flag: 'r+' });
-        t.equal(await read(first), 'end');
-      });
+      await expectShared("an old mount on the new leader's node");
     });
 
     await first.ostraka(['unmount', CLUSTER]);
@@ -110,7 +96,7 @@ t.test(
   async (t) => {
     const cluster = await createCluster(t, older.program);
     const { first, second, writer } = cluster;
-    const refusal = { stderr: /a release before 0\.5\.0.*: node1\b[^]*Stop all nodes/ };
+    const refusal = { stderr: /a release before 0\.6\.0.*: node1\b[^]*Stop all nodes/ };
     await writer.during(async () => {
       second.program = mainProgram;
       t.match(await second.ostraka(['restart', CLUSTER], true), refusal);
