@@ -44,6 +44,7 @@ import {
   prepareFiles,
   type BucketAt,
   type BucketPath,
+  type PlaceReader,
 } from './key-places.js';
 import { ESCAPED_KEYS_DIRECTORY, isText } from './keys.js';
 import { withSoftRetention } from './versioning-rules.js';
@@ -100,6 +101,19 @@ export class MountVersions {
     metadataStore.hooks.keepVersions = (change, unlinked) =>
       change.inodes.size === 0 ? undefined : this.finish(change, unlinked);
     metadataStore.withVersionCopies = (transact) => this.#attempt(transact);
+    metadataStore.keepsVersion = (row) => this.#keepsVersion(row);
+  }
+
+  async #keepsVersion(row: InodeRow): Promise<boolean> {
+    if (row.links === 0 || this.#isBlank(row)) return false;
+    const { metadataStore } = this.#options;
+    const reader: PlaceReader = {
+      inode: (ino) => metadataStore.inode(ino),
+      get: (key) => metadataStore.index.get(key),
+      scan: (range) => metadataStore.index.scan(range),
+    };
+    const place = await placeOfFile(reader, this.#bucketAt, row);
+    return place !== undefined && isKept(place.bucket, row);
   }
 
   /**

@@ -6,7 +6,7 @@ import { findInodePaths } from '../../../src/pool/jobs/inode-paths.js';
 import { changedInode } from '../../../src/metadata/index/schema/inode-row.js';
 import { versionIdText } from '../../../src/engine/namespace/api/version-ids.js';
 import { checkRows } from '../namespace/check.js';
-import { codeOf, countScanned, pattern, ROOT, root } from '../namespace/fixture.js';
+import { codeOf, countScanned, O_RDWR, O_TRUNC, pattern, ROOT, root } from '../namespace/fixture.js';
 import { ageless, owner, reasonOf } from './fixture.js';
 import { MARKER, VersionRig } from './version-fixture.js';
 
@@ -115,8 +115,33 @@ t.test('older versions count in a quota, also in one that is set later', async (
   t.equal(namespace.metadataStore.quotas.get(bucket.directory)?.usedBytes, 3000);
   t.equal(await codeOf(() => rig.s3.put('k', pattern(1000, 2))), 'EDQUOT');
   t.equal(await codeOf(() => rig.write('k', 'x'.repeat(1000))), 'EDQUOT');
-  t.same(await rig.history('k'), Array(2).fill(pattern(1000, 1).toString('latin1')));
+  t.same(await rig.history('k'), ['', ...Array(2).fill(pattern(1000, 1).toString('latin1'))], 'it was truncated');
   await checkRows(rig.s3.pool.index);
+});
+
+t.test('a write through the mount claims the quota of the version that it leaves', async (t) => {
+  const rig = await VersionRig.open(t);
+  const { namespace, bucket } = rig;
+  await rig.s3.put('k', pattern(1000, 1));
+  await namespace.setQuota(bucket.directory, { bytesMax: 2500 });
+  await namespace.quotas.settled();
+  const ino = await rig.s3.existing('k');
+  const change = async (flags: number, bytes: number): Promise<string> => {
+    const handle = await namespace.open(ino, O_RDWR | flags, root);
+    // A shell closes a copy of the descriptor first.
+    await namespace.flush(ino, handle);
+    const outcome = await codeOf(() => namespace.write(ino, handle, 0, pattern(bytes, 2), root));
+    await namespace.flush(ino, handle);
+    await namespace.release(ino, handle);
+    return outcome;
+  };
+  t.equal(await change(0, 1), 'none');
+  t.equal(await change(0, 1), 'EDQUOT', 'an overwrite of one byte keeps all');
+  t.equal(await codeOf(() => namespace.setattr(ino, { size: 999 }, root)), 'EDQUOT', 'so does a truncation');
+  t.equal(await change(O_TRUNC, 1000), 'EDQUOT', 'a replacement frees nothing');
+  t.equal(await change(O_TRUNC, 500), 'none');
+  t.equal(namespace.metadataStore.quotas.get(bucket.directory)?.usedBytes, 2500);
+  t.equal(namespace.metadataStore.claims.size, 0);
 });
 
 t.test('versioning begins with the files that a bucket has', async (t) => {

@@ -63,6 +63,8 @@ export class WriteBuffer {
   /** The most that its commit adds to the file's quotas, beyond what it takes from the file's preallocation. */
   quotaBytes = 0;
   preallocatedBytes = 0;
+  /** What the older version that its commit keeps adds to the quotas. It is undefined until that is known. */
+  versionBytes: number | undefined;
   /** The key of its staged blobs in the index, or undefined if it has none yet. */
   writeBackId: number | undefined;
   /** The chunks that are being stored, or were stored, as staged blobs. */

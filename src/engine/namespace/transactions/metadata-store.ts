@@ -72,6 +72,8 @@ export class MetadataStore {
    * Repeats a transaction once the copies for its versions are there. It is undefined until a bucket has versioning.
    */
   withVersionCopies: (<T>(transact: () => Awaitable<T>) => Awaitable<T>) | undefined;
+  /** Resolves with true if a change of this file keeps its content as an older version. It is undefined likewise. */
+  keepsVersion: ((row: InodeRow) => Promise<boolean>) | undefined;
   readonly hooks: InstalledHooks = {
     keepVersions: () => undefined,
     guardLocks: () => undefined,

@@ -22,6 +22,7 @@ import {
 } from '../limits.js';
 import { NO_ROOM } from '../transactions/claims.js';
 import { preallocatedOverlap } from '../transactions/preallocations.js';
+import type { QuotaCount } from '../transactions/quotas.js';
 import { estimateHoleBytes, findHoles, totalRangeBytes } from './holes.js';
 import type { RoomAttempt, PoolRoom } from './room.js';
 
@@ -31,6 +32,8 @@ export interface WriteCost {
   readonly holeBytes: number;
   /** The part of them that a preallocation covers. */
   readonly preallocatedBytes: number;
+  /** The content that the file shares with the older version which the write leaves, if that was examined. */
+  readonly versionBytes?: number | undefined;
 }
 
 /** Room that is claimed for writes to come. */
@@ -49,7 +52,7 @@ export class Admission {
 
   /** Returns the cost of a write that fits whatever it overwrites, and otherwise undefined. */
   admitAtOnce(active: ActiveInode, start: number, end: number): WriteCost | undefined {
-    if (!this.room.has(end - start, inodeStorageClass(active.row))) return undefined;
+    if (!this.room.has(end - start, inodeStorageClass(active.row)) || this.#mayAddVersion(active)) return undefined;
     const holeBytes = estimateHoleBytes(active, start, end);
     const fits = this.quotaRefusal(active.row, holeBytes - this.replacedBytes(active, holeBytes)) === undefined;
     return fits ? { holeBytes, preallocatedBytes: 0 } : undefined;
@@ -68,13 +71,35 @@ export class Admission {
   ): Promise<T> {
     const { metadataStore, clock } = this.options;
     return this.room.retry(async (): Promise<RoomAttempt<T>> => {
+      const version = await this.#findNewVersion(active);
       const ranges = listRanges();
       const holes: ByteRange[] = [];
       for (const range of ranges)
         holes.push(...(await findHoles({ index: metadataStore.index, clock }, active, range)));
-      const cost = { holeBytes: totalRangeBytes(holes), preallocatedBytes: this.#preallocatedBytes(active, holes) };
-      return this.#findShortage(active, totalRangeBytes(ranges), cost, isMapping) ?? { value: accept(cost) };
+      const cost = {
+        holeBytes: totalRangeBytes(holes),
+        preallocatedBytes: this.#preallocatedBytes(active, holes),
+        versionBytes: version?.bytes,
+      };
+      const shortage = this.#findShortage(active, totalRangeBytes(ranges), cost, isMapping, version?.inodes);
+      return shortage ?? { value: accept(cost) };
     });
+  }
+
+  /** Returns true if a write may leave an older version that counts in a quota, and that has no claim yet. */
+  #mayAddVersion({ row, writesVersion, top }: ActiveInode): boolean {
+    const { keepsVersion, ownerQuotas } = this.options.metadataStore;
+    if (keepsVersion === undefined || writesVersion || top?.versionBytes !== undefined) return false;
+    return row.quota !== 0 || ownerQuotas.limiting(row).length > 0;
+  }
+
+  /** Returns what such a version adds to the quotas. The content that it keeps cannot be replaced for free. */
+  async #findNewVersion(active: ActiveInode): Promise<QuotaCount | undefined> {
+    if (!this.#mayAddVersion(active)) return undefined;
+    const isKept = await this.options.metadataStore.keepsVersion?.(active.row);
+    if (isKept !== true) return { bytes: 0, inodes: 0 };
+    this.useReplacement(active);
+    return { bytes: Math.min(active.row.allocatedBytes, active.top?.cutOffset ?? Infinity), inodes: 1 };
   }
 
   #preallocatedBytes({ ino, committing, current }: ActiveInode, holes: readonly ByteRange[]): number {
@@ -95,11 +120,18 @@ export class Admission {
     bytes: number,
     cost: WriteCost,
     isMapping: boolean,
+    versionInodes = 0,
   ): RoomAttempt<never> | undefined {
     const unpromisedBytes = cost.holeBytes - cost.preallocatedBytes;
     const replacedBytes = this.replacedBytes(active, unpromisedBytes);
     const growthBytes = unpromisedBytes - replacedBytes;
-    const refusal = this.quotaRefusal(active.row, growthBytes, isMapping ? MAPPING_QUOTA_RESERVE_BYTES : 0);
+    const reserveBytes = isMapping ? MAPPING_QUOTA_RESERVE_BYTES : 0;
+    const refusal = this.quotaRefusal(
+      active.row,
+      growthBytes + (cost.versionBytes ?? 0),
+      reserveBytes,
+      isMapping ? 0 : versionInodes,
+    );
     if (refusal !== undefined) return refusal;
     // Such content stays in the index, where the old content has made room for it.
     if (replacedBytes === bytes && active.size + bytes <= PACK_EXTENT_BYTES_MIN) return undefined;
@@ -116,16 +148,21 @@ export class Admission {
    * Returns the error of a quota that does not allow the file to gain `bytes`.
    * @param reserveBytes how far a limit may be exceeded
    */
-  quotaRefusal(row: InodeRow, bytes: number, reserveBytes = 0): OperatingError | undefined {
+  quotaRefusal(row: InodeRow, bytes: number, reserveBytes = 0, inodes = 0): OperatingError | undefined {
     const { quotas, ownerQuotas } = this.options.metadataStore;
     return (
-      (row.quota === 0 ? undefined : quotas.refusal(row.quota, bytes, 0, reserveBytes)) ??
-      ownerQuotas.refusal(ownerQuotas.limiting(row), bytes, 0, reserveBytes)
+      (row.quota === 0 ? undefined : quotas.refusal(row.quota, bytes, inodes, reserveBytes)) ??
+      ownerQuotas.refusal(ownerQuotas.limiting(row), bytes, inodes, reserveBytes)
     );
   }
 
   /** Claims the room for writes that were put into a buffer. */
-  charge(active: ActiveInode, writeBuffer: WriteBuffer, { holeBytes, preallocatedBytes }: WriteCost): void {
+  charge(
+    active: ActiveInode,
+    writeBuffer: WriteBuffer,
+    { holeBytes, preallocatedBytes, versionBytes }: WriteCost,
+  ): void {
+    writeBuffer.versionBytes ??= versionBytes;
     const unpromisedBytes = holeBytes - preallocatedBytes;
     writeBuffer.preallocatedBytes += preallocatedBytes;
     writeBuffer.quotaBytes += unpromisedBytes;
@@ -141,7 +178,7 @@ export class Admission {
       pendingBytes: unstoredBytes,
       preallocatedBytes: 0,
       indexBytes: Math.min(unstoredBytes, COMMIT_INLINE_BYTES_MAX) + ranges.size * RANGE_INDEX_BYTES,
-      quotaBytes: writeBuffer.quotaBytes,
+      quotaBytes: writeBuffer.quotaBytes + (writeBuffer.versionBytes ?? 0),
     });
   }
 

@@ -309,6 +309,8 @@ export class WriteBack {
   end(active: ActiveInode, writeBuffer: WriteBuffer): void {
     const { metadataStore, unsaved } = this.#options;
     metadataStore.claims.release(writeBuffer);
+    // An older version has kept the truncated content.
+    if (active.writesVersion) this.admission.useReplacement(active);
     if (active.committing === undefined) this.poolRoom.stalled.delete(active);
     unsaved.ended(writeBuffer);
     writeBuffer.close();
