@@ -29,6 +29,7 @@ import type {
   OpenFileOffset,
   RenameFlags,
 } from '../namespace/api/namespace.js';
+import type { WriteLosses } from '../namespace/api/write-losses.js';
 import { createComponents, type Components } from './components.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
@@ -180,6 +181,10 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   writers(): Ino[] {
     const open = this.#components.activeInodes.all().filter((active) => active.handles.some(({ writes }) => writes));
     return open.map(({ ino }) => ino);
+  }
+
+  get losses(): WriteLosses {
+    return this.#components.writeBack.losses;
   }
 
   /** Returns the removed inodes that the kernel still knows, for a daemon that takes the mount over. */

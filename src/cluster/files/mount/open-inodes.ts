@@ -5,6 +5,7 @@ import { OperatingError, refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Ino, OpenHandle } from '../../../engine/namespace/api/namespace.js';
+import { WriteLosses } from '../../../engine/namespace/api/write-losses.js';
 import { UNSAVED_BYTES_MAX } from '../limits.js';
 import type { ReopenedFile } from '../protocol.js';
 import { BatchWriter, type WriterResources } from './batch-writer.js';
@@ -56,6 +57,7 @@ function addErrors(inode: OpenInode, lost: LostWrites): void {
 export class OpenInodes {
   /** The requests whose writes an earlier process has accepted. The kernel may send them again. */
   readonly acceptedRequests = new Set<number>();
+  readonly losses = new WriteLosses();
   readonly #files = new Map<OpenHandle, MountedFile>();
   readonly #inodes = new Map<Ino, OpenInode>();
   readonly #resources: WriterResources;
@@ -141,6 +143,7 @@ export class OpenInodes {
       const hadLocks = inode.hasLocks && inode.partition === partition;
       if (inode.writer.isDirty) {
         inode.partition.kernel.doubtPages(inode.ino);
+        this.losses.record(error);
         addErrors(inode, { error, end: 0 });
       }
       if (hasWriter(inode)) this.#markLoss(inode);
@@ -159,6 +162,7 @@ export class OpenInodes {
     const { ino, partition, files } = inode;
     this.log('error', `data written to inode ${ino} is lost: ${error.message}`, { ino, code: error.code });
     this.#markLoss(inode);
+    this.losses.record(error);
     void partition.kernel.recallInode(ino);
     addErrors(inode, lost);
     for (const file of files) {

@@ -27,6 +27,7 @@ import { privilegesLost } from '../api/modes.js';
 import type { FileCaller, Ino } from '../api/namespace.js';
 import type { GivenTimes, ActiveInode } from '../inodes/active-inode.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
+import { WriteLosses } from '../api/write-losses.js';
 import type { UnsavedFiles } from '../inodes/unsaved.js';
 import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
 import { Admission, type WriteCost } from './admission.js';
@@ -54,6 +55,7 @@ export class WriteBack {
   /** The inodes with changes that are not being committed yet, oldest first. */
   readonly #dirty = new NumberMap<ActiveInode>();
   readonly sequences = new WindowSequences();
+  readonly losses = new WriteLosses();
   readonly poolRoom: PoolRoom;
   readonly admission: Admission;
   /** Called when an inode needs a commit, with `urgent` if that should not wait for the interval. */
@@ -332,6 +334,7 @@ export class WriteBack {
 
   /** Logs that accepted data is lost, and makes the kernel drop its pages of the file. */
   reportLoss({ ino }: ActiveInode, error: OperatingError): void {
+    this.losses.record(error);
     this.#options.log('error', `data written to inode ${ino} is lost: ${error.message}`, { ino, code: error.code });
     this.#options.onInvalidate(ino);
   }
