@@ -45,7 +45,7 @@ import { Priming } from './cache/priming.js';
 import { WriteBackWaiter } from './cache/write-back-waiter.js';
 import { NO_KERNEL_FEATURES, type KernelFeatures } from './wire/kernel-features.js';
 import { rangeOperations } from './operations/range-operations.js';
-import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './wire/protocol.js';
+import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName, SYNCFS_IN_BYTES } from './wire/protocol.js';
 import { FuseRequest, requestNumber } from './wire/request.js';
 import { refusals, resentOperations, type LoseWrite } from './operations/resent.js';
 import { LookupRetries } from './session/retries.js';
@@ -79,6 +79,8 @@ export interface FrontEndOptions extends Omit<FlagOptions, 'isShared'> {
   readonly dropName?: FuseContext['dropName'];
   /** Sends a notification, and resolves to an errno or 0. The default does nothing. */
   readonly notify?: (message: Buffer) => Promise<number>;
+  /** Makes everything durable for SYNCFS or DESTROY. The default syncs the namespace. */
+  readonly sync?: (opcode: number) => Promise<void>;
   /** Knows what the object store has changed. By default, all changes pass through the mount. */
   readonly outdated?: FuseContext['outdated'] | undefined;
   /** The newest minor protocol version to use. The default is the newest that we support. */
@@ -206,6 +208,8 @@ export class FuseFrontEnd {
     ]) {
       for (const [opcode, operation] of group(context)) this.#operations[opcode] = operation;
     }
+    this.#operations[Opcode.SYNCFS] = (request) => this.#sync(request, SYNCFS_IN_BYTES);
+    this.#operations[Opcode.DESTROY] = (request) => this.#sync(request, 0);
     const { loseWrite } = options;
     this.#resent =
       loseWrite === undefined
@@ -235,9 +239,14 @@ export class FuseFrontEnd {
 
   /** Does the same for all files. The kernel has one queue for them, and releases none before its writes have ended. */
   async awaitAllWriteBack(): Promise<void> {
-    const open = [...this.#state.entries()].map(([, ino]) => ino);
-    const written = open.find((ino) => this.#options.namespace.openForWriting(ino));
+    const [written] = this.writers();
     if (written !== undefined) await this.awaitWriteBack(written);
+  }
+
+  /** Returns the inodes that are open for writing. */
+  writers(): Ino[] {
+    const open = new Set([...this.#state.entries()].map(([, ino]) => ino));
+    return [...open].filter((ino) => this.#options.namespace.openForWriting(ino));
   }
 
   get stats(): Omit<MountStats, 'replyErrors' | 'notifyErrors'> {
@@ -324,9 +333,6 @@ export class FuseFrontEnd {
       case Opcode.INIT:
         this.#init(request);
         break;
-      case Opcode.DESTROY:
-        this.#outbox.done(request);
-        break;
       case Opcode.NOTIFY_REPLY:
         this.#writeBackWaiter.markerReceived(request.number());
         break;
@@ -334,6 +340,13 @@ export class FuseFrontEnd {
         // The kernel then uses a fallback or returns the error, and usually does not ask again.
         this.#outbox.error(request, ENOSYS);
     }
+  }
+
+  async #sync(request: FuseRequest, bodyBytes: number): Promise<void> {
+    request.exactly(bodyBytes);
+    const { namespace, sync = () => namespace.syncAll() } = this.#options;
+    await this.#waitAside(() => sync(request.opcode));
+    this.#outbox.done(request);
   }
 
   #forget(ino: Ino, count: number): void {

@@ -100,19 +100,12 @@ export function attributeOperations(context: FuseContext): Map<number, FuseOpera
     encodeStatfs(outbox.memory, outbox.reserve(request, STATFS_OUT_BYTES), status);
   }
 
-  async function syncfs(request: FuseRequest): Promise<void> {
-    request.exactly(8);
-    await namespace.syncAll();
-    outbox.done(request);
-  }
-
   return new Map<number, FuseOperation>([
     [Opcode.GETATTR, getattr],
     [Opcode.STATX, statx],
     [Opcode.SETATTR, setattr],
     [Opcode.READLINK, readlink],
     [Opcode.STATFS, statfs],
-    [Opcode.SYNCFS, syncfs],
   ]);
 }
 

@@ -42,7 +42,16 @@ export const MOUNT_STATE_BYTES_MIN = bytesFor(ROWS_MIN);
 export const WRITTEN_BYTES = 8 * COLUMNS * (1 + ROWS_MIN);
 const WRITTEN_VERSION = 1;
 
-const Word = { VERSION: 0, MISSING: 1, LAST_HANDLE: 2, NOTES: 3, HASTY_DEATHS: 4, MOUNT_ID: 5, NEGOTIATED: 8 } as const;
+const Word = {
+  VERSION: 0,
+  MISSING: 1,
+  LAST_HANDLE: 2,
+  NOTES: 3,
+  HASTY_DEATHS: 4,
+  MOUNT_ID: 5,
+  RELAY: 6,
+  NEGOTIATED: 8,
+} as const;
 const NEGOTIATED_WORDS = 6;
 
 /** Flags that share a word with the request's number. */
@@ -148,6 +157,16 @@ export class MountState {
 
   set mountId(id: number) {
     this.#header[Word.MOUNT_ID] = id;
+  }
+
+  /** The socket of the mount's relay (../sync/sync-relay.ts), or undefined if it has none. */
+  get relay(): number | undefined {
+    const word = this.#word(Word.RELAY);
+    return word === 0 ? undefined : word - 1;
+  }
+
+  set relay(socket: number | undefined) {
+    this.#header[Word.RELAY] = socket === undefined ? 0 : socket + 1;
   }
 
   /** The number of open files. */

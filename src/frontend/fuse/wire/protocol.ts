@@ -189,6 +189,7 @@ export const PAGE_BYTES = 4096;
 
 export const IN_HEADER_BYTES = 40;
 export const WRITE_IN_BYTES = 40;
+export const SYNCFS_IN_BYTES = 8;
 export const RETRIEVE_IN_BYTES = 40;
 export const OUT_HEADER_BYTES = 16;
 export const ATTR_BYTES = 88;
