@@ -1,7 +1,7 @@
 /** The namespace of a mount on a node. It passes each request to the cache or the leader of the right partition. */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
-import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { ignoreCodes, ignoreInCleanup } from '../../../base/expected-errors.js';
 import { createsExclusively, isRegular, O_TRUNC, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
 import type {
@@ -237,7 +237,12 @@ export class RemoteNamespace implements Namespace {
   }
 
   write(_ino: Ino, handle: OpenHandle, offset: number, data: Uint8Array, caller: FileCaller): Promise<number> {
-    return this.#files.write(this.#file(handle), offset, data, caller);
+    const written = this.#files.write(this.#file(handle), offset, data, caller);
+    // The program has changed the page long ago, so a refusal loses data.
+    if (caller.writesMapping === true) {
+      written.catch((thrown: unknown) => this.partitions.inodes.losses.record(asOperatingError(thrown)));
+    }
+    return written;
   }
 
   flush(ino: Ino, handle: OpenHandle): Promise<void> | undefined {
