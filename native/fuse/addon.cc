@@ -25,7 +25,7 @@ using ostraka::fuse::Timing;
 
 namespace {
 
-constexpr size_t kArgumentsMax = 12;
+constexpr size_t kArgumentsMax = 14;
 
 struct Arguments {
   napi_env env;
@@ -280,7 +280,7 @@ napi_value Notifier(napi_env env, napi_callback_info info) {
 }
 
 // mount(mountpoint, source, subtype, maxReadBytes, allowOther, readOnly, noExec, noAtime, byHelper, setId, devices,
-// connection) -> Promise
+// connection, device, waiter) -> Promise
 napi_value Mount(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
   MountRequest request;
@@ -296,7 +296,8 @@ napi_value Mount(napi_env env, napi_callback_info info) {
   request.setId = arguments.flag(9);
   request.devices = arguments.flag(10);
   request.connection = static_cast<int>(arguments.number(11));
-  return runInThread(env, [request] { return ostraka::fuse::mount(request); });
+  request.device = arguments.text(12);
+  return runInThread(env, [request, waiter = arguments.text(13)] { return ostraka::fuse::mount(waiter, request); });
 }
 
 // unmount(waiter, mountpoint, lazy, byHelper) -> Promise

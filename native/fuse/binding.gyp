@@ -18,7 +18,7 @@
     {
       "target_name": "ostraka-waiter",
       "type": "executable",
-      "sources": ["waiter.cc"],
+      "sources": ["waiter.cc", "block-mount.cc", "sync-relay.cc"],
       "cflags_cc": ["-std=c++17", "-O2", "-Wall", "-Wextra"],
       "cflags_cc!": ["-std=gnu++17", "-std=gnu++20"],
       "ldflags": ["-Wl,--as-needed"],

@@ -32,6 +32,8 @@
 #include <ctime>
 #include <initializer_list>
 
+#include "mount-namespace.h"
+
 namespace {
 
 constexpr int kFirstPassed = 3;  // sd_listen_fds(3)
@@ -293,6 +295,7 @@ int main(int argc, char** argv) {
     return EXIT_FAILURE;
   }
   closeInherited();
+  ostraka::fuse::holdMountNamespace();
   // In the foreground the mount ends with the command.
   if (getenv("OSTRAKA_FOREGROUND") != nullptr) prctl(PR_SET_PDEATHSIG, SIGTERM);
   // The first process of a container is the command, which cannot reap the workers of a dead daemon.

@@ -20,7 +20,7 @@ namespace ostraka::fuse {
 namespace {
 
 constexpr size_t kHelperOutputMax = 2048;
-constexpr int kHelperSocket = 3;  // the helper's end of the socket pair, in the helper
+constexpr int kHelperSocket = 3;  // in a helper: its end of the socket pair, or the connection
 
 Outcome failed(int error, std::string message) {
   Outcome out;
@@ -127,43 +127,58 @@ Outcome mountByHelper(const MountRequest& request) {
   return out;
 }
 
-Outcome mountDirect(const MountRequest& request) {
+// Runs ostraka-waiter to its end, which is an errno. After a success, the message is what it has printed.
+Outcome waitFor(const std::vector<std::string>& command, int connection = -1) {
+  int status = 0;
+  Outcome out;
+  if (const int error = runHelper(command, connection, &status, &out.message))
+    return failed(error, "cannot run " + command[0] + ": " + strerror(error));
+  const int error = WIFEXITED(status) ? WEXITSTATUS(status) : EINTR;
+  return error == 0 ? out : failed(error, strerror(error));
+}
+
+Outcome callMount(const std::string& waiter, const MountRequest& request, int connection, unsigned long flags,
+                  const std::string& options) {
+  const std::string& source = request.source;
+  const std::string& path = request.mountpoint;
+  if (!request.device.empty()) {
+    const std::string type = "fuseblk." + request.subtype;
+    const std::string all = "fd=" + std::to_string(kHelperSocket) + "," + options;
+    return waitFor({waiter, "mount", source, path, type, std::to_string(flags), all, request.device}, connection);
+  }
+  const std::string type = "fuse." + request.subtype;
+  const std::string all = "fd=" + std::to_string(connection) + "," + options;
+  if (::mount(source.c_str(), path.c_str(), type.c_str(), flags, all.c_str()) == 0) return {};
+  const int error = errno;
+  return failed(error, std::string("mount: ") + strerror(error));
+}
+
+Outcome mountDirect(const std::string& waiter, const MountRequest& request) {
   const bool isNew = request.connection == 0;
   const int fd = !isNew ? request.connection : open("/dev/fuse", O_RDWR | O_CLOEXEC);
   if (fd < 0) return failed(errno == ENOENT ? ENODEV : errno, std::string("cannot open /dev/fuse: ") + strerror(errno));
   char options[256];
-  snprintf(options, sizeof options, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,max_read=%u%s", fd,
-           S_IFDIR, geteuid(), getegid(), request.maxReadBytes, request.allowOther ? ",allow_other" : "");
+  snprintf(options, sizeof options, "rootmode=%o,user_id=%u,group_id=%u,default_permissions,max_read=%u%s", S_IFDIR,
+           geteuid(), getegid(), request.maxReadBytes, request.allowOther ? ",allow_other" : "");
   unsigned long flags = 0;
   if (!request.setId) flags |= MS_NOSUID;
   if (!request.devices) flags |= MS_NODEV;
   if (request.readOnly) flags |= MS_RDONLY;
   if (request.noExec) flags |= MS_NOEXEC;
   if (request.noAtime) flags |= MS_NOATIME;
-  const std::string type = "fuse." + request.subtype;
-  if (::mount(request.source.c_str(), request.mountpoint.c_str(), type.c_str(), flags, options) < 0) {
-    const int error = errno;
-    if (isNew) close(fd);
-    return failed(error, std::string("mount: ") + strerror(error));
-  }
-  Outcome out;
-  out.fd = fd;
+  Outcome out = callMount(waiter, request, fd, flags, options);
+  if (out.error == 0)
+    out.fd = fd;
+  else if (isNew)
+    close(fd);
   return out;
-}
-
-// Runs ostraka-waiter to its end, which is an errno.
-Outcome waitFor(const std::vector<std::string>& command) {
-  int status = 0;
-  std::string output;
-  if (const int error = runHelper(command, -1, &status, &output))
-    return failed(error, "cannot run " + command[0] + ": " + strerror(error));
-  const int error = WIFEXITED(status) ? WEXITSTATUS(status) : EINTR;
-  return error == 0 ? Outcome{} : failed(error, strerror(error));
 }
 
 }  // namespace
 
-Outcome mount(const MountRequest& request) { return request.byHelper ? mountByHelper(request) : mountDirect(request); }
+Outcome mount(const std::string& waiter, const MountRequest& request) {
+  return request.byHelper ? mountByHelper(request) : mountDirect(waiter, request);
+}
 
 Outcome unmount(const std::string& waiter, const std::string& mountpoint, bool lazy, bool byHelper) {
   if (!byHelper)

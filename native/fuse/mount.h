@@ -9,7 +9,8 @@ namespace ostraka::fuse {
 struct MountRequest {
   std::string mountpoint;
   std::string source;   // as shown by mount(8); no comma, no backslash
-  std::string subtype;  // the type is fuse.SUBTYPE
+  std::string subtype;  // the type is fuse.SUBTYPE, or with a device fuseblk.SUBTYPE
+  std::string device;   // empty, or as in block-mount.h; ignored with byHelper
   uint32_t maxReadBytes = 0;
   bool allowOther = false;
   bool readOnly = false;
@@ -24,19 +25,20 @@ struct MountRequest {
 struct Outcome {
   int error = 0;  // an errno, or 0 on success
   int fd = -1;    // after `mount`: the connection to the kernel
+  // Says what has failed. After a mount with a relay, it is the name of the relay's socket.
   std::string message;
 };
 
-Outcome mount(const MountRequest& request);
-// Here and below, `waiter` is the path of ostraka-waiter, which makes the blocking call on behalf of this process. A
-// lazy unmount detaches at once and finishes when the last user has left. A normal one fails with EBUSY while the mount
-// is in use.
+// Here and below, `waiter` is the path of ostraka-waiter, which makes the blocking call on behalf of this process.
+Outcome mount(const std::string& waiter, const MountRequest& request);
+// A lazy unmount detaches at once and finishes when the last user has left. A normal one fails with EBUSY while the
+// mount is in use.
 Outcome unmount(const std::string& waiter, const std::string& mountpoint, bool lazy, bool byHelper);
 // Calls statfs(2), which fails with ENOTCONN on a mount whose server has died.
 Outcome probe(const std::string& waiter, const std::string& path);
 // Aborts a mount's connection to the kernel, which fails all waiting requests. The dead mount stays in place.
 Outcome cut(const std::string& waiter, const std::string& mountpoint);
-// Starts the process that sends notifications over this connection. `mount` is the minor number of the mount's device,
+// Starts the process that sends notifications over this connection. `mount` is the kernel's number of the connection,
 // or 0 if unknown. The result's `fd` is a socket to the process, which ends when the socket is closed.
 Outcome startNotifier(const std::string& waiter, int connection, uint32_t mount);
 

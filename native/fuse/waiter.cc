@@ -8,9 +8,11 @@
 //                                     may still serve it
 //   ostraka-waiter notify MOUNT       sends notifications to the kernel, each from its own thread, until the daemon has
 //                                     ended
+//   ostraka-waiter mount SOURCE PATH TYPE FLAGS OPTIONS DEVICE
+//                                     mounts on a block device (block-mount.h)
 //
-// The first three exit with 0 or an errno. For `notify`, MOUNT is the minor number of the mount's device (0 if
-// unknown), descriptor 0 is a socket to the daemon, and descriptor 3 is the connection to the kernel.
+// All but `notify` exit with 0 or an errno. For the last two, descriptor 3 is the connection to the kernel. For
+// `notify`, MOUNT is the kernel's number of the connection (0 if unknown), and descriptor 0 is a socket to the daemon.
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
@@ -32,6 +34,9 @@
 #include <cstring>
 #include <initializer_list>
 
+#include "block-mount.h"
+#include "mount-namespace.h"
+
 namespace {
 
 constexpr int kDaemon = 0;
@@ -44,6 +49,8 @@ constexpr off_t kLocksMax = 1000;
 // byte.
 constexpr off_t kMountLocks = off_t{1} << 44;
 constexpr off_t kProcesses = off_t{1} << 22;
+// The number of a connection is that of its device, with this many bits for the minor number.
+constexpr unsigned kMinorBits = 20;
 
 // Messages to and from the daemon begin as the kernel's do. `unique` is a number of the daemon's choice, by which it
 // knows the answer; the kernel wants 0 there.
@@ -220,14 +227,15 @@ int cut(const char* path) {
   struct statx found;
   // These flags avoid a request to the mount's server.
   if (root < 0 || statx(root, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &found) < 0) return errno;
-  if (!isAbandoned(found.stx_dev_minor)) return EBUSY;
+  const unsigned mount = found.stx_dev_major << kMinorBits | found.stx_dev_minor;
+  if (!isAbandoned(mount)) return EBUSY;
   // Without fusectl, only a forced unmount can abort a connection. A mount that is in use is aborted and stays in
   // place. The descriptor names this very mount, even if the path now leads elsewhere.
   char name[64];
   snprintf(name, sizeof name, "/proc/self/fd/%d", root);
   if (umount2(name, MNT_FORCE) == 0 || errno == EBUSY) return 0;
   // Only root unmounts.
-  snprintf(name, sizeof name, "/sys/fs/fuse/connections/%u/abort", found.stx_dev_minor);
+  snprintf(name, sizeof name, "/sys/fs/fuse/connections/%u/abort", mount);
   const int control = open(name, O_WRONLY | O_CLOEXEC);
   return control >= 0 && write(control, "1", 1) == 1 ? 0 : errno;
 }
@@ -236,11 +244,16 @@ int cut(const char* path) {
 
 int main(int argc, char** argv) {
   const char* const verb = argc > 1 ? argv[1] : "";
+  ostraka::fuse::holdMountNamespace();
   if (strcmp(verb, "notify") == 0) serveNotifications(argc > 2 ? atoi(argv[2]) : 0);
   struct statfs found;
   if (strcmp(verb, "statfs") == 0 && argc == 3) return statfs(argv[2], &found) < 0 ? errno : 0;
   if (strcmp(verb, "umount") == 0 && argc == 4) return umount2(argv[2], atoi(argv[3])) < 0 ? errno : 0;
   if (strcmp(verb, "cut") == 0 && argc == 3) return cut(argv[2]);
-  fprintf(stderr, "ostraka-waiter statfs PATH | umount PATH FLAGS | cut PATH | notify MOUNT\n");
+  if (strcmp(verb, "mount") == 0 && argc == 8) {
+    const unsigned long flags = strtoul(argv[5], nullptr, 10);
+    return ostraka::fuse::mountOnBlockDevice({kPassed, argv[2], argv[3], argv[4], flags, argv[6], argv[7]});
+  }
+  fprintf(stderr, "ostraka-waiter statfs PATH | umount PATH FLAGS | cut PATH | notify MOUNT | mount ...\n");
   return EINVAL;
 }

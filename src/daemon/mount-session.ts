@@ -7,6 +7,7 @@ import { closeSync } from 'node:fs';
 import { systemClock } from '../base/async/clock.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError } from '../base/errors.js';
+import { ignoreReportedElsewhere } from '../base/expected-errors.js';
 import type { Log } from '../base/log.js';
 import { probePath } from '../base/native/native-fuse.js';
 import { nativeIo } from '../base/native/native-io.js';
@@ -35,6 +36,9 @@ import {
   type Takeover,
 } from '../pool/process/takeover.js';
 import { describeInode } from '../admin/files/where.js';
+
+/** The default of the setting `commit-interval`. */
+const HURRIED_INTERVAL_MS_MAX = 1000;
 
 export interface MountSessionOptions {
   readonly folders: Folders;
@@ -152,6 +156,8 @@ export class MountSession {
       mountpoint,
       namespace: pool.namespace,
       objectChanges: pool.namespace.objects.changes,
+      losses: pool.namespace.losses,
+      onPause: () => hurryDurability(pool),
       source: definition.name,
       // Without a majority the daemon refuses changes itself: the kernel's flag could not be cleared when the voters
       // return.
@@ -306,6 +312,14 @@ export class MountSession {
     mount.abort();
     await mount.closed;
   }
+}
+
+/**
+ * Starts to make the committed changes durable without the usual delay, unless the operator has chosen a longer one.
+ * This is all that can be done for a sync(2) of which the kernel does not tell.
+ */
+function hurryDurability({ settings, index }: Pool): void {
+  if (settings.commitIntervalMs <= HURRIED_INTERVAL_MS_MAX) index.durable().catch(ignoreReportedElsewhere);
 }
 
 /**

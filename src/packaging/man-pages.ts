@@ -236,7 +236,13 @@ function helperPage(program: Command, title: string): ManPage {
   ]);
   return {
     file: 'mount.ostraka.8',
-    links: ['mount.fuse.ostraka.8', 'umount.ostraka.8', 'umount.fuse.ostraka.8'],
+    links: [
+      'mount.fuse.ostraka.8',
+      'mount.fuseblk.ostraka.8',
+      'umount.ostraka.8',
+      'umount.fuse.ostraka.8',
+      'umount.fuseblk.ostraka.8',
+    ],
     text,
   };
 }

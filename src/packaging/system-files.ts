@@ -43,7 +43,10 @@ export function templateUnits(): Unit[] {
     if (name === service) body = `After=local-fs.target\n${body}`;
     // A scrub of an unmounted pool locks its disks, which could make a mount from /etc/fstab fail at boot.
     if (name === scrub) {
-      body = body.replace('ExecStart=', `ExecCondition=findmnt --types fuse.ostraka --source ${pool}\n$&`);
+      body = body.replace(
+        'ExecStart=',
+        `ExecCondition=findmnt --types fuse.ostraka,fuseblk.ostraka --source ${pool}\n$&`,
+      );
     }
     return {
       name: name.replace(pool, ''),

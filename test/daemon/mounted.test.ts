@@ -17,7 +17,7 @@ import { run } from '../support/run.js';
 import { byTier, longOnly } from '../support/tier.js';
 
 const mounted = async (pool: TestPool): Promise<boolean> =>
-  (await readFile('/proc/mounts', 'utf8')).includes(` ${pool.mountpoint} fuse.ostraka`);
+  (await readFile('/proc/mounts', 'utf8')).includes(` ${pool.mountpoint} fuseblk.ostraka`);
 
 t.test('verbs', async (t) => {
   const pool = await TestPool.create(t);

@@ -8,8 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import { listMountsAtPath } from '../../src/frontend/fuse/mount-table.js';
-import { MOUNT_TYPE } from '../../src/frontend/fuse/stale-mount.js';
+import { isPoolMount, listMountsAtPath } from '../../src/frontend/fuse/mount-table.js';
 import { leaveNothing } from '../support/janitor.js';
 import { run } from '../support/run.js';
 import type { Binding } from '../../src/frontend/api/mount.js';
@@ -134,7 +133,7 @@ export class MemoryDaemon {
 export async function removeMount(mountpoint: string): Promise<void> {
   for (let i = 0; i < 4; i++) {
     const top = await listMountsAtPath(mountpoint).catch(() => []);
-    if (top.at(-1)?.type !== MOUNT_TYPE) return;
+    if (!isPoolMount(top.at(-1))) return;
     await run('umount', ['-l', mountpoint], { limitMs: 10_000 });
   }
 }

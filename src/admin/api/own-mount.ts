@@ -1,6 +1,5 @@
 /** Tells whether a path of the daemon's machine leads back into the pool. */
-import { findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
-import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
+import { isPoolMount, findMountOfPath, mountTable } from '../../frontend/fuse/mount-table.js';
 import { clusterOfPartition, isClusterSource } from '../../pool/config/partition-name.js';
 import type { OperationContext } from './operation-context.js';
 
@@ -12,7 +11,11 @@ export async function isInOwnMount({ mount, cluster, name }: OperationContext, p
   const mounts = await mountTable();
   const found = findMountOfPath(mounts, path);
   if (cluster !== undefined) {
-    return found?.type === MOUNT_TYPE && isClusterSource(clusterOfPartition(name, cluster.partition), found.source);
+    return (
+      found !== undefined &&
+      isPoolMount(found) &&
+      isClusterSource(clusterOfPartition(name, cluster.partition), found.source)
+    );
   }
   const place = await mount?.place();
   return place !== undefined && found?.device === findMountOfPath(mounts, place)?.device;

@@ -1,7 +1,6 @@
 /** Finds where a pool, or any part of its cluster, is mounted on this machine or was last mounted. */
 import { ignoreCodes } from '../../base/expected-errors.js';
-import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
-import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
+import { isPoolMount, mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { type LastMount, readLastNodeMount } from '../../pool/config/last-mount.js';
 import { mountSources } from '../../pool/config/partition-name.js';
@@ -50,7 +49,7 @@ async function askDaemon(folders: Folders, definition: PoolDefinition): Promise<
 export async function listPoolMounts(folders: Folders, definition: PoolDefinition): Promise<PoolMount[]> {
   const table = await mountTable();
   const entriesOf = (sources: readonly string[]): MountEntry[] =>
-    table.filter(({ type, source }) => type === MOUNT_TYPE && sources.includes(source));
+    table.filter((mount) => isPoolMount(mount) && sources.includes(mount.source));
   if (definition.cluster === undefined) {
     const { name, lastMountpoint } = definition;
     const last = lastMountpoint === null ? undefined : { mountpoint: lastMountpoint, source: name };

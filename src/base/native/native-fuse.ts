@@ -56,6 +56,8 @@ interface NativeModule {
     setId: boolean,
     devices: boolean,
     connection: number,
+    device: string,
+    waiter: string,
   ): Promise<NativeOutcome>;
   unmount(waiter: string, mountpoint: string, lazy: boolean, byHelper: boolean): Promise<NativeOutcome>;
   cut(waiter: string, mountpoint: string): Promise<NativeOutcome>;
@@ -88,7 +90,7 @@ export interface FuseChannelOptions {
    * The connection to the kernel, or any descriptor that keeps message boundaries. The channel takes ownership of it.
    */
   readonly fd: number;
-  /** The minor device number of the mount. Other processes use it to find out that the mount is no longer served. */
+  /** The kernel's number of the connection. Other processes find out by it that the mount is no longer served. */
   readonly mount?: number | undefined;
   /** The size of the longest request, including headers. */
   readonly requestBytesMax: number;
@@ -240,6 +242,18 @@ export interface FuseMountRequest {
   readonly byHelper: boolean;
   /** Mounts the file system of this connection once more, instead of a new one. */
   readonly connection?: number;
+  /**
+   * Mounts on a block device: "new", "relayed", or with `connection` the path of its device
+   * (native/fuse/block-mount.h).
+   */
+  readonly device?: string | undefined;
+}
+
+export interface NewFuseMount {
+  /** The connection to the kernel. */
+  readonly fd: number;
+  /** The name of the relay's socket as a number, if the device is "relayed". */
+  readonly relay: number | undefined;
 }
 
 function check(outcome: NativeOutcome, path: string, hint?: string): NativeOutcome {
@@ -249,8 +263,8 @@ function check(outcome: NativeOutcome, path: string, hint?: string): NativeOutco
   return outcome;
 }
 
-/** Mounts and returns the connection's descriptor. @throws OperatingError with the errno of mount(2). */
-export async function fuseMount(request: FuseMountRequest, hint?: string): Promise<number> {
+/** @throws OperatingError with the errno of mount(2). */
+export async function fuseMount(request: FuseMountRequest, hint?: string): Promise<NewFuseMount> {
   const r = request;
   const outcome = await native().mount(
     r.mountpoint,
@@ -265,8 +279,11 @@ export async function fuseMount(request: FuseMountRequest, hint?: string): Promi
     r.setId,
     r.devices,
     r.connection ?? 0,
+    r.device ?? '',
+    WAITER,
   );
-  return check(outcome, r.mountpoint, hint).fd;
+  const { fd, message } = check(outcome, r.mountpoint, hint);
+  return { fd, relay: r.device === 'relayed' ? Number.parseInt(message, 16) : undefined };
 }
 
 /**

@@ -12,9 +12,8 @@ import { decodeName, encodeName } from '../../base/printable.js';
 import { respell } from '../../base/values/spellings.js';
 import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
 import { findDefinition, readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
-import { findMountOfPath, mountTable, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
+import { isPoolMount, findMountOfPath, mountTable, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
-import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import { choosePartition, limitToPartitions, type LocatedPath, locateInMount } from './cluster-paths.js';
 import type { CommandSession } from './command.js';
 import type { CommandContext } from './context.js';
@@ -210,7 +209,7 @@ async function onMount(
   const found = await stat(encodeName(path)).catch((error: unknown) => {
     throw asOperatingError(error, { path });
   });
-  const pool = await sourceOfDevice(MOUNT_TYPE, found.dev);
+  const pool = await sourceOfDevice(isPoolMount, found.dev);
   if (pool === undefined) {
     throw new OperatingError('EINVAL', `${path} is not on an Ostraka pool`, {
       path,

@@ -22,8 +22,7 @@ import {
 } from '../../pool/config/pool-definition.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { resolvePlace } from '../../data/disk/places.js';
-import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
-import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
+import { isPoolMount, mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
 import { isSameDiskPlace } from '../../pool/members/store-disks.js';
 import type { CommandContext } from './context.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
@@ -86,7 +85,7 @@ async function poolName(folders: Folders, text: string): Promise<string> {
 
   const mounts = await mountTable();
   const mount = mounts.findLast(({ mountpoint }) => `${path}/`.startsWith(`${mountpoint}/`));
-  const ours = mount?.type === MOUNT_TYPE && isPoolName(mount.source);
+  const ours = mount !== undefined && isPoolMount(mount) && isPoolName(mount.source);
   // If the definition of the mounted pool is damaged, that is the cause to report.
   if (ours && mount.mountpoint === path) await findDefinition(folders, mount.source);
   if (!text.includes('/') && !text.startsWith('.')) return text;
@@ -106,7 +105,7 @@ async function poolName(folders: Folders, text: string): Promise<string> {
  */
 export async function findPoolsAtPath(folders: Folders, path: string): Promise<PoolDefinition[]> {
   const mounts = await mountTable();
-  const mount = mounts.findLast(({ mountpoint, type }) => mountpoint === path && type === MOUNT_TYPE);
+  const mount = mounts.findLast((entry) => entry.mountpoint === path && isPoolMount(entry));
   const found: PoolDefinition[] = [];
   for (const name of await definedPools(folders)) {
     const definition = await findDefinition(folders, name).catch(ignoreAsUnknown);

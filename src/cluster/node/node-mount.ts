@@ -223,6 +223,7 @@ export class NodeMount {
       describe,
       source: mountSource(cluster, this.#options.wholeCluster),
       shared: namespace.shared,
+      losses: namespace.partitions.inodes.losses,
       spinMicroseconds: 0,
       log,
     };

@@ -6,7 +6,7 @@
 import { access, constants, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { orElse } from '../../base/errors.js';
-import { MOUNT_TYPE } from './stale-mount.js';
+import { MOUNT_TYPE } from './mount-table.js';
 
 const PROFILE = '/etc/apparmor.d/fusermount3';
 const LOCAL_RULES = '/etc/apparmor.d/local/fusermount3';

@@ -8,6 +8,13 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import { ignoreAbsent } from '../../base/expected-errors.js';
 
+/** The part of our mounts' type after the dot. */
+export const MOUNT_SUBTYPE = 'ostraka';
+/** The type of a mount without a block device. */
+export const MOUNT_TYPE = `fuse.${MOUNT_SUBTYPE}`;
+/** The type of a mount with one (sync/block-device.ts). */
+export const BLOCK_MOUNT_TYPE = `fuseblk.${MOUNT_SUBTYPE}`;
+
 export interface MountEntry {
   /** The kernel's mount id. It is unique among current mounts, and does not change with the path. */
   readonly id: string;
@@ -18,7 +25,7 @@ export interface MountEntry {
   readonly peerGroup: string | undefined;
   readonly isSlave: boolean;
   readonly mountpoint: string;
-  /** The file system's major:minor, which is also its name in /sys/class/bdi. */
+  /** The file system's major:minor. */
   readonly device: string;
   readonly type: string;
   /** What was mounted: a device, or the name of a pool. */
@@ -27,6 +34,11 @@ export interface MountEntry {
   readonly flags: string;
   /** The options of the file system itself. */
   readonly options: string;
+}
+
+/** True if the mount is that of a pool. */
+export function isPoolMount(mount: MountEntry | undefined): boolean {
+  return mount?.type === MOUNT_TYPE || mount?.type === BLOCK_MOUNT_TYPE;
 }
 
 /** The table writes white space and backslashes as three octal digits. */
@@ -108,13 +120,17 @@ export async function listMountsAtStoredPath(path: string): Promise<MountEntry[]
   return mounts ?? [];
 }
 
-/** The minor number of a mount's device, which is also that of its connection below /sys/fs/fuse. */
+/** The kernel's own form of a mount's device number, which names its connection below /sys/fs/fuse. */
 export function mountNumber({ device }: MountEntry): number {
-  return Number(device.slice(device.indexOf(':') + 1));
+  const [major = 0, minor = 0] = device.split(':').map(Number);
+  return major * 2 ** 20 + minor;
 }
 
-/** Returns the source of the mount with this type and device number (st_dev), or undefined if there is none. */
-export async function sourceOfDevice(type: string, device: number): Promise<string | undefined> {
+/** Returns the source of the mount of this kind and device number (st_dev), or undefined if there is none. */
+export async function sourceOfDevice(
+  isOfKind: (mount: MountEntry) => boolean,
+  device: number,
+): Promise<string | undefined> {
   const text = `${(device >>> 8) & 0xfff}:${(device & 0xff) | ((device >>> 12) & 0xfff00)}`;
-  return (await mountTable()).find((entry) => entry.type === type && entry.device === text)?.source;
+  return (await mountTable()).find((entry) => isOfKind(entry) && entry.device === text)?.source;
 }

@@ -13,10 +13,19 @@ import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { asOperatingError, crashOnBug, errnoNumber, OperatingError } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
-import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native/native-fuse.js';
+import type { Log } from '../../base/log.js';
+import {
+  FuseChannel,
+  fuseMount,
+  fuseUnmount,
+  type FuseChannelCounters,
+  type FuseMountRequest,
+  type NewFuseMount,
+} from '../../base/native/native-fuse.js';
 import type { CachedContent } from '../../engine/namespace/files/takeover.js';
 import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
+import type { WriteLosses } from '../../engine/namespace/api/write-losses.js';
 import type { KernelConnection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import { SHARED_VALIDITY_SECONDS, type SharedFiles } from '../api/shared-files.js';
 import {
@@ -36,7 +45,16 @@ import { encodeExtension, encodeInvalidateEntry, encodeInvalidateInode, encodeRe
 import { FuseFrontEnd } from './front-end.js';
 import { Invalidations } from './cache/invalidations.js';
 import type { MountState } from './session/mount-state.js';
-import { mountNumber, listMountsAtPath, mountTable, currentMountPath, type MountEntry } from './mount-table.js';
+import {
+  BLOCK_MOUNT_TYPE,
+  isPoolMount,
+  MOUNT_SUBTYPE,
+  mountNumber,
+  listMountsAtPath,
+  mountTable,
+  currentMountPath,
+  type MountEntry,
+} from './mount-table.js';
 import { mountedElsewhere, removeMount, restoreMount, usableMountpoint, usableSource } from './mountpoint.js';
 import type { Negotiated } from './wire/negotiate.js';
 import type { LoseWrite } from './operations/resent.js';
@@ -51,8 +69,11 @@ import {
   SNAPSHOTS_INO,
   SNAPSHOTS_NAME,
 } from './session/snapshot-directory.js';
-import { IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
-import { cleanStaleMount, MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
+import { mountOnBlockDevice } from './sync/block-device.js';
+import { PauseWatch } from './sync/pause-watch.js';
+import { SyncRelay } from './sync/sync-relay.js';
+import { IN_HEADER_BYTES, Opcode, WRITE_IN_BYTES } from './wire/protocol.js';
+import { cleanStaleMount, mayMount } from './stale-mount.js';
 import { ignoreDisconnect, ignoreInCleanup, ignoreOptionalStep } from '../../base/expected-errors.js';
 
 interface Control {
@@ -68,6 +89,10 @@ export interface FuseMountOptions extends MountRequest {
   readonly control?: Control;
   /** Is set if other machines change the files too, as on a node of a cluster. */
   readonly shared?: SharedFiles;
+  /** syncfs(2) fails once after each loss. */
+  readonly losses?: WriteLosses;
+  /** Is called when requests pause, if sync(2) does not wait for the mount. */
+  readonly onPause?: () => void;
   /** The new mount may go on top of a dead one (cover-mountpoint.ts). */
   readonly coversDeadMount?: boolean;
   /** How long to poll for the next request before sleeping. Used for measurements. */
@@ -116,6 +141,8 @@ const SUSPEND_LIMIT_MS = 30_000;
 /** The retry interval if the process that sends notifications cannot be started, for example for lack of memory. */
 const RESEND_RETRY_MS = 100;
 const RESENDS_MAX = 50;
+/** How often DESTROY looks whether the kernel has sent its last writes. */
+const LAST_WRITES_POLL_MS = 2;
 const EAGAIN = errnoNumber('EAGAIN');
 
 /** Adds `/.ostraka` to a namespace, if `control` is given. */
@@ -152,6 +179,10 @@ export class FuseMount implements Mount {
   /** A mount that has ended has nothing cached. */
   readonly #invalidations = new Invalidations((ino) => this.invalidateInode(ino, true).catch(ignoreDisconnect));
   readonly #outdated: OutdatedCaches | undefined;
+  readonly #namespace: Namespace;
+  readonly #pauses: PauseWatch | undefined;
+  readonly #takeLoss: (() => OperatingError | undefined) | undefined;
+  #relay: SyncRelay | undefined;
   #isClosed = false;
   /**
    * Another process is about to take over. A notification could wait for a request that only that process will answer.
@@ -164,6 +195,7 @@ export class FuseMount implements Mount {
   constructor(mountpoint: string, entry: MountEntry | undefined, fd: number, options: FuseMountOptions) {
     this.mountpoint = mountpoint;
     this.#fd = fd;
+    this.#namespace = options.namespace;
     this.#state = options.state;
     this.#recordEntry(entry);
     this.#byHelper = options.byHelper ?? !mayMount();
@@ -179,6 +211,7 @@ export class FuseMount implements Mount {
       busyWord: options.busyWord,
       mount: entry && mountNumber(entry),
       onBatch: (count) => {
+        this.#pauses?.requestsArrived();
         if (this.#retrieval === undefined) {
           this.#frontEnd.deliver(count);
         } else {
@@ -238,15 +271,55 @@ export class FuseMount implements Mount {
       dropAttributes: (ino) => this.invalidateInode(ino, false).catch(ignoreDisconnect),
       dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(ignoreDisconnect),
       notify: async (message) => (this.#handedOver || this.#isClosed ? 0 : this.#notifications.send(message)),
+      sync: (opcode) => (opcode === Opcode.DESTROY ? this.#syncForUnmount() : this.#syncWithMappings()),
       protocolMinorMax: options.protocolMinorMax,
       ...(options.state !== undefined && { state: options.state }),
       loseWrite: options.loseWrite,
     });
+    this.#takeLoss = options.losses?.observer();
+    const { onPause } = options;
+    if (onPause !== undefined && entry?.type !== BLOCK_MOUNT_TYPE) {
+      this.#pauses = new PauseWatch(clock, () => this.#frontEnd.stats.underWay > 0, onPause);
+    }
     this.closed = this.#ended.promise.then(() => this.#end());
+  }
+
+  /** Begins to answer the mount's relay, if it has one. After a takeover, the unsaved writes must be restored first. */
+  connectRelay(socket: number | undefined, log: Log = () => undefined): void {
+    if (this.#state !== undefined) this.#state.relay = socket;
+    if (socket !== undefined && !this.#isClosed) this.#relay = new SyncRelay(socket, () => this.#sync(), log);
+  }
+
+  /** Makes everything durable that the kernel has sent or has begun to write back. */
+  async #sync(): Promise<void> {
+    await this.#frontEnd.awaitAllWriteBack();
+    await this.#namespace.syncAll();
+    const loss = this.#takeLoss?.();
+    if (loss !== undefined) throw loss;
+  }
+
+  /** A kernel that sends SYNCFS may have only woken its flusher for the mapped pages (`SB_I_NO_DATA_INTEGRITY`). */
+  async #syncWithMappings(): Promise<void> {
+    const writeBack = (ino: Ino): Promise<void> => this.invalidateInode(ino, true).catch(ignoreDisconnect);
+    await Promise.all(this.#frontEnd.writers().map(writeBack));
+    await this.#sync();
+  }
+
+  /** The kernel takes no notification any more, and DESTROY may have overtaken writes that it holds back. */
+  async #syncForUnmount(): Promise<void> {
+    let isQuiet = this.#frontEnd.kernel.awaitsWriteBack;
+    while (!isQuiet) {
+      const { requests, underWay } = this.#frontEnd.stats;
+      this.#channel.flush();
+      await this.#clock.sleep(LAST_WRITES_POLL_MS);
+      isQuiet = underWay <= 1 && this.#frontEnd.stats.requests === requests;
+    }
+    await this.#namespace.syncAll();
   }
 
   async #end(): Promise<void> {
     await this.#frontEnd.drain();
+    this.#relay?.end();
     this.#counters ??= this.#channel.counters;
     this.#isClosed = true;
     this.#channel.close();
@@ -271,6 +344,7 @@ export class FuseMount implements Mount {
     // An unmount discards the writes that are on their way, such as the last ones to a mapping.
     await this.#frontEnd.awaitAllWriteBack();
     if (!this.#isClosed) await removeMount(this.#entry, lazy, this.#byHelper);
+    else if (place !== undefined) await cleanStaleMount(place);
     if (lazy || (await this.#endsWithin(RESTORE_AFTER_MS))) return this.closed;
     // A mount that no table shows keeps the pool in use, and programs must not write into the bare mount point
     // meanwhile.
@@ -395,7 +469,10 @@ export class FuseMount implements Mount {
       if ((await Promise.race([quiet, late])) === 'late') break;
       const notified = this.#notifications.next().then(() => 'again' as const);
       this.#handedOver = (await Promise.race([this.#frontEnd.suspend(), notified, late])) === undefined;
-      if (this.#handedOver) return this.#fd;
+      if (this.#handedOver) {
+        this.#relay?.handOver();
+        return this.#fd;
+      }
       this.#frontEnd.resume();
     }
     throw new OperatingError(
@@ -424,7 +501,8 @@ export class FuseMount implements Mount {
    */
   async tune(readAheadBytes: number, dirtyBytesMax: number): Promise<void> {
     if (this.#entry === undefined || !mayMount()) return;
-    const folder = `/sys/class/bdi/${this.#entry.device}`;
+    const suffix = this.#entry.type === BLOCK_MOUNT_TYPE ? '-fuseblk' : '';
+    const folder = `/sys/class/bdi/${this.#entry.device}${suffix}`;
     if (readAheadBytes > 0) {
       await writeFile(`${folder}/read_ahead_kb`, String(readAheadBytes / KiB)).catch(ignoreOptionalStep);
     }
@@ -481,7 +559,7 @@ export async function takeOverFuse(
   const { mountpoint, state } = options;
   // The mount is not being served yet, so nothing may touch the mount point. A parent directory may have been renamed.
   const own = (await mountTable()).filter(
-    ({ type, source }) => type === MOUNT_TYPE && source === (options.source ?? MOUNT_SUBTYPE),
+    (entry) => isPoolMount(entry) && entry.source === (options.source ?? MOUNT_SUBTYPE),
   );
   // Another user's pool may have the same name, and a bind mount may be all that is left.
   const isOriginal = ({ id }: MountEntry): boolean =>
@@ -495,6 +573,7 @@ export async function takeOverFuse(
   );
   // A kernel without RESEND keeps a mount only across a planned restart, which leaves no request unanswered.
   if (state.negotiated?.kernel.resends === true) await mount.requestResend(options.restore);
+  mount.connectRelay(state.relay, options.log);
   // The last process may have died before a notification. If it was of a release without snapshots, their directory may
   // be cached as missing.
   const snapshots = options.control?.snapshots.all();
@@ -502,6 +581,18 @@ export async function takeOverFuse(
     void mount.dropSnapshots(snapshots.length === 0 ? [CONTROL_INO, SNAPSHOTS_NAME] : undefined);
   }
   return mount;
+}
+
+async function mountWithoutDevice(request: FuseMountRequest): Promise<NewFuseMount> {
+  const { mountpoint, byHelper } = request;
+  try {
+    return await fuseMount(request, mayMount() ? AS_ROOT_HINT : WITHOUT_ROOT_HINT);
+  } catch (thrown) {
+    const { code, message } = asOperatingError(thrown);
+    const hint = byHelper && code === 'EACCES' ? await appArmorHint(mountpoint) : undefined;
+    if (hint === undefined) throw thrown;
+    throw new OperatingError(code, message, { path: mountpoint, hint, cause: thrown });
+  }
 }
 
 /**
@@ -513,29 +604,23 @@ export async function mountFuse(options: FuseMountOptions): Promise<FuseMount> {
   const source = usableSource(options.source, options.mountpoint);
   const byHelper = options.byHelper ?? !mayMount();
   const mountpoint = await usableMountpoint(options.mountpoint, options.coversDeadMount);
-  const fd = await fuseMount(
-    {
-      mountpoint,
-      source,
-      subtype: MOUNT_SUBTYPE,
-      maxReadBytes: FUSE_IO_BYTES_MAX,
-      allowOther: options.allowOther ?? mayMount(),
-      readOnly: options.readOnly ?? false,
-      noExec: options.noExec ?? false,
-      noAtime: options.noAtime ?? false,
-      setId: options.setId ?? false,
-      devices: options.devices ?? false,
-      byHelper,
-    },
-    mayMount() ? AS_ROOT_HINT : WITHOUT_ROOT_HINT,
-  ).catch(async (thrown: unknown) => {
-    const { code, message } = asOperatingError(thrown);
-    const hint = byHelper && code === 'EACCES' ? await appArmorHint(mountpoint) : undefined;
-    if (hint === undefined) throw thrown;
-    throw new OperatingError(code, message, { path: mountpoint, hint, cause: thrown });
-  });
+  const request = {
+    mountpoint,
+    source,
+    subtype: MOUNT_SUBTYPE,
+    maxReadBytes: FUSE_IO_BYTES_MAX,
+    allowOther: options.allowOther ?? mayMount(),
+    readOnly: options.readOnly ?? false,
+    noExec: options.noExec ?? false,
+    noAtime: options.noAtime ?? false,
+    setId: options.setId ?? false,
+    devices: options.devices ?? false,
+    byHelper,
+  };
+  const { fd, relay } = (await mountOnBlockDevice(request, options.log)) ?? (await mountWithoutDevice(request));
   const entry = (await listMountsAtPath(mountpoint)).at(-1);
   const mount = new FuseMount(mountpoint, entry, fd, options);
+  mount.connectRelay(relay, options.log);
   try {
     await mount.ready;
   } catch (thrown) {

@@ -4,9 +4,10 @@ import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { fuseUnmount, fuseMount } from '../../base/native/native-fuse.js';
 import { shellWordForMessage } from '../../base/printable.js';
-import { listMountsAtPath, currentMountPath, type MountEntry } from './mount-table.js';
+import { BLOCK_MOUNT_TYPE, MOUNT_SUBTYPE, listMountsAtPath, currentMountPath, type MountEntry } from './mount-table.js';
 import { describeBindMounts, describeContainerMounts } from './other-mounts.js';
-import { isStaleMount, MOUNT_SUBTYPE } from './stale-mount.js';
+import { isStaleMount } from './stale-mount.js';
+import { blockDevicePath } from './sync/block-device.js';
 
 /** A container that is starting or ending has a copy of every mount for a moment. */
 const NAMESPACE_WAIT_MS = 5000;
@@ -90,10 +91,9 @@ async function refuseOtherMounts(mount: MountEntry): Promise<void> {
 }
 
 /** Mounts a connection that is still in use again, as it was before its unmount. It needs root and Linux 5.15. */
-export async function restoreMount(
-  { mountpoint, source, flags }: MountEntry,
-  connection: number,
-): Promise<MountEntry | undefined> {
+export async function restoreMount(mount: MountEntry, connection: number): Promise<MountEntry | undefined> {
+  const { mountpoint, source, flags, type } = mount;
+  const device = type === BLOCK_MOUNT_TYPE ? await blockDevicePath(mount) : undefined;
   const has = (flag: string): boolean => flags.split(',').includes(flag);
   const same = {
     readOnly: has('ro'),
@@ -104,6 +104,15 @@ export async function restoreMount(
   };
   // The connection keeps its own values of these.
   const unused = { maxReadBytes: 0, allowOther: false };
-  await fuseMount({ mountpoint, source, subtype: MOUNT_SUBTYPE, ...same, ...unused, byHelper: false, connection });
+  await fuseMount({
+    mountpoint,
+    source,
+    subtype: MOUNT_SUBTYPE,
+    ...same,
+    ...unused,
+    byHelper: false,
+    connection,
+    device,
+  });
   return (await listMountsAtPath(mountpoint)).at(-1);
 }

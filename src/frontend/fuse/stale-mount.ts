@@ -11,12 +11,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { systemClock } from '../../base/async/clock.js';
 import { errnoNumber } from '../../base/errors.js';
 import { cutAbandoned, fuseUnmount, probePath } from '../../base/native/native-fuse.js';
-import { listMountsAtPath, type MountEntry } from './mount-table.js';
-
-/** File system type of our mounts. */
-export const MOUNT_TYPE = 'fuse.ostraka';
-/** The part of the type after "fuse.". */
-export const MOUNT_SUBTYPE = 'ostraka';
+import { isPoolMount, listMountsAtPath, type MountEntry } from './mount-table.js';
 
 /** A mount that does not answer within this time has a hung server rather than a dead one. */
 const PROBE_LIMIT_MS = 2000;
@@ -40,7 +35,7 @@ function probe({ mountpoint }: MountEntry, clock: Clock): Promise<number | undef
  * `dead`: a mount of ours on which every access fails. `waits`: one on which programs block until a daemon serves it.
  */
 async function stateOf(mount: MountEntry | undefined, clock: Clock): Promise<'dead' | 'waits' | 'other'> {
-  if (mount?.type !== MOUNT_TYPE) return 'other';
+  if (mount === undefined || !isPoolMount(mount)) return 'other';
   const errno = await probe(mount, clock);
   if (errno !== undefined) return DEAD_ERRNOS.includes(errno) ? 'dead' : 'other';
   return (await cutAbandoned(mount.mountpoint)) ? 'dead' : 'waits';

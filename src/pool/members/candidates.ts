@@ -8,8 +8,7 @@ import { OperatingError, asOperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
 import { freesParts } from '../../data/disk/device/trial.js';
-import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
-import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
+import { isPoolMount, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { TMPFS_MAGIC } from '../config/folders.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { resolvePlace } from '../../data/disk/places.js';
@@ -79,7 +78,7 @@ export async function checkCandidate(
       });
     }
     // A daemon that wrote through its own mount, even by way of another pool, would deadlock.
-    const pool = await sourceOfDevice(MOUNT_TYPE, found.dev);
+    const pool = await sourceOfDevice(isPoolMount, found.dev);
     if (pool !== undefined) {
       throw new OperatingError('EINVAL', `${word} ${directory} is in the mounted pool "${pool}", not on a disk`, {
         ...where,

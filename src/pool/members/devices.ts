@@ -98,7 +98,7 @@ export async function physicalDevices(fileSystem: string, sysfs: string): Promis
   const major = (device >>> 8) & 0xfff;
   const minor = (device & 0xff) | ((device >>> 12) & 0xfff00);
   if (major !== 0) return devicesBelow([join(sysfs, 'dev/block', `${major}:${minor}`)], 0);
-  const dataset = await sourceOfDevice('zfs', device).catch(ignoreAsUnknown);
+  const dataset = await sourceOfDevice(({ type }) => type === 'zfs', device).catch(ignoreAsUnknown);
   return dataset === undefined ? [] : [`ZFS pool ${dataset.split('/', 1).join('')}`];
 }
 

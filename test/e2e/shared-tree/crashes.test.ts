@@ -3,11 +3,11 @@ import { readdir, readFile, stat } from 'node:fs/promises';
 import { PassThrough } from 'node:stream';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
+import { listMountsAtPath, mountNumber } from '../../../src/frontend/fuse/mount-table.js';
 import { MiB } from '../../../src/base/limits.js';
 import { MixedPool } from '../../long/faults/mixed-pool.js';
 import { cannotResend } from '../../support/place.js';
 import { exists, until } from '../../support/pool.js';
-import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { byTier, longOnly } from '../../support/tier.js';
 import { codeOf, loseTwoDisks, TestBucket } from './bucket.js';
@@ -56,13 +56,13 @@ async function startEndlessPut(): Promise<{ readonly abort: () => void; readonly
  * than the daemon.
  */
 async function waiterPid(): Promise<number> {
-  const minor = (await run('stat', ['-c', '%Ld', pool.mountpoint])).stdout.trim();
+  const number = (await listMountsAtPath(pool.mountpoint)).map(mountNumber).at(-1) ?? 0;
   const startOf = async (pid: number): Promise<number> =>
     Number((await readFile(`/proc/${pid}/stat`, 'utf8')).split(') ')[1]?.split(' ')[19]);
   for (const pid of (await readdir('/proc')).map(Number).filter(Number.isInteger)) {
     const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
     if (
-      command.endsWith(`ostraka-waiter\0notify\0${minor}\0`) &&
+      command.endsWith(`ostraka-waiter\0notify\0${number}\0`) &&
       (await startOf(pid)) > (await startOf(await pool.pid()))
     ) {
       return pid;

@@ -153,8 +153,7 @@ t.test('the kernel cuts the connection while requests are under way', { skip }, 
   await fs.writeFile(daemon.at('stuck'), 'content');
   await run('sync', [daemon.at('stuck')]);
   const { ino } = await fs.stat(daemon.at('stuck'));
-  // The connection's number is the mount's anonymous device.
-  const connection = (await fs.stat(daemon.mountpoint)).dev & 0xff;
+  const connection = (await listMountsAtPath(daemon.mountpoint)).map(mountNumber).at(-1) ?? 0;
   await fs.writeFile('/proc/sys/vm/drop_caches', '3');
   const programs = await load(t, daemon);
   await daemon.ask(`hold ${ino}`);

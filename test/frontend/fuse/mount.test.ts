@@ -58,12 +58,13 @@ t.test('the mount table: escapes, optional fields, what covers what', async (t) 
 
 t.test('mounted, used, unmounted', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t, { source: 'pool one' });
-  t.match((await run('findmnt', ['-no', 'FSTYPE,SOURCE', daemon.mountpoint])).stdout, /fuse\.ostraka +pool.*one/);
+  t.match((await run('findmnt', ['-no', 'FSTYPE,SOURCE', daemon.mountpoint])).stdout, /fuseblk\.ostraka +pool.*one/);
   await fs.writeFile(daemon.at('f'), 'content');
   t.equal(await fs.readFile(daemon.at('f'), 'utf8'), 'content');
   t.equal(await code(fs.readFile(daemon.at('g'))), 'ENOENT');
   const device = (await run('findmnt', ['-no', 'MAJ:MIN', daemon.mountpoint])).stdout.trim();
-  const tuned = (name: string): Promise<number> => fs.readFile(`/sys/class/bdi/${device}/${name}`, 'utf8').then(Number);
+  const tuned = (name: string): Promise<number> =>
+    fs.readFile(`/sys/class/bdi/${device}-fuseblk/${name}`, 'utf8').then(Number);
   t.equal(await tuned('read_ahead_kb'), FUSE_READAHEAD_BYTES / 1024);
   // The kernel keeps it as a share of all memory, in millionths.
   const dirty = await tuned('max_bytes').catch(() => undefined);

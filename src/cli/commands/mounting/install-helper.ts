@@ -1,7 +1,7 @@
 /**
  * `ostraka install-helper`: writes the programs that mount(8) and umount(8) run for the file system type "ostraka",
- * which the kernel shows as "fuse.ostraka". They are short shell scripts that call the hidden verbs of
- * `mount-helper.ts`.
+ * which the kernel shows as "fuse.ostraka" or "fuseblk.ostraka". They are short shell scripts that call the hidden
+ * verbs of `mount-helper.ts`.
  */
 import { readFile, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -22,8 +22,10 @@ export const PACKAGE_MARK = '# Part of the Debian package ostraka.';
 export const HELPERS: Readonly<Record<string, string>> = {
   'mount.ostraka': 'mount-helper',
   'mount.fuse.ostraka': 'mount-helper',
+  'mount.fuseblk.ostraka': 'mount-helper',
   'umount.ostraka': 'unmount-helper',
   'umount.fuse.ostraka': 'unmount-helper',
+  'umount.fuseblk.ostraka': 'unmount-helper',
 };
 
 /**

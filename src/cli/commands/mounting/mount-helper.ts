@@ -9,7 +9,7 @@
  *
  * umount(8) calls the helper only when it consults the mount table: when systemd stops a mount unit (`umount -c`), and
  * for fstab lines with user-space options (`x-…`, `_netdev`). Otherwise it gets the type "fuse" from statfs(2) and
- * unmounts by itself. The daemon notices that, makes everything durable and exits.
+ * unmounts by itself. The daemon then makes everything durable and exits.
  *
  * `mount -o remount` changes only the kernel's flags. A pool that was mounted read-only stays so until it is unmounted.
  */
@@ -126,7 +126,7 @@ Example:
   }),
 );
 
-export const unmountHelper = command('unmount-helper', 'the helper that umount(8) runs for the type fuse.ostraka', {
+export const unmountHelper = command('unmount-helper', 'the helper that umount(8) runs for a pool', {
   takes: {
     '<DIR>': '',
     '-l': 'detach now, even if files are open',

@@ -6,8 +6,8 @@ import { ignoreCodes, ignoreOptionalStep, ignoreReportedElsewhere } from '../../
 import { belowMounts } from '../../../base/native/native-fuse.js';
 import { shellWordForMessage } from '../../../base/printable.js';
 import { isMountpointLocked, lockMountpoint, unlockMountpoint } from '../../../frontend/fuse/mountpoint-lock.js';
-import { listMountsAtPath, listMountsAtStoredPath } from '../../../frontend/fuse/mount-table.js';
-import { isStaleMount, mayMount, MOUNT_TYPE } from '../../../frontend/fuse/stale-mount.js';
+import { isPoolMount, listMountsAtPath, listMountsAtStoredPath } from '../../../frontend/fuse/mount-table.js';
+import { isStaleMount, mayMount } from '../../../frontend/fuse/stale-mount.js';
 import {
   findBindMountBelow,
   holdsFiles,
@@ -106,7 +106,7 @@ export async function reserveForService(
   const { path } = await physical(mountpoint);
   const mounted = (await listMountsAtPath(path)).at(-1);
   const definition = await readDefinition(context.folders, pool);
-  const isOwn = mounted?.type === MOUNT_TYPE && mountSources(definition).includes(mounted.source);
+  const isOwn = mounted !== undefined && isPoolMount(mounted) && mountSources(definition).includes(mounted.source);
   if (mounted !== undefined && !isOwn) return;
   const hasFiles = mounted === undefined ? await holdsFiles(path).catch(orElse(true)) : false;
   if (hasFiles && !keepsContent) return;
@@ -140,7 +140,7 @@ export async function releaseMountpoint(context: CommandContext, mountpoint: str
   const { output } = context;
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
-  const isMounted = (await listMountsAtStoredPath(path)).some(({ type }) => type === MOUNT_TYPE);
+  const isMounted = (await listMountsAtStoredPath(path)).some(isPoolMount);
   if (isMounted || (await isUsedAtBoot(context, path))) {
     if ((await isMountpointLocked(path)) === false) return;
     const command = `${mayMount() ? 'chattr -i' : 'chmod +x'} ${shellWordForMessage(path)}`;

@@ -247,7 +247,16 @@ function hardening(user: boolean, network: boolean): string[] {
   ];
 }
 
-const MOUNT_CAPABILITIES = [
+const LOOP_MODULE = [
+  '# DeviceAllow= knows only the drivers that are loaded.',
+  'Wants=modprobe@loop.service',
+  'After=modprobe@loop.service',
+];
+
+const MOUNT_PERMISSIONS = [
+  '# Needed for the loop device through which sync and umount wait for the daemon.',
+  'DeviceAllow=/dev/loop-control rw',
+  'DeviceAllow=block-loop rw',
   '# Needed to see in /proc whether a program reads or writes, which some requests of the kernel do not say.',
   'CapabilityBoundingSet=CAP_SYS_PTRACE',
   '# Needed to lock the mount point against writes while the pool is not mounted.',
@@ -269,6 +278,7 @@ function serviceText(options: UnitOptions): string {
     '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
     '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
+    !user && mountpoint !== undefined && LOOP_MODULE,
     mountpoint !== undefined && [
       '# These would otherwise use the bare mount point.',
       `Before=${laterServices(options).join(' ')}`,
@@ -326,7 +336,7 @@ function serviceText(options: UnitOptions): string {
     '# The daemon replaces an S3 worker that the kernel has killed for lack of memory. By default, systemd would stop the service.',
     'OOMPolicy=continue',
     hardening(user, true),
-    !user && mountpoint !== undefined && MOUNT_CAPABILITIES,
+    !user && mountpoint !== undefined && MOUNT_PERMISSIONS,
     '',
     '[Install]',
     `WantedBy=${user ? 'default.target' : 'multi-user.target'}`,
@@ -351,6 +361,7 @@ function nodeMountText(options: UnitOptions, nodeMount: NodeMountUnit): string {
     '[Unit]',
     `Description=Mount of Ostraka pool ${nodeMount.source}`,
     mounts(options),
+    !user && LOOP_MODULE,
     '# The mount starts after the node and stops before it. A restart of the node alone leaves it in place.',
     `After=${nodeService(nodeMount)}`,
     '# These would otherwise use the bare mount point.',
@@ -378,7 +389,7 @@ function nodeMountText(options: UnitOptions, nodeMount: NodeMountUnit): string {
     'KillMode=process',
     !user && 'OOMScoreAdjust=-900',
     hardening(user, false),
-    !user && MOUNT_CAPABILITIES,
+    !user && MOUNT_PERMISSIONS,
     '',
     '[Install]',
     `WantedBy=${user ? 'default.target' : 'multi-user.target'}`,

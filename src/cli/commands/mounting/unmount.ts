@@ -19,8 +19,8 @@ import { daemonPaths } from '../../../pool/config/folders.js';
 import { readLastMountpoint } from '../../../pool/config/last-mount.js';
 import { mountSources } from '../../../pool/config/partition-name.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
-import { mountTable } from '../../../frontend/fuse/mount-table.js';
-import { MOUNT_TYPE, cleanStaleMount } from '../../../frontend/fuse/stale-mount.js';
+import { isPoolMount, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { cleanStaleMount } from '../../../frontend/fuse/stale-mount.js';
 import { daemonCommand } from '../../../pool/process/launch.js';
 import { command } from '../../shared/command.js';
 import type { CommandContext } from '../../shared/context.js';
@@ -157,8 +157,8 @@ async function unmountOnNode(
   const result = { pool, durable: true, stalled_disks: [] };
   const client = await reachNodeMount(folders, pool);
   if (client === undefined) {
-    for (const { type, source, mountpoint } of await mountTable()) {
-      if (type !== MOUNT_TYPE || !mountSources(definition).includes(source)) continue;
+    for (const { source, mountpoint } of (await mountTable()).filter(isPoolMount)) {
+      if (!mountSources(definition).includes(source)) continue;
       const removedMounts = await cleanStaleMount(mountpoint).catch(ignoreAbsent);
       if (removedMounts === undefined || removedMounts === 0) continue;
       output.line(`The daemon of the mount of pool "${pool}" had died. Its stale mount at ${mountpoint} was removed.`);
@@ -259,5 +259,5 @@ async function serves(socket: string): Promise<boolean> {
 /** Returns the kernel's ids of the mounts of a pool. */
 async function mountIds(pool: string): Promise<string[]> {
   const mounts = await mountTable();
-  return mounts.filter(({ type, source }) => type === MOUNT_TYPE && source === pool).map(({ id }) => id);
+  return mounts.filter((mount) => isPoolMount(mount) && mount.source === pool).map(({ id }) => id);
 }

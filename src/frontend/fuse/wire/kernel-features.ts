@@ -58,3 +58,13 @@ export function deriveKernelFeatures(
 
 /** What a connection offers before INIT. */
 export const NO_KERNEL_FEATURES = deriveKernelFeatures(0, [], []);
+
+/**
+ * Linux 6.18: a mount on a block device gets SYNCFS. This alone follows from the release, because it must be known
+ * before the mount. A kernel with a backport only asks twice.
+ * @param release as uname(2) gives it
+ */
+export function sendsSyncfs(release: string): boolean {
+  const [major = 0, minor = 0] = release.split('.').map((part) => Number.parseInt(part, 10));
+  return major > 6 || (major === 6 && minor >= 18);
+}

@@ -257,7 +257,8 @@ t.test('another install changes only what it is given', async (t) => {
 t.test('helpers of mount(8)', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const folder = join(pool.root, 'sbin');
-  const helpers = ['mount.fuse.ostraka', 'mount.ostraka', 'umount.fuse.ostraka', 'umount.ostraka'];
+  const types = ['fuse.ostraka', 'fuseblk.ostraka', 'ostraka'];
+  const helpers = ['mount', 'umount'].flatMap((verb) => types.map((type) => `${verb}.${type}`));
   await pool.ostraka(['install-helper', '--dir', folder]);
   await pool.ostraka(['install-helper', '--dir', folder]);
   t.same((await readdir(folder)).sort(), helpers);

@@ -55,7 +55,7 @@ rm g y p l d/h && rmdir d/e d
 const mountpoint = mkdtempSync(join(tmpdir(), 'ostraka-golden-'));
 const namespace = new MemoryNamespace();
 const requests: Buffer[] = [];
-const fd = await fuseMount({
+const { fd } = await fuseMount({
   mountpoint,
   source: 'golden',
   subtype: 'ostraka',
