@@ -7,6 +7,7 @@
  *                   ▲                    │ EBUSY (not lazy)
  *                   └────────────────────┘
  *   serving ──external unmount──▶ closing
+ *   serving ──the connection is aborted──▶ closing, and the next daemon mounts again
  *
  * For `ostraka serve` there is no mount, and all else is the same. For any other command, such as `ostraka check`, the
  * daemon serves only the control socket, and closes when that command has ended and no other is connected.
@@ -41,7 +42,8 @@ import { nativeEnvironment } from '../pool/environment.js';
 import { findInodePaths } from '../pool/jobs/inode-paths.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
 import type { Pool } from '../pool/pool.js';
-import { SERVE, SERVED_BACKUP } from '../pool/process/launch.js';
+import { ABORTED_MESSAGE, endsByAbort } from '../pool/process/end-mount.js';
+import { daemonCommand, SERVE, SERVED_BACKUP } from '../pool/process/launch.js';
 import { loopDelay, measureLoop } from '../pool/process/loop-delay.js';
 import { keepGhosts, removeMountState } from '../pool/process/takeover.js';
 import { Monitoring } from './monitoring.js';
@@ -255,8 +257,7 @@ export class Daemon {
       log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
     } else {
       const mount = await this.#session.mountAt(mountpoint, pool, status, () => this.#tasks.runs('restore'));
-      // After any unmount, ours or an external one, nothing is left to serve.
-      void mount.closed.then(() => this.#close().catch(ignoreReportedElsewhere));
+      void this.#closeAfter(mount, pool).catch(ignoreReportedElsewhere);
     }
 
     await monitoring.events.start(this.#lasting);
@@ -265,6 +266,20 @@ export class Daemon {
     schedules.scheduler.task.start(0);
     await this.#startObjectChanges();
     if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
+  }
+
+  /** After any unmount, ours or an external one, nothing is left to serve. An abort is no request to stop. */
+  async #closeAfter(mount: Mount, pool: Pool): Promise<void> {
+    // The servers may take seconds to stop, and the writes of a mount without DESTROY must not wait for them.
+    void mount.closed.then(() => pool.namespace.syncAll().catch(ignoreReportedElsewhere));
+    const isAborted = await endsByAbort(mount);
+    if (isAborted && this.#stopping === undefined && !this.#isClosing() && !this.handsOver) {
+      this.#options.log('error', ABORTED_MESSAGE);
+      this.#monitoring?.events.record({ kind: 'mount-aborted', severity: 'warning', message: ABORTED_MESSAGE });
+      this.#session.expectNextDaemon();
+      this.#handedOver = { connection: undefined, command: daemonCommand() };
+    }
+    await this.#close();
   }
 
   /** A dead daemon's mount keeps programs out of the bare mount point, until the pool is mounted there or elsewhere. */
@@ -418,7 +433,7 @@ export class Daemon {
     }
     // A non-lazy unmount that is in progress may still be refused.
     if (lazy) await this.#stopping?.catch(ignoreReportedElsewhere);
-    this.#stopping ??= this.#unmount(lazy).finally(() => {
+    this.#stopping ??= this.#session.unmount(lazy).finally(() => {
       this.#stopping = undefined;
     });
     await this.#stopping;
@@ -560,15 +575,6 @@ export class Daemon {
     await this.#audit?.close();
   }
 
-  #unmount(lazy: boolean): Promise<void> {
-    return this.#session.unmount(lazy, () => this.#writers());
-  }
-
-  /** Inodes that are open for writing. */
-  #writers(): number[] {
-    return this.#pool?.namespace.writers() ?? [];
-  }
-
   #service(pool: Pool, s3: S3Service, monitoring: Monitoring): ControlService {
     const served = this.#served;
     return {
@@ -576,7 +582,7 @@ export class Daemon {
       writers: async () => {
         if (served) return { mountpoint: null, paths: [] };
         const mountpoint = await this.#needPlace();
-        const paths = await findInodePaths(pool.index, systemClock, this.#writers());
+        const paths = await findInodePaths(pool.index, systemClock, pool.namespace.writers());
         return { mountpoint, paths };
       },
       release: () => {
@@ -589,7 +595,9 @@ export class Daemon {
         if (!served && !stopsServedBackup) this.#needMount();
         const stalled = watchStalls(pool.diskSet);
         await this.stop(lazy);
-        return { stalled_disks: stalled(), durable: pool.log.hasUndurable !== true, served };
+        const lost = pool.namespace.losses.takeUnreported()?.message;
+        const durable = pool.log.hasUndurable !== true && lost === undefined;
+        return { stalled_disks: stalled(), durable, served, ...(lost !== undefined && { lost }) };
       },
       stopProgress: () => ({
         step: this.#stopStep,

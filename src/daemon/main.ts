@@ -73,13 +73,11 @@ async function serve(daemon: Daemon, manager: ServiceManager, first: StatusRepor
   const stopWatchdog = startWatchdog({ probe: () => daemon.probe(), summary }, manager, systemClock);
   void daemon.closing.then(() => {
     stopWatchdog();
-    if (daemon.handedOver !== undefined) {
-      manager.reloading();
-      return;
-    }
-    manager.stopping();
+    const { handedOver } = daemon;
+    if (handedOver === undefined) manager.stopping();
+    else manager.reloading();
     // Closing the kept connection ends the wait of programs that still have files open.
-    manager.discard(CONNECTION_NAME);
+    if (handedOver?.connection === undefined) manager.discard(CONNECTION_NAME);
   });
 }
 

@@ -5,9 +5,13 @@ import type { NodeProcess } from './node-main.js';
 import { NodeMount, type NodeMountOptions } from '../cluster/node/node-mount.js';
 import { recordNodeMount } from '../pool/config/last-mount.js';
 import { mountSource } from '../pool/config/partition-name.js';
+import { ABORTED_MESSAGE } from '../pool/process/end-mount.js';
 import { startWatchdog } from '../pool/process/liveness.js';
 import { CONNECTION_NAME } from '../pool/process/takeover.js';
 import type { StopRequests } from './stop-requests.js';
+
+/** After a failure, the keeper or systemd starts the next process, which mounts again. */
+const EXIT_ABORTED = 1;
 
 /** Resolves with the exit code when the partition has been unmounted. @throws OperatingError if it cannot be mounted */
 export async function runNodeMount(
@@ -33,10 +37,14 @@ export async function runNodeMount(
   const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(summary) };
   const endWatchdog = manager === undefined ? undefined : startWatchdog(watched, manager, systemClock);
 
-  await ended;
+  const outcome = await ended;
   endWatchdog?.();
-  manager?.stopping();
   manager?.discard(CONNECTION_NAME);
+  if (outcome === 'aborted') {
+    log('error', ABORTED_MESSAGE, { mountpoint });
+    return EXIT_ABORTED;
+  }
+  manager?.stopping();
   log('info', 'unmounted', { mountpoint });
   return 0;
 }

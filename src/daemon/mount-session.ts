@@ -4,6 +4,7 @@
  * mount point calls neither.
  */
 import { closeSync } from 'node:fs';
+import { must } from '../base/assert.js';
 import { systemClock } from '../base/async/clock.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError } from '../base/errors.js';
@@ -24,6 +25,7 @@ import { recordStrayFiles } from '../admin/client/crash-report.js';
 import { controlFiles } from '../admin/monitoring/status/control-files.js';
 import type { Folders } from '../pool/config/folders.js';
 import type { MountOptions } from '../pool/config/mount-options.js';
+import { endMount, type MountedFiles } from '../pool/process/end-mount.js';
 import { HASTY_DEATHS_MAX, LAZY_LIMIT_MS, SETTLED_MS } from '../pool/process/limits.js';
 import type { Pool } from '../pool/pool.js';
 import { changeDefinition, type PoolDefinition } from '../pool/config/pool-definition.js';
@@ -60,6 +62,7 @@ export class MountSession {
   strayFilesNotice: string | undefined;
   readonly #options: MountSessionOptions;
   #mount: Mount | undefined;
+  #files: MountedFiles | undefined;
   #probing: Promise<number> | undefined;
   #unmounting = false;
   /** Files could not be moved out of the bare mount point. */
@@ -208,6 +211,7 @@ export class MountSession {
     }
 
     this.#mount = mount;
+    this.#files = pool.namespace;
     void mount.closed.then(() => (this.#unmounting = true));
     await warnUnlessWritten(
       log,
@@ -261,10 +265,10 @@ export class MountSession {
    */
   async unmountForNextDaemon(): Promise<void> {
     const place = await this.#mount?.place();
-    if (place === undefined) return this.unmount(false, () => []);
+    if (place === undefined) return this.unmount(false);
     this.#isMountedAgain = true;
     const isLocked = await lockUntilUnmounted(place);
-    await this.unmount(false, () => []).catch((error: unknown) => {
+    await this.unmount(false).catch((error: unknown) => {
       this.#isMountedAgain = false;
       throw error;
     });
@@ -280,37 +284,26 @@ export class MountSession {
   /**
    * Unmounts, if anything is mounted.
    * @param lazy detach a busy mount, and abort its connection if files stay open
-   * @param writers returns the inodes that are open for writing
    * @throws OperatingError EBUSY if the mount is busy and `lazy` is false
    */
-  async unmount(lazy: boolean, writers: () => readonly number[]): Promise<void> {
+  async unmount(lazy: boolean): Promise<void> {
     const mount = this.#mount;
     if (mount === undefined) return;
     // A probe in progress keeps the mount busy.
     if (this.#probing !== undefined) await Promise.race([this.#probing, systemClock.sleep(LAZY_LIMIT_MS)]);
     this.#unmounting = true;
     try {
-      await mount.unmount();
-      return;
+      await endMount(mount, lazy, must(this.#files, 'a mount has files'), this.#options.log);
     } catch (error) {
-      this.#unmounting = lazy && asOperatingError(error).code === 'EBUSY';
-      if (!this.#unmounting) throw error;
+      this.#unmounting = false;
+      throw error;
     }
-
-    this.#options.log('warn', 'the mount is in use, so it is being detached', { mountpoint: mount.mountpoint });
-    const ended = mount.unmount({ lazy: true });
-    const late = systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late' as const);
-    const outcome = await Promise.race([ended, late]);
-    if (outcome !== 'late') return;
-
-    // Have the kernel write back the files that stay open before the connection is aborted.
-    for (const ino of writers()) mount.forget(ino);
-    await Promise.race([mount.forgotten(), systemClock.sleep(LAZY_LIMIT_MS)]);
-    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', {
-      mountpoint: mount.mountpoint,
-    });
-    mount.abort();
     await mount.closed;
+  }
+
+  /** Keeps the mount point for the next daemon, which replaces the dead mount. */
+  expectNextDaemon(): void {
+    this.#isMountedAgain = true;
   }
 }
 

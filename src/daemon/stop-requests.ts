@@ -17,7 +17,7 @@ const HAND_OVER_POLL_MS = 1000;
 
 interface Stoppable {
   readonly handsOver?: boolean;
-  stop(lazy: boolean): Promise<void>;
+  stop(lazy: boolean): Promise<unknown>;
 }
 
 export class StopRequests {

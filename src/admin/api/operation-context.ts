@@ -62,7 +62,13 @@ export const stopProgressSchema = v.object({
 export type StopProgress = Infer<typeof stopProgressSchema>;
 
 /** The answer to a request that stops the daemon. */
-export const stoppedSchema = v.object({ pid: count, stalled_disks: texts, durable: flag, served: flag });
+export const stoppedSchema = v.object({
+  pid: count,
+  stalled_disks: texts,
+  durable: flag,
+  served: flag,
+  lost: about('Says why writes were lost that no sync has reported.', v.optional(text)),
+});
 
 /** A link that signs the operator in to the console, and when it expires. */
 export const loginReportSchema = v.object({ url: text, expires_at: about('Seconds since 1970.', count) });

@@ -19,19 +19,26 @@ export function reachNodeMount(folders: Folders, pool: string): Promise<ControlC
   return ControlClient.connect(mountSocket(folders, pool));
 }
 
-/**
- * Returns where a partition is mounted on this node, or null.
- * @param verb `writers` also makes the kernel write back what programs have changed through mappings
- */
-export async function nodeMountpoint(
-  folders: Folders,
-  pool: string,
-  verb: 'status' | 'writers',
-): Promise<string | null> {
+/** Returns where a partition is mounted on this node, or null. */
+export async function nodeMountpoint(folders: Folders, pool: string): Promise<string | null> {
   const client = await reachNodeMount(folders, pool);
-  if (client === undefined) return null;
-  const asked = askMountpoint(client, verb);
-  return verb === 'status' ? asked.catch(orElse(null)) : asked;
+  return client === undefined ? null : askMountpoint(client, 'status').catch(orElse(null));
+}
+
+/**
+ * Saves the writes of this machine's mounts that show a partition. Resolves with false if there is no such mount.
+ * @throws OperatingError if writes were lost since the last call
+ */
+export async function saveNodeMounts(folders: Folders, cluster: string, partition: number): Promise<boolean> {
+  let isMounted = false;
+  // The mount of the whole cluster has the socket of partition 0.
+  for (const mounted of new Set([partition, 0])) {
+    const client = await reachNodeMount(folders, partitionName(cluster, mounted));
+    if (client === undefined) continue;
+    isMounted = true;
+    await askMountpoint(client, 'writers');
+  }
+  return isMounted;
 }
 
 /** Closes the client afterwards. */

@@ -63,7 +63,7 @@ export async function listPoolMounts(folders: Folders, definition: PoolDefinitio
   for (const [partition, pool] of pools.entries()) {
     const last = await readLastNodeMount(folders, pool);
     const entries = entriesOf(mountSources({ name: pool, cluster: { name, partition } }));
-    const found = await findMount(pool, last, entries, () => nodeMountpoint(folders, pool, 'status'));
+    const found = await findMount(pool, last, entries, () => nodeMountpoint(folders, pool));
     if (found !== undefined) mounts.push({ ...found, cluster: { name, partition, isWhole: found.source === name } });
   }
   const isCovered = ({ entry, mountpoint }: PoolMount): boolean =>

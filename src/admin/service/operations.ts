@@ -81,7 +81,12 @@ export const serviceOperations = [
     route: 'each',
     ...reading,
     answer: nothing,
-    run: ({ pool }) => pool.namespace.syncAll().then(() => ({})),
+    async run({ pool: { namespace } }) {
+      await namespace.syncAll();
+      const loss = namespace.losses.takeUnreported();
+      if (loss !== undefined) throw loss;
+      return {};
+    },
   }),
   serviceOperation({
     name: 'writers',

@@ -16,7 +16,7 @@ import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
 import type { Origin, ControlService, StopProgress } from '../../admin/api/operation-context.js';
 import { type OperationCall, isChange } from '../../admin/api/operation.js';
-import { nodeMountpoint } from '../../admin/client/node-mount-client.js';
+import { nodeMountpoint, saveNodeMounts } from '../../admin/client/node-mount-client.js';
 import { operations } from '../../admin/operations.js';
 import { ControlClient } from '../../admin/socket/control-client.js';
 import { ControlRelay } from '../../admin/socket/control-relay.js';
@@ -574,9 +574,7 @@ export class ClusterNode {
         };
       },
       writers: async () => {
-        // The mount of the whole cluster has the socket of partition 0.
-        const pools = new Set([this.#poolOf(asked), this.#poolOf(0)]);
-        for (const pool of pools) await nodeMountpoint(this.#options.folders, pool, 'writers');
+        await saveNodeMounts(this.#options.folders, this.#options.cluster.name, asked);
         return { mountpoint: null, paths: [] };
       },
       release: () => true,
@@ -639,7 +637,7 @@ export class ClusterNode {
 
   /** Adds this node's mount of the partition to the leader's status. */
   async #withMount(partition: number, report: StatusReport): Promise<StatusReport> {
-    const mountpoint = await nodeMountpoint(this.#options.folders, this.#poolOf(partition), 'status');
+    const mountpoint = await nodeMountpoint(this.#options.folders, this.#poolOf(partition));
     if (mountpoint === null) return report;
     const state = report.state === 'read-only' ? 'read-only' : 'mounted';
     return { ...report, mountpoint, state };

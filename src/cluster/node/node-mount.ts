@@ -39,7 +39,7 @@ import { mountWithBinding } from '../../frontend/bindings.js';
 import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
 import type { StrayFiles } from '../../frontend/fuse/stray-files.js';
 import { closeAll, type Closing } from '../../pool/pool.js';
-import { LAZY_LIMIT_MS } from '../../pool/process/limits.js';
+import { endMount, endsByAbort } from '../../pool/process/end-mount.js';
 import { takeLocalLock } from './partition/local-lock.js';
 import { ignoreInCleanup, ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
@@ -93,8 +93,11 @@ const MOUNT_OPERATIONS = new OperationTable<OperationOn<NodeMount>>([
     access: 'named',
     changes: true,
     request: { lazy: flag },
-    answer: v.object({ pid: count }),
-    run: (mount, { lazy }) => mount.stop(lazy).then(() => ({ pid: process.pid })),
+    answer: v.object({ pid: count, lost: v.optional(text) }),
+    async run(mount, { lazy }) {
+      const lost = await mount.stop(lazy);
+      return { pid: process.pid, ...(lost !== undefined && { lost }) };
+    },
   }),
 ]);
 
@@ -106,35 +109,43 @@ export class NodeMount {
   readonly #options: NodeMountOptions;
   readonly #closers: Closing[] = [];
   #open: { readonly mount: Mount; readonly namespace: RemoteNamespace } | undefined;
-  #stopping: Promise<void> | undefined;
+  #isStopped = false;
+  #stopping: Promise<string | undefined> | undefined;
 
   constructor(options: NodeMountOptions) {
     this.#options = options;
   }
 
   /**
-   * Mounts the partition. `ended` resolves after any unmount, when everything is closed.
+   * Mounts the partition. `ended` resolves when the connection has ended and everything is closed.
    * @param beforeMount is called when the leader has answered
    * @throws OperatingError
    */
-  async start(beforeMount: () => void): Promise<{ readonly ended: Promise<void> }> {
+  async start(beforeMount: () => void): Promise<{ readonly ended: Promise<'unmounted' | 'aborted'> }> {
     try {
-      const { closed } = await this.#mount(beforeMount);
-      const ended = closed
-        .then(() => this.#stopping?.catch(ignoreReportedElsewhere))
-        .then(() => closeAll(this.#closers));
-      return { ended };
+      const mount = await this.#mount(beforeMount);
+      return { ended: this.#closeAfter(mount) };
     } catch (error) {
       await closeAll(this.#closers).catch(ignoreInCleanup);
       throw error;
     }
   }
 
-  /** @throws OperatingError EBUSY if the mount is in use and `lazy` is false */
-  async stop(lazy: boolean): Promise<void> {
+  async #closeAfter(mount: Mount): Promise<'unmounted' | 'aborted'> {
+    const isAborted = await endsByAbort(mount);
+    await this.#stopping?.catch(ignoreReportedElsewhere);
+    await closeAll(this.#closers);
+    return isAborted && !this.#isStopped ? 'aborted' : 'unmounted';
+  }
+
+  /**
+   * Resolves with the reason if writes were lost that no sync has reported.
+   * @throws OperatingError EBUSY if the mount is in use and `lazy` is false
+   */
+  async stop(lazy: boolean): Promise<string | undefined> {
     if (lazy) await this.#stopping?.catch(ignoreReportedElsewhere);
     this.#stopping ??= this.#unmount(lazy).finally(() => (this.#stopping = undefined));
-    await this.#stopping;
+    return this.#stopping;
   }
 
   async #mount(beforeMount: () => void): Promise<Mount> {
@@ -304,35 +315,32 @@ export class NodeMount {
     return (await this.#open?.mount.place()) ?? null;
   }
 
-  /** Saves all writes, also those that programs have made through a mapping. */
+  /**
+   * Saves all writes, also those that programs have made through a mapping.
+   * @throws OperatingError if writes were lost since the last call
+   */
   async writeBack(): Promise<void> {
-    for (const ino of this.#open?.namespace.writers() ?? []) this.#open?.mount.forget(ino);
-    await this.#open?.mount.forgotten();
-    await this.#open?.namespace.syncAll();
+    if (this.#open === undefined) return;
+    const { mount, namespace } = this.#open;
+    for (const ino of namespace.writers()) mount.forget(ino);
+    await mount.forgotten();
+    await namespace.syncAll();
+    const loss = namespace.partitions.inodes.losses.takeUnreported();
+    if (loss !== undefined) throw loss;
   }
 
-  async #unmount(lazy: boolean): Promise<void> {
+  async #unmount(lazy: boolean): Promise<string | undefined> {
     if (this.#open === undefined) {
       throw new OperatingError('EBUSY', 'the mount is starting', { hint: 'Try again in a moment.' });
     }
     const { mount, namespace } = this.#open;
-    try {
-      return await mount.unmount();
-    } catch (error) {
-      if (!lazy || !isErrno(error, 'EBUSY')) throw error;
-    }
-
-    const withinLimit = (work: Promise<void>): Promise<unknown> =>
-      Promise.race([work, systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late')]);
-    const outcome = await withinLimit(mount.unmount({ lazy: true }));
-    if (outcome !== 'late') return;
-
-    await withinLimit(this.writeBack());
-    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', {
-      mountpoint: mount.mountpoint,
-    });
-    mount.abort();
+    const { losses } = namespace.partitions.inodes;
+    const files = { losses, writers: () => namespace.writers(), syncAll: () => namespace.syncAll() };
+    await endMount(mount, lazy, files, this.#options.log);
+    this.#isStopped = true;
+    // The writes that still wait for a leader fail, and are counted before their files are released.
     await namespace.close();
     await mount.closed;
+    return losses.takeUnreported()?.message;
   }
 }

@@ -39,6 +39,8 @@ import { ignoreOptionalStep } from '../../base/expected-errors.js';
 const CONNECTION = 'OSTRAKA_CONNECTION';
 /** The environment variable that is non-empty if the last daemon received a stop request during the handover. */
 const STOP = 'OSTRAKA_STOP';
+/** The environment variables that name a connection for this process id. */
+const PASSING = [CONNECTION, STOP, 'LISTEN_PID', 'LISTEN_FDS', 'LISTEN_FDNAMES'];
 /** The connection's name in systemd's descriptor store. */
 export const CONNECTION_NAME = 'ostraka-connection';
 /** sd_listen_fds(3): the first descriptor that systemd passes. */
@@ -112,8 +114,10 @@ export function execNextDaemon(
   // again.
   nativeIo().restorePriority();
   const key = keys && createKeyDescriptor(keys);
+  // The descriptors that this process was given are closed or passed anew, and their numbers may be in use again.
+  const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !PASSING.includes(name)));
   const environment = environmentWords({
-    ...process.env,
+    ...inherited,
     ...passed,
     ...listeners?.environment,
     ...(key !== undefined && { [KEY_DESCRIPTOR]: String(key) }),

@@ -137,7 +137,7 @@ export async function enableService(
   const askStatus = async (): Promise<StatusReport | undefined> =>
     (partitions ?? nodeMount) === undefined ? askDaemon(context, pool, { verb: 'status' }) : undefined;
   const isService = await isActive(service);
-  if (nodeMount !== undefined && !isService && (await nodeMountpoint(context.folders, pool, 'status')) !== null) {
+  if (nodeMount !== undefined && !isService && (await nodeMountpoint(context.folders, pool)) !== null) {
     const hint = `The units were written. Run "ostraka unmount ${pool}", and repeat this command.`;
     refuse('EBUSY', `pool "${pool}" is already mounted, but not by its service`, hint);
   }

@@ -24,6 +24,7 @@ import { cleanStaleMount } from '../../../frontend/fuse/stale-mount.js';
 import { daemonCommand } from '../../../pool/process/launch.js';
 import { command } from '../../shared/command.js';
 import type { CommandContext } from '../../shared/context.js';
+import { exitCodes } from '../../shared/exit-codes.js';
 import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { present } from '../../shared/values.js';
@@ -111,14 +112,16 @@ async function stopDaemon(
     await waitForDaemonExit(answer.pid);
     return answer;
   });
-  const { served, durable = true, stalled_disks: stalled = [] } = stopped;
+  const { served, lost, durable = true, stalled_disks: stalled = [] } = stopped;
   for (const disk of stalled) {
     output.warning(
       `disk ${disk} did not answer, and the pool was closed without it. The next mount brings it up to date. ` +
         'Its file system may stay busy until it answers again.',
     );
   }
-  if (!durable) {
+  if (lost !== undefined) {
+    reportLoss(output, lost);
+  } else if (!durable) {
     output.warning(
       'the latest changes are not durable, because too few voters were left to store them. ' +
         'They are kept in memory, and a reboot may lose them: ' +
@@ -128,6 +131,12 @@ async function stopDaemon(
   output.line(`Pool "${definition.name}" is ${served ? 'stopped' : 'unmounted'}.`);
   const mountpoint = served ? null : lastMountpoint;
   output.result({ pool, mountpoint, daemon_died: false, durable, stalled_disks: stalled });
+}
+
+/** The pool is unmounted nevertheless, so the command goes on and fails at its end. */
+function reportLoss(output: CommandContext['output'], lost: string): void {
+  output.warning(`${lost}. The daemon's log names the inodes. Write those files again.`);
+  process.exitCode = exitCodes.failed.code;
 }
 
 /** Formats the progress of a stop as one line. */
@@ -143,10 +152,7 @@ function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }
   return `${doing}…${remaining}${late}`;
 }
 
-/**
- * Unmounts a partition, and leaves the node running. A file's changes are durable when it is closed, so nothing is left
- * to sync.
- */
+/** Unmounts a partition, and leaves the node running. */
 async function unmountOnNode(
   { folders, output }: CommandContext,
   definition: PoolDefinition,
@@ -169,10 +175,11 @@ async function unmountOnNode(
   }
   await closing(client, async () => {
     const { mountpoint } = await client.request({ verb: 'status' });
-    const { pid } = await client.request({ verb: 'stop', lazy });
+    const { pid, lost } = await client.request({ verb: 'stop', lazy });
     await waitForDaemonExit(pid);
+    if (lost !== undefined) reportLoss(output, lost);
     output.line(`Pool "${pool}" is unmounted.`);
-    output.result({ ...result, mountpoint, daemon_died: false });
+    output.result({ ...result, mountpoint, daemon_died: false, durable: lost === undefined });
   });
 }
 

@@ -1,16 +1,21 @@
 /**
- * `ostraka sync`: returns when all earlier writes are durable. sync(2) and syncfs(2) do not wait for a FUSE file
- * system, so the command calls fsync through the mount on each file that is open for writing. The daemon cannot do
- * that, because it would wait for itself. The command then asks the daemon to make everything durable.
+ * `ostraka sync`: returns when all earlier writes are durable. sync(2) does not wait for every mount and reports no
+ * error, so the command calls fsync through the mount on each file that is open for writing. The daemon cannot do that,
+ * because it would wait for itself. The command then asks the daemon to make everything durable, which fails if writes
+ * were lost since the last such request.
  */
 import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
+import { saveNodeMounts } from '../../../admin/client/node-mount-client.js';
 import { refuseOpenPool } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
+import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 import { plural } from '../../../base/plural.js';
 import { decodeName } from '../../../base/printable.js';
+import { nodeNotRunning, type ClusterSettings } from '../../../pool/config/cluster-settings.js';
+import type { Folders } from '../../../pool/config/folders.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { JobCounters } from '../../../engine/durability/jobs/progress.js';
 import { command, type CommandSession } from '../../shared/command.js';
@@ -32,6 +37,7 @@ async function syncPool({ folders, output, pool }: CommandSession): Promise<void
   const definition = await readDefinition(folders, pool);
   await withDaemon(folders, definition, async (client) => {
     if (client === undefined) {
+      if (definition.cluster !== undefined) return saveMounts(folders, pool, definition.cluster);
       await refuseOpenPool(definition);
       // The hint makes no promise about a killed daemon: its last changes become durable at the next mount.
       throw new OperatingError('ENOTCONN', `pool "${pool}" is not mounted, and nothing was synced`, {
@@ -40,12 +46,19 @@ async function syncPool({ folders, output, pool }: CommandSession): Promise<void
     }
     const { mountpoint, paths } = await client.request({ verb: 'writers' });
     const [first, ...others] = mountpoint === null ? [] : await fsyncAll(output, mountpoint, paths);
-    await client.request({ verb: 'sync' });
+    // The failure of a file says more, because it has a path.
+    await client.request({ verb: 'sync' }).catch(first === undefined ? undefined : ignoreReportedElsewhere);
     for (const { path = '', message } of others) output.warning(`${path}: ${message}`);
     if (first !== undefined) throw first;
   });
   output.line(`Everything written to pool "${pool}" so far is durable.`);
   output.result({ pool: definition.name, durable: true });
+}
+
+/** A mount outlives its node. What it has saved is durable, because a leader answers only then. */
+async function saveMounts(folders: Folders, pool: string, cluster: ClusterSettings): Promise<void> {
+  const isMounted = await saveNodeMounts(folders, cluster.name, cluster.partition);
+  if (!isMounted) throw nodeNotRunning(pool, cluster);
 }
 
 /**
