@@ -5,9 +5,10 @@ import t from 'tap';
 import { cannotRun } from '../../posix/targets.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { pidsOf } from '../../support/janitor.js';
 import { mapFile } from '../../support/mapped-file.js';
 import { until } from '../../support/pool.js';
-import { run } from '../../support/run.js';
+import { kill, run } from '../../support/run.js';
 
 const skip = lacksEtcd() || (await cannotRun());
 const LOST = /data written through the mount was lost/;
@@ -67,8 +68,9 @@ void t.test('a mount on a node that does not lead', { skip, timeout: 900_000 }, 
   await t.test('"unmount --lazy" fails if no leader takes the last writes', async (t) => {
     await a.ostraka(['unmount', CLUSTER]);
     const mapped = await mapFile(t, at(b, 'mapped'));
-    await a.ostraka(['stop', CLUSTER]);
+    const leaderPids = await pidsOf([a.folder]);
     await mapped.change('bad');
+    for (const pid of leaderPids) kill(pid, 'SIGKILL');
     const { code, stderr } = await b.ostraka(['unmount', CLUSTER, '--lazy'], true);
     t.equal(code, 1);
     t.match(stderr, LOST);
