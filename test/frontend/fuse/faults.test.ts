@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { mountNumber, listMountsAtPath } from '../../../src/frontend/fuse/mount-table.js';
 import { cleanStaleMount, isStaleMount } from '../../../src/frontend/fuse/stale-mount.js';
+import { mapFile } from '../../support/mapped-file.js';
 import { until, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { cannotMount, MemoryDaemon } from '../daemon.js';
@@ -184,10 +185,12 @@ for (const [what, command] of [
 ] as const) {
   t.test(`killed while ${what} of its own waits for it`, { skip }, async (t) => {
     const daemon = await MemoryDaemon.start(t);
-    const file = await fs.open(daemon.at('f'), 'w');
+    await fs.writeFile(daemon.at('f'), 'written');
+    const mapped = await mapFile(t, daemon.at('f'));
+    const file = await fs.open(daemon.at('f'), 'r+');
     const { ino } = await file.stat();
     await daemon.ask('holdAll');
-    await file.write('not written back');
+    await mapped.change('dirty');
     daemon.child.stdin?.write(`${command} ${ino}\n`);
     await until('it waits', async () => ((await daemon.ask('stats')).underWay as number) >= 1);
     daemon.child.kill('SIGKILL');
@@ -201,19 +204,23 @@ for (const [what, command] of [
       connectionLost,
     );
     await file.close().catch(() => undefined);
+    await mapped.end();
   });
 }
 
 /**
- * On command, this program writes a page, writes another, and prints the result of fsync. It is a separate process
+ * On command, this program changes a mapped page, changes another, and prints the result of fsync. It is a separate process
  * because a program hangs too if it is started while its parent has such a file open.
  */
 const writer = `
-import errno, os, sys
+import errno, mmap, os, sys
 fd = os.open(sys.argv[1], os.O_RDWR)
+os.ftruncate(fd, 2 << 20)
+mapping = mmap.mmap(fd, 0)
+mapping.read()
 for at in (0, 1 << 20):
     sys.stdin.readline()
-    os.pwrite(fd, bytes(4096), at)
+    mapping[at] = 1
     print('written', flush=True)
 sys.stdin.readline()
 try: os.fsync(fd)

@@ -10,6 +10,7 @@ import { endTemporaryLock } from '../../../src/frontend/fuse/mountpoint-lock.js'
 import { cleanStaleMount, isStaleMount } from '../../../src/frontend/fuse/stale-mount.js';
 import { parseMountTable } from '../../../src/frontend/fuse/mount-table.js';
 import { FUSE_DIRTY_BYTES_MAX, FUSE_READAHEAD_BYTES } from '../../../src/frontend/limits.js';
+import { mapFile } from '../../support/mapped-file.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { cannotMount, MemoryDaemon, removeMount } from '../daemon.js';
@@ -188,10 +189,12 @@ t.test('write-back that fails is told by fsync, and the cache is emptied', { ski
   await fs.writeFile(daemon.at('f'), 'committed');
   await run('sync', [daemon.at('f')]);
   const { ino } = await fs.stat(daemon.at('f'));
+  const mapped = await mapFile(t, daemon.at('f'));
   await daemon.ask(`failWrites ${ino}`);
   const file = await fs.open(daemon.at('f'), 'r+');
-  await file.write('corrupted', 0);
+  await mapped.change('corrupted');
   t.equal(await code(file.sync()), 'EIO');
+  await mapped.end();
   await file.close().catch(() => undefined);
   await daemon.ask('failWrites 0');
   for (let i = 0; i < 100 && (await fs.readFile(daemon.at('f'), 'utf8')) !== 'committed'; i++) {
