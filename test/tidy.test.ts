@@ -156,6 +156,7 @@ const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
     'cluster/peers/wire.ts',
     'cluster/registry/dead-leaders.ts',
     'cluster/routing/transfer-workers.ts',
+    'frontend/fuse/sync/sync-relay.ts',
   ],
   // These libraries get their agents or their trust from src/base/net/.
   [

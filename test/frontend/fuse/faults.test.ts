@@ -209,8 +209,8 @@ for (const [what, command] of [
 }
 
 /**
- * On command, this program changes a mapped page, changes another, and prints the result of fsync. It is a separate process
- * because a program hangs too if it is started while its parent has such a file open.
+ * On command, this program changes a mapped page, changes another, and prints the result of fsync. It is a
+ * separate process because a program hangs too if it is started while its parent has such a file open.
  */
 const writer = `
 import errno, mmap, os, sys

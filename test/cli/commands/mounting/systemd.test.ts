@@ -72,8 +72,9 @@ t.test('units', async (t) => {
   t.same(values(service, 'ExecStopPost'), [`-${command} alert service-ended photos`]);
   t.same(values(service, 'Environment'), ['"OSTRAKA_RUN_DIR=/run/a b"']);
   t.same(values(service, 'RequiresMountsFor'), ['/etc/ostraka /var/lib/ostraka /srv'], 'no disk: it starts without');
-  t.same(values(service, 'Wants'), ['mnt-a.mount', 'mnt-b\\x2dc.mount']);
-  t.same(values(service, 'After'), ['mnt-a.mount', 'mnt-b\\x2dc.mount']);
+  t.same(values(service, 'Wants'), ['mnt-a.mount', 'mnt-b\\x2dc.mount', 'modprobe@loop.service']);
+  t.same(values(service, 'After'), ['mnt-a.mount', 'mnt-b\\x2dc.mount', 'modprobe@loop.service']);
+  t.same(values(service, 'DeviceAllow'), ['/dev/fuse rw', '/dev/loop-control rw', 'block-loop rw']);
   t.same(values(service, 'Type'), ['notify']);
   t.same(values(scrub, 'ExecStart'), [`${command} scrub photos --watch`]);
   t.same([...values(scrub, 'IOSchedulingClass'), ...values(scrub, 'CPUSchedulingPolicy')], ['idle', 'idle']);
@@ -209,7 +210,7 @@ t.test('install and uninstall', async (t) => {
     values(text, 'Environment').includes(`OSTRAKA_CONFIG_DIR=${join(pool.root, 'config')}`),
     'the service finds the pool',
   );
-  t.same(values(text, 'Wants').length, 6);
+  t.same(values(text, 'Wants').length, 7, 'the disks and the loop driver');
   await pool.ostraka(['systemd', 'uninstall', pool.name, '--unit-dir', units]);
   t.same(await readdir(units), []);
 
