@@ -1042,6 +1042,8 @@ export interface Operations {
       stalled_disks: ReadonlyArray<string>;
       durable: boolean;
       served: boolean;
+      /** Says why writes were lost that no sync has reported. */
+      lost?: string;
     } | null;
   };
   /** Report the progress of a stop, and what remains to be written. */
