@@ -17,7 +17,7 @@ import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { exists } from '../base/owned-files.js';
 import { hostFiles } from '../base/user-folders.js';
-import { holdMountNamespace } from '../frontend/fuse/sync/block-device.js';
+import { holdMountNamespace } from '../frontend/fuse/block-device.js';
 import { nodeNotRunning } from '../pool/config/cluster-settings.js';
 import { ownFolders, poolPaths } from '../pool/config/folders.js';
 import { parseMountOptions } from '../pool/config/mount-options.js';

@@ -12,7 +12,7 @@ import { ignoreAbsent } from '../../base/expected-errors.js';
 export const MOUNT_SUBTYPE = 'ostraka';
 /** The type of a mount without a block device. */
 export const MOUNT_TYPE = `fuse.${MOUNT_SUBTYPE}`;
-/** The type of a mount with one (sync/block-device.ts). */
+/** The type of a mount with one (block-device.ts). */
 export const BLOCK_MOUNT_TYPE = `fuseblk.${MOUNT_SUBTYPE}`;
 
 export interface MountEntry {

@@ -69,7 +69,7 @@ import {
   SNAPSHOTS_INO,
   SNAPSHOTS_NAME,
 } from './session/snapshot-directory.js';
-import { mountOnBlockDevice } from './sync/block-device.js';
+import { mountOnBlockDevice } from './block-device.js';
 import { PauseWatch } from './sync/pause-watch.js';
 import { SyncRelay } from './sync/sync-relay.js';
 import { IN_HEADER_BYTES, Opcode, WRITE_IN_BYTES } from './wire/protocol.js';

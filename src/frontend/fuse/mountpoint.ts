@@ -7,7 +7,7 @@ import { shellWordForMessage } from '../../base/printable.js';
 import { BLOCK_MOUNT_TYPE, MOUNT_SUBTYPE, listMountsAtPath, currentMountPath, type MountEntry } from './mount-table.js';
 import { describeBindMounts, describeContainerMounts } from './other-mounts.js';
 import { isStaleMount } from './stale-mount.js';
-import { blockDevicePath } from './sync/block-device.js';
+import { blockDevicePath } from './block-device.js';
 
 /** A container that is starting or ending has a copy of every mount for a moment. */
 const NAMESPACE_WAIT_MS = 5000;

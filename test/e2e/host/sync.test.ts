@@ -6,7 +6,7 @@ import { waitForExit } from '../../../src/admin/client/pool-status.js';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import { listMountsAtPath, type MountEntry } from '../../../src/frontend/fuse/mount-table.js';
-import { blockDevicePath } from '../../../src/frontend/fuse/sync/block-device.js';
+import { blockDevicePath } from '../../../src/frontend/fuse/block-device.js';
 import { sendsSyncfs } from '../../../src/frontend/fuse/wire/kernel-features.js';
 import { pidsOf } from '../../support/janitor.js';
 import { detachOtherMounts } from '../../support/mount-namespace.js';

@@ -5,12 +5,12 @@
 import { open, readlink, type FileHandle } from 'node:fs/promises';
 import { release } from 'node:os';
 import { basename } from 'node:path';
-import { asOperatingError } from '../../../base/errors.js';
-import { ignoreAbsent, ignoreOptionalStep } from '../../../base/expected-errors.js';
-import type { Log } from '../../../base/log.js';
-import { fuseMount, type FuseMountRequest, type NewFuseMount } from '../../../base/native/native-fuse.js';
-import type { MountEntry } from '../mount-table.js';
-import { sendsSyncfs } from '../wire/kernel-features.js';
+import { asOperatingError } from '../../base/errors.js';
+import { ignoreAbsent, ignoreOptionalStep } from '../../base/expected-errors.js';
+import type { Log } from '../../base/log.js';
+import { fuseMount, type FuseMountRequest, type NewFuseMount } from '../../base/native/native-fuse.js';
+import type { MountEntry } from './mount-table.js';
+import { sendsSyncfs } from './wire/kernel-features.js';
 
 /** The kernel gives its first PID namespace a fixed number (PROC_PID_INIT_INO). */
 const FIRST_PID_NAMESPACE = 'pid:[4026531836]';
