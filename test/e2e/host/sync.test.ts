@@ -49,6 +49,9 @@ async function mountEntry(pool: TestPool): Promise<MountEntry> {
 async function survivesCutAfter(t: Test, pool: TestPool, call: string): Promise<void> {
   const daemon = await pool.pid();
   await run('python3', [WRITE_AND_SYNC, pool.mountpoint, call, String(daemon)]);
+  // The last thread closes the disks, and may outlive the first.
+  const countThreads = async (): Promise<number> => (await readdir(`/proc/${daemon}/task`).catch(() => [])).length;
+  await until('the threads have exited', async () => (await countThreads()) <= 1);
   await waitForExit(daemon);
   await pool.cutPower({ daemonRuns: false });
   await pool.mount();
