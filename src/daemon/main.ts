@@ -17,6 +17,7 @@ import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { exists } from '../base/owned-files.js';
 import { hostFiles } from '../base/user-folders.js';
+import { holdMountNamespace } from '../frontend/fuse/block-device.js';
 import { nodeNotRunning } from '../pool/config/cluster-settings.js';
 import { ownFolders, poolPaths } from '../pool/config/folders.js';
 import { parseMountOptions } from '../pool/config/mount-options.js';
@@ -72,13 +73,11 @@ async function serve(daemon: Daemon, manager: ServiceManager, first: StatusRepor
   const stopWatchdog = startWatchdog({ probe: () => daemon.probe(), summary }, manager, systemClock);
   void daemon.closing.then(() => {
     stopWatchdog();
-    if (daemon.handedOver !== undefined) {
-      manager.reloading();
-      return;
-    }
-    manager.stopping();
+    const { handedOver } = daemon;
+    if (handedOver === undefined) manager.stopping();
+    else manager.reloading();
     // Closing the kept connection ends the wait of programs that still have files open.
-    manager.discard(CONNECTION_NAME);
+    if (handedOver?.connection === undefined) manager.discard(CONNECTION_NAME);
   });
 }
 
@@ -139,12 +138,13 @@ async function main(args: readonly string[]): Promise<number> {
   const forServer = process.env[FOR_SERVER] === '1';
   if (forServer) surviveHangups();
   const lasting = work === undefined || work === SERVE;
+  const takeover = findTakeover(process.env, process.pid);
+  if (takeover !== undefined) await holdMountNamespace();
   const folders = await settleState(ownFolders(), name);
   let keys: PoolKeys | undefined;
   let isEncrypted = false;
   const plainLog = await stderrLog(name, poolPaths(folders, name).log);
   const log = concealedLog(plainLog, () => isEncrypted);
-  const takeover = findTakeover(process.env, process.pid);
   const listeners = new KeptListeners(process.env);
   const stops = new StopRequests(takeover, log);
   onAnyBug((error) => die(log, 'internal error', { error }));

@@ -1,7 +1,6 @@
 /** Finds where a pool, or any part of its cluster, is mounted on this machine or was last mounted. */
 import { ignoreCodes } from '../../base/expected-errors.js';
-import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
-import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
+import { isPoolMount, mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { type LastMount, readLastNodeMount } from '../../pool/config/last-mount.js';
 import { mountSources } from '../../pool/config/partition-name.js';
@@ -50,7 +49,7 @@ async function askDaemon(folders: Folders, definition: PoolDefinition): Promise<
 export async function listPoolMounts(folders: Folders, definition: PoolDefinition): Promise<PoolMount[]> {
   const table = await mountTable();
   const entriesOf = (sources: readonly string[]): MountEntry[] =>
-    table.filter(({ type, source }) => type === MOUNT_TYPE && sources.includes(source));
+    table.filter((mount) => isPoolMount(mount) && sources.includes(mount.source));
   if (definition.cluster === undefined) {
     const { name, lastMountpoint } = definition;
     const last = lastMountpoint === null ? undefined : { mountpoint: lastMountpoint, source: name };
@@ -64,7 +63,7 @@ export async function listPoolMounts(folders: Folders, definition: PoolDefinitio
   for (const [partition, pool] of pools.entries()) {
     const last = await readLastNodeMount(folders, pool);
     const entries = entriesOf(mountSources({ name: pool, cluster: { name, partition } }));
-    const found = await findMount(pool, last, entries, () => nodeMountpoint(folders, pool, 'status'));
+    const found = await findMount(pool, last, entries, () => nodeMountpoint(folders, pool));
     if (found !== undefined) mounts.push({ ...found, cluster: { name, partition, isWhole: found.source === name } });
   }
   const isCovered = ({ entry, mountpoint }: PoolMount): boolean =>

@@ -10,6 +10,7 @@ import { endTemporaryLock } from '../../../src/frontend/fuse/mountpoint-lock.js'
 import { cleanStaleMount, isStaleMount } from '../../../src/frontend/fuse/stale-mount.js';
 import { parseMountTable } from '../../../src/frontend/fuse/mount-table.js';
 import { FUSE_DIRTY_BYTES_MAX, FUSE_READAHEAD_BYTES } from '../../../src/frontend/limits.js';
+import { mapFile } from '../../support/mapped-file.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { cannotMount, MemoryDaemon, removeMount } from '../daemon.js';
@@ -58,12 +59,13 @@ t.test('the mount table: escapes, optional fields, what covers what', async (t) 
 
 t.test('mounted, used, unmounted', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t, { source: 'pool one' });
-  t.match((await run('findmnt', ['-no', 'FSTYPE,SOURCE', daemon.mountpoint])).stdout, /fuse\.ostraka +pool.*one/);
+  t.match((await run('findmnt', ['-no', 'FSTYPE,SOURCE', daemon.mountpoint])).stdout, /fuseblk\.ostraka +pool.*one/);
   await fs.writeFile(daemon.at('f'), 'content');
   t.equal(await fs.readFile(daemon.at('f'), 'utf8'), 'content');
   t.equal(await code(fs.readFile(daemon.at('g'))), 'ENOENT');
   const device = (await run('findmnt', ['-no', 'MAJ:MIN', daemon.mountpoint])).stdout.trim();
-  const tuned = (name: string): Promise<number> => fs.readFile(`/sys/class/bdi/${device}/${name}`, 'utf8').then(Number);
+  const tuned = (name: string): Promise<number> =>
+    fs.readFile(`/sys/class/bdi/${device}-fuseblk/${name}`, 'utf8').then(Number);
   t.equal(await tuned('read_ahead_kb'), FUSE_READAHEAD_BYTES / 1024);
   // The kernel keeps it as a share of all memory, in millionths.
   const dirty = await tuned('max_bytes').catch(() => undefined);
@@ -187,10 +189,12 @@ t.test('write-back that fails is told by fsync, and the cache is emptied', { ski
   await fs.writeFile(daemon.at('f'), 'committed');
   await run('sync', [daemon.at('f')]);
   const { ino } = await fs.stat(daemon.at('f'));
+  const mapped = await mapFile(t, daemon.at('f'));
   await daemon.ask(`failWrites ${ino}`);
   const file = await fs.open(daemon.at('f'), 'r+');
-  await file.write('corrupted', 0);
+  await mapped.change('corrupted');
   t.equal(await code(file.sync()), 'EIO');
+  await mapped.end();
   await file.close().catch(() => undefined);
   await daemon.ask('failWrites 0');
   for (let i = 0; i < 100 && (await fs.readFile(daemon.at('f'), 'utf8')) !== 'committed'; i++) {
