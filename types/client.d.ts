@@ -65,7 +65,7 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Why the pool is not healthy, the worst problem first. */
       problems: ReadonlyArray<{
-        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup" | "config";
+        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "mount-outdated" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup" | "config";
         /** The health that this problem alone would give the pool. */
         health: "degraded" | "endangered" | "failing";
         message: string;
@@ -1508,7 +1508,7 @@ export interface Operations {
         error: string | null;
         /** The worst few. The status of the partition has all. */
         problems: ReadonlyArray<{
-          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup" | "config";
+          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "mount-outdated" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup" | "config";
           /** The health that this problem alone would give the pool. */
           health: "degraded" | "endangered" | "failing";
           message: string;

@@ -4,9 +4,9 @@
  * blocking I/O below the mount point.
  *
  * Root's mounts change two settings in /sys/class/bdi. Read-ahead is raised to 4 MiB, which keeps the disks busy during
- * sequential reads. Dirty data is limited to 16 MiB (Linux 6.2 and later), because the kernel has one first-come queue
- * for write-back and uncached reads. With this limit the queue forms in the daemon, where small requests can overtake
- * large writes. That cuts their 99th-percentile latency about fivefold, and can slow a large write by 5 to 20%.
+ * sequential reads. The dirty pages of mappings are limited to 16 MiB (Linux 6.2 and later), because the kernel has one
+ * first-come queue for write-back and uncached reads. With this limit the queue forms in the daemon, where small
+ * requests can overtake large writes.
  */
 import { writeFile } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/async/clock.js';

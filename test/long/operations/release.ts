@@ -1,11 +1,11 @@
 /** Builds an earlier release from the repository's history, with this checkout's packages. */
-import { mkdtemp, rm, symlink } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { lacking, shell } from '../../support/place.js';
-import { mainProgram, type Teardown } from '../../support/pool.js';
-import { run } from '../../support/run.js';
+import { mainProgram, type Teardown, type TestPool } from '../../support/pool.js';
+import { run, type RunResult } from '../../support/run.js';
 import { CLUSTER, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 
 const BUILD_LIMIT_MS = 15 * 60_000;
@@ -74,6 +74,27 @@ export function release020(t: Teardown): ReturnType<typeof releasedProgram> {
 /** Builds release 0.6.0, unless OSTRAKA_RELEASE_0_6 names a directory with a build. */
 export function previousRelease(t: Teardown): ReturnType<typeof releasedProgram> {
   return releasedProgram(t, '9ca64b59', process.env.OSTRAKA_RELEASE_0_6);
+}
+
+async function install(build: string, folder: string): Promise<void> {
+  await rm(folder, { recursive: true, force: true });
+  await mkdir(folder);
+  const isRelease = build !== packageRoot;
+  const code = isRelease ? 'dist' : 'dist/bundle';
+  await run('cp', ['-a', '--parents', 'package.json', code, 'native', folder], { cwd: build });
+  if (!isRelease) await run('sh', [join(folder, 'native/released-paths.sh')]);
+  await symlink(join(packageRoot, 'node_modules'), join(folder, 'node_modules'));
+}
+
+/** Installs a release for a pool. `installed` runs its command, and `upgrade` replaces its files, as npm does. */
+export async function installRelease(pool: TestPool, program: string) {
+  const folder = join(pool.root, 'installed');
+  const command = ['NODE_OPTIONS=', process.execPath, join(folder, 'dist/src/cli/main.js')];
+  await install(join(program, '../../../..'), folder);
+  return {
+    installed: (...args: string[]): Promise<RunResult> => run('env', [...command, ...args], { env: pool.env }),
+    upgrade: () => install(packageRoot, folder),
+  };
 }
 
 /** Upgrades a cluster whose release is too old to run beside this one. */

@@ -73,6 +73,7 @@ export const problemCodeSchema = v.picklist([
   'scrub-damage',
   'scrub-late',
   'check-damage',
+  'mount-outdated',
   's3',
   'audit',
   'secrets-lost',

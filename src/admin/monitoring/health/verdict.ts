@@ -114,11 +114,17 @@ export interface HealthFacts {
   readonly deadMount: string | undefined;
   /** The mount point at which the mount of a running daemon is no longer visible. */
   readonly detachedFrom?: string | undefined;
+  /** The mount is one of an earlier release, whose writes the kernel accepts by itself. */
+  readonly isMountOutdated?: boolean | undefined;
   /** `destroy` has begun to remove the pool. */
   readonly destroyed?: boolean;
   /** Undefined if the pool is closed. */
   readonly open: OpenPoolFacts | undefined;
 }
+
+const MOUNT_OUTDATED =
+  'An earlier release has made the mount, which can lose writes when the pool or a quota is full. ' +
+  'Unmount the pool and mount it again, or restart its service';
 
 const WORST_FIRST = ['failing', 'endangered', 'degraded'] as const;
 
@@ -131,6 +137,7 @@ export function deriveHealth(facts: HealthFacts): { health: PoolHealth; problems
     ...voterProblems(facts),
     ...(facts.shortfalls ?? []).map((message) => problem('too-little-parity', 'degraded', message)),
     ...spaceProblems(facts),
+    ...(facts.isMountOutdated === true ? [problem('mount-outdated', 'degraded', MOUNT_OUTDATED)] : []),
     ...(facts.open?.undecided === undefined
       ? []
       : [problem('undecided', 'degraded', undecidedText(facts.open.undecided))]),

@@ -39,6 +39,7 @@ const ALL_PROBLEM_CODES: Readonly<Record<ProblemCode, 0>> = {
   'index-damaged': 0,
   'scrub-damage': 0,
   'scrub-late': 0,
+  'mount-outdated': 0,
   'check-damage': 0,
   s3: 0,
   audit: 0,

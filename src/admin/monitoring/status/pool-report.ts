@@ -117,6 +117,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     stateFolder: state,
     deadMount: undefined,
     detachedFrom: options.detachedFrom,
+    isMountOutdated: options.frontEnd?.flags.includes('WRITEBACK_CACHE'),
     open: {
       readOnlyReason: pool.readOnlyReason,
       syncFailure: pool.storage.syncFailure?.message,

@@ -257,8 +257,6 @@ const MOUNT_PERMISSIONS = [
   '# Needed for the loop device through which sync and umount wait for the daemon.',
   'DeviceAllow=/dev/loop-control rw',
   'DeviceAllow=block-loop rw',
-  '# Needed to see in /proc whether a program reads or writes, which some requests of the kernel do not say.',
-  'CapabilityBoundingSet=CAP_SYS_PTRACE',
   '# Needed to lock the mount point against writes while the pool is not mounted.',
   'CapabilityBoundingSet=CAP_LINUX_IMMUTABLE CAP_FOWNER',
 ];

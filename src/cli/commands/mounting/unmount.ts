@@ -29,7 +29,7 @@ import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { present } from '../../shared/values.js';
 import { closing, withDaemon } from '../../shared/with-pool.js';
-import { ignoreAbsent, ignoreUntilRetry } from '../../../base/expected-errors.js';
+import { ignoreAbsent, ignoreUntilRetry, ignoreAsUnknown } from '../../../base/expected-errors.js';
 import { warnOfOtherProgram } from './service-control.js';
 import { lockAfterUnmount } from './reserve-mountpoint.js';
 import { refuseOutdatedNodes } from '../../../cluster/registry/releases.js';
@@ -237,10 +237,19 @@ three seconds to finish.`,
       `the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`,
     );
   }
+  await warnOfOutdatedMount(output, socket);
   await warnOfOtherProgram(output, pool);
   output.line(`Restarted the daemon of pool "${pool}" in ${seconds.toFixed(1)} s.`);
   output.result({ pool, seconds, remounted });
 });
+
+async function warnOfOutdatedMount(output: CommandContext['output'], socket: string): Promise<void> {
+  const status = await closing(await ControlClient.connect(socket), (client) =>
+    client?.request({ verb: 'status' }).catch(ignoreAsUnknown),
+  );
+  const outdated = status?.problems.find(({ code }) => code === 'mount-outdated');
+  if (outdated !== undefined) output.warning(outdated.message);
+}
 
 /** Keeps a node running whose successor could not start. Without etcd, the successor itself waits for the answer. */
 async function refuseSkippedRelease(node: ControlClient, self: string): Promise<void> {

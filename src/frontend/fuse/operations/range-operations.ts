@@ -19,6 +19,8 @@ export function rangeOperations(context: FuseContext): Map<number, FuseOperation
     if (whence !== Whence.DATA && whence !== Whence.HOLE) {
       throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
     }
+    // The kernel then calls the whole file data, including the writes that we have not seen.
+    if (context.kernel().cachesWrites) throw new OperatingError('ENOSYS', 'the holes of the file are not known');
     const found = await namespace.seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), found);
   }

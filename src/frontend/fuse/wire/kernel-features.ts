@@ -11,6 +11,8 @@ const TESTED_MINOR_MIN = 37;
 export interface KernelFeatures {
   /** Linux 6.1 or later. */
   readonly isTested: boolean;
+  /** The kernel holds writes back. Only a mount that a release before 0.7.0 has made does that. */
+  readonly cachesWrites: boolean;
   /** Linux 5.13: SETXATTR carries eight bytes more. */
   readonly extendsSetxattr: boolean;
   /** Linux 6.2, and later builds of 6.1: we can decode the security contexts of a new inode. */
@@ -47,6 +49,7 @@ export function deriveKernelFeatures(
 ): KernelFeatures {
   return {
     isTested: minor >= TESTED_MINOR_MIN,
+    cachesWrites: accepted.includes('WRITEBACK_CACHE'),
     extendsSetxattr: accepted.includes('SETXATTR_EXT'),
     sendsContexts: minor >= 38,
     expiresNames: minor >= 38 || declined.includes('HAS_EXPIRE_ONLY'),
