@@ -276,6 +276,7 @@ export class FuseMount implements Mount {
       ...(options.state !== undefined && { state: options.state }),
       loseWrite: options.loseWrite,
     });
+    if (options.state !== undefined) options.losses?.keepIn(options.state);
     this.#takeLoss = options.losses?.observer();
     const { onPause } = options;
     if (onPause !== undefined && entry?.type !== BLOCK_MOUNT_TYPE) {

@@ -2,10 +2,10 @@
 import { BlobWriter } from '../../../src/engine/namespace/content/blob-writer.js';
 
 // eslint-disable-next-line @typescript-eslint/unbound-method -- It is called with its object below.
-const { store } = BlobWriter.prototype;
-BlobWriter.prototype.store = function (data, ...rest) {
-  if (Buffer.from(data.subarray(0, 4)).toString() === 'bug!') {
+const { storeClaimed } = BlobWriter.prototype;
+BlobWriter.prototype.storeClaimed = function (parts, ...rest) {
+  if (Buffer.from(parts[0]?.subarray(0, 4) ?? []).toString() === 'bug!') {
     return Promise.reject(new TypeError('injected by the test'));
   }
-  return store.call(this, data, ...rest);
+  return storeClaimed.call(this, parts, ...rest);
 };

@@ -42,3 +42,18 @@ t.test('"sync" and syncfs(2) fail, although the program has ended', async (t) =>
   const unmounted = await pool.ostraka(['unmount', pool.name], mayFail);
   t.notMatch(unmounted.stderr, LOST, 'a loss is reported once');
 });
+
+t.test('"sync" reports a loss of the daemon before', async (t) => {
+  const pool = await TestPool.create(t, { disks: 1 });
+  await pool.mount();
+  await writeFile(pool.at('file'), 'old');
+  const mapped = await mapFile(t, pool.at('file'));
+  await run('chattr', ['+i', pool.at('file')]);
+  await mapped.change('new');
+  await mapped.end();
+  await until('the page is refused', async () => (await pool.daemonLog()).join().includes('is lost'));
+  await pool.ostraka(['restart', pool.name]);
+  t.match((await pool.ostraka(['sync', pool.name], mayFail)).stderr, LOST);
+  await pool.ostraka(['restart', pool.name]);
+  await t.resolves(pool.ostraka(['sync', pool.name]), 'once');
+});

@@ -83,7 +83,12 @@ t.test(
       '-e',
       LITTLE_ROOM,
     ]);
-    t.equal(stdout.trim(), `mount-p ${MOUNT_STATE_BYTES_MIN},outdated-p ${OUTDATED_BYTES},written-p ${WRITTEN_BYTES}`);
+    t.same(stdout.trim().split(','), [
+      `mount-p ${MOUNT_STATE_BYTES_MIN}`,
+      `outdated-p ${OUTDATED_BYTES}`,
+      `writes-p ${WRITE_JOURNAL_BYTES_MIN}`,
+      `written-p ${WRITTEN_BYTES}`,
+    ]);
   },
 );
 

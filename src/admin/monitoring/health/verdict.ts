@@ -124,7 +124,7 @@ export interface HealthFacts {
 
 const MOUNT_OUTDATED =
   'An earlier release has made the mount, which can lose writes when the pool or a quota is full. ' +
-  'Unmount the pool and mount it again, or restart its service';
+  'Unmount the pool and mount it again. For a service, run "ostraka systemd install" again, and restart it';
 
 const WORST_FIRST = ['failing', 'endangered', 'degraded'] as const;
 

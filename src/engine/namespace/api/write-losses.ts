@@ -1,15 +1,34 @@
 /** Counts the losses of writes that a mount had accepted, so that a later sync or unmount reports them (I15). */
 import { OperatingError } from '../../../base/errors.js';
 
+/** Memory that outlives the daemon. */
+interface LossRecord {
+  hasUnreportedLoss: boolean;
+}
+
 export class WriteLosses {
   #count = 0;
   #last: OperatingError | undefined;
-  /** The observer of `ostraka sync` and `ostraka unmount`. */
-  readonly takeUnreported = this.observer();
+  #kept: LossRecord = { hasUnreportedLoss: false };
+  readonly #observe = this.observer();
 
   record(error: OperatingError): void {
     this.#count++;
     this.#last = error;
+    this.#kept.hasUnreportedLoss = true;
+  }
+
+  /** Takes over what an earlier daemon has not reported, and leaves the same to the next one. */
+  keepIn(kept: LossRecord): void {
+    if (kept.hasUnreportedLoss) this.record(new OperatingError('EIO', 'an earlier daemon could not store it'));
+    kept.hasUnreportedLoss = this.#kept.hasUnreportedLoss;
+    this.#kept = kept;
+  }
+
+  /** The observer of `ostraka sync` and `ostraka unmount`. */
+  takeUnreported(): OperatingError | undefined {
+    this.#kept.hasUnreportedLoss = false;
+    return this.#observe();
   }
 
   /** Returns a function that gives an error if writes were lost since it was last called, or at first if any were. */

@@ -50,6 +50,7 @@ const Word = {
   HASTY_DEATHS: 4,
   MOUNT_ID: 5,
   RELAY: 6,
+  LOSS: 7,
   NEGOTIATED: 8,
 } as const;
 const NEGOTIATED_WORDS = 6;
@@ -167,6 +168,15 @@ export class MountState {
 
   set relay(socket: number | undefined) {
     this.#header[Word.RELAY] = socket === undefined ? 0 : socket + 1;
+  }
+
+  /** True if writes were lost that no command has reported. */
+  get hasUnreportedLoss(): boolean {
+    return this.#word(Word.LOSS) !== 0;
+  }
+
+  set hasUnreportedLoss(value: boolean) {
+    this.#header[Word.LOSS] = Number(value);
   }
 
   /** The number of open files. */
