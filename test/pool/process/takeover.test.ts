@@ -5,6 +5,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { DAEMON_NICE_STEPS } from '../../../src/base/limits.js';
 import { nativeIo } from '../../../src/base/native/native-io.js';
+import { WRITE_JOURNAL_BYTES_MIN } from '../../../src/engine/namespace/inodes/write-journal.js';
 import { journalFolder, ownFolders } from '../../../src/pool/config/folders.js';
 import { openMountState, removeMountState, keepGhosts, takeGhosts } from '../../../src/pool/process/takeover.js';
 import {
