@@ -103,10 +103,10 @@ print(content(), outcome(lambda: os.fsync(fd)))
 subprocess.run(['chattr', '-i', '+a', path], check=True)
 log = os.open(path, os.O_WRONLY | os.O_APPEND)
 fcntl.fcntl(log, fcntl.F_SETFL, 0)
-os.pwrite(log, b'wrong', 0)
-print(outcome(lambda: os.fsync(log)), content())`;
+print(outcome(lambda: os.pwrite(log, b'wrong', 0)), content())`;
   const { stdout } = await run('python3', ['-c', script, pool.at('mapped'), pool.at('other')]);
   t.equal(stdout, 'EPERM EPERM\nearly--- EPERM\nEPERM early---\n');
+  t.match(await refusal('sync', pool.name), /was lost: the file is immutable/);
   t.equal(await shell('head -c 8 mapped; chattr -a mapped; rm mapped'), 'early---');
 });
 

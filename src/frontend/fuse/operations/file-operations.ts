@@ -6,7 +6,7 @@ import { withFinally, when, type Awaitable } from '../../../base/async/awaitable
 import { totalLength } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
-import { appends, createsExclusively, opensForWrite } from '../../../engine/namespace/api/modes.js';
+import { appends, createsExclusively, opensForWrite, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, OpenHandle, Ino } from '../../../engine/namespace/api/namespace.js';
 import type { SharedFiles } from '../../api/shared-files.js';
 import { decodeClosingOwner } from '../wire/locks.js';
@@ -52,7 +52,10 @@ function cachingOf(context: FuseContext, ino: Ino, flags: number): number {
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless some were refused.
   const mayHoldRefusedWrites = context.namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino);
-  return keepingPages(context, flags) & (mayHoldRefusedWrites ? ~OpenReplyFlag.KEEP_CACHE : -1);
+  const caching = keepingPages(context, flags) & (mayHoldRefusedWrites ? ~OpenReplyFlag.KEEP_CACHE : -1);
+  // A flush would report the error of another program's mapping. A shared mount needs it to free locks.
+  const onlyReads = !opensForWrite(flags) && !truncatesOnOpen(flags) && context.shared === undefined;
+  return caching | (onlyReads ? OpenReplyFlag.NOFLUSH : 0);
 }
 
 /** The operations that create and release file handles. */

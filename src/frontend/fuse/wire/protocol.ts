@@ -131,7 +131,7 @@ export const SetattrBit = {
 } as const;
 
 /** Flags of an OPEN reply. */
-export const OpenReplyFlag = { DIRECT_IO: 1 << 0, KEEP_CACHE: 1 << 1 } as const;
+export const OpenReplyFlag = { DIRECT_IO: 1 << 0, KEEP_CACHE: 1 << 1, NOFLUSH: 1 << 5 } as const;
 /** In `open_flags` of OPEN and CREATE: the open truncates, so the set-id bits must be cleared. */
 export const OPEN_KILL_SUIDGID = 1 << 0;
 
