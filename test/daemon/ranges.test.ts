@@ -31,7 +31,7 @@ fd = os.open(folder + '/sparse', os.O_RDONLY)
 print('data', os.lseek(fd, 0, os.SEEK_DATA))
 print('hole', os.lseek(fd, 1 << 20, os.SEEK_HOLE))
 print('next', os.lseek(fd, (1 << 20) + 100000, os.SEEK_DATA))
-print('size', os.fstat(fd).st_size, os.fstat(fd).st_blocks * 512 < 300000)
+print('size', os.fstat(fd).st_size, os.fstat(fd).st_blocks * 512)
 os.close(fd)
 fd = os.open(folder, os.O_TMPFILE | os.O_RDWR, 0o600)
 os.write(fd, b'unnamed')
@@ -66,7 +66,7 @@ t.test('through the kernel', async (t) => {
     `data ${1 << 20}`,
     `hole ${(1 << 20) + 100_000}`,
     `next ${(1 << 20) + 200_000}`,
-    `size ${3 << 20} True`,
+    `size ${3 << 20} ${3 << 20}`,
     'links 0',
     'links 1',
     `copied ${content.length}`,

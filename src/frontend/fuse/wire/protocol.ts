@@ -135,10 +135,7 @@ export const OpenReplyFlag = { DIRECT_IO: 1 << 0, KEEP_CACHE: 1 << 1, NOFLUSH: 1
 /** In `open_flags` of OPEN and CREATE: the open truncates, so the set-id bits must be cleared. */
 export const OPEN_KILL_SUIDGID = 1 << 0;
 
-/**
- * Flags of a GETATTR. HANDLE: the request is for an open file. For a regular file, this means that a program is about
- * to write.
- */
+/** Flags of a GETATTR. HANDLE: the request is for an open file. */
 export const GetattrFlag = { HANDLE: 1 << 0 } as const;
 /** Flags of a WRITE. CACHE: a write-back from the page cache, which may use any of the file's open handles. */
 export const WriteFlag = { CACHE: 1 << 0, LOCK_OWNER: 1 << 1, KILL_SUIDGID: 1 << 2 } as const;
