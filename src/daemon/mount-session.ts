@@ -25,7 +25,7 @@ import { recordStrayFiles } from '../admin/client/crash-report.js';
 import { controlFiles } from '../admin/monitoring/status/control-files.js';
 import type { Folders } from '../pool/config/folders.js';
 import type { MountOptions } from '../pool/config/mount-options.js';
-import { endMount, type MountedFiles } from '../pool/process/end-mount.js';
+import { endMount, type EndingFiles } from '../pool/process/end-mount.js';
 import { HASTY_DEATHS_MAX, LAZY_LIMIT_MS, SETTLED_MS } from '../pool/process/limits.js';
 import type { Pool } from '../pool/pool.js';
 import { changeDefinition, type PoolDefinition } from '../pool/config/pool-definition.js';
@@ -62,7 +62,7 @@ export class MountSession {
   strayFilesNotice: string | undefined;
   readonly #options: MountSessionOptions;
   #mount: Mount | undefined;
-  #files: MountedFiles | undefined;
+  #files: EndingFiles | undefined;
   #probing: Promise<number> | undefined;
   #unmounting = false;
   /** Files could not be moved out of the bare mount point. */

@@ -5,8 +5,8 @@ import { CONTENT, OLD_VERSION, simply, type Case, type Cases, type Need, type Pl
 
 const NEW_INODE: readonly Need[] = ['inodes', 'space'];
 /** A versioned bucket keeps a copy of the file, whose bytes take the place of the removed ones. */
-const KEPT_COPY: readonly Need[] = ['inodes', 'space'];
-const KEPT_AND_CHANGED: readonly Need[] = [...OLD_VERSION, 'space'];
+const KEPT_COPY: readonly Need[] = ['inodes', 'index'];
+const KEPT_AND_CHANGED: readonly Need[] = [...OLD_VERSION, 'index'];
 const PLAIN_RENAME = { noReplace: false, exchange: false };
 
 const works = (run: (place: Place) => unknown): Cases => ({ '': simply([], run) });
@@ -131,7 +131,10 @@ export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>,
     'in place': simply(['space'], writing(0), OLD_VERSION),
   },
   allocate: {
-    'at the end': simply(['bytes', 'space'], allocating(CONTENT.length, {}), OLD_VERSION),
+    'at the end': {
+      ...simply(['bytes', 'space'], allocating(CONTENT.length, {}), OLD_VERSION),
+      mayChange: 'the reserved space, as on ext4',
+    },
     'a hole': dating(simply(['saved'], allocating(0, { punch: true, keepSize: true }), KEPT_COPY)),
   },
   copyRange: {

@@ -112,7 +112,7 @@ export const CONSOLE_CASES: Readonly<Record<string, Cases>> = {
       'POST /api/files/rename',
       ['saved'],
       ({ bucket, file }) => ({ path: 'file', ino: file, to: `${bucket.name}/new` }),
-      [...OLD_VERSION, 'space'],
+      [...OLD_VERSION, 'index'],
     ),
   },
   'DELETE /api/files/entry': {
@@ -164,7 +164,7 @@ export const COMMAND_CASES: Readonly<Record<string, Cases>> = {
   },
   'versions restore': {
     '': {
-      needs: NEW_FILE,
+      needs: [...OLD_VERSION, 'index'],
       onlyVersioned: true,
       prepare: async (place) => {
         const version = await place.put('file');

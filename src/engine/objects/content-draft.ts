@@ -50,7 +50,7 @@ export interface DraftOptions extends Pick<
 > {
   readonly activity: Pick<Activity, 'during'>;
   readonly storage: Pick<Storage, 'smallBytesMax'>;
-  readonly writeBack: Pick<WriteBack, 'room'>;
+  readonly writeBack: Pick<WriteBack, 'room' | 'poolRoom'>;
   readonly buffers: DraftBuffers;
   readonly sharedBlobs: SharedBlobs;
   readonly clock: Pick<Clock, 'now' | 'yield'>;
@@ -281,9 +281,17 @@ export class ContentDraft implements OwnDraft {
     start: number,
     end: number,
   ): Promise<void> {
-    const { metadataStore, writeBack, clock } = this.#options;
+    await this.#options.writeBack.room();
+    await this.#appendInode(source, start, end);
+  }
+
+  async #appendInode(
+    source: (change: MetadataTransaction) => Promise<InodeRow>,
+    start: number,
+    end: number,
+  ): Promise<void> {
+    const { metadataStore, clock } = this.#options;
     assert(this.#filled === 0, 'written bytes do not precede shared ones');
-    await writeBack.room();
     const shift = this.size - start;
     let at = start;
     while (at < end) {
@@ -308,13 +316,15 @@ export class ContentDraft implements OwnDraft {
   }
 
   /**
-   * Fills an empty draft with a file's content, extended attributes and S3 checksum, in bounded steps.
+   * Fills an empty draft with a file's content, extended attributes and S3 checksum, in bounded steps. It needs only
+   * room in the index, and a commit may wait for it.
    * @param source see `shareInode`
    */
   async copyFile(file: InodeRow, source: (change: MetadataTransaction) => Promise<InodeRow>): Promise<void> {
     const { metadataStore, clock } = this.#options;
     this.storageClass = inodeStorageClass(file);
-    await this.shareInode(source, 0, file.size);
+    await this.#options.writeBack.poolRoom.waitForIndex();
+    await this.#appendInode(source, 0, file.size);
     if (file.etag !== '') {
       await metadataStore.change(async (change) => {
         await source(change);

@@ -16,7 +16,7 @@ export const ABORTED_MESSAGE =
   'The connection of the mount was aborted, as by "umount -f" of one of its bind mounts. ' +
   'The pool is mounted again. Programs must reopen their files, and bind mounts must be made again.';
 
-export interface MountedFiles {
+export interface EndingFiles {
   readonly losses: WriteLosses;
   /** Returns the inodes that are open for writing. */
   writers(): readonly Ino[];
@@ -34,7 +34,7 @@ async function endsInTime(work: Promise<unknown>): Promise<boolean> {
  * wait for `mount.closed`.
  * @throws OperatingError EBUSY if the mount is busy and `lazy` is false
  */
-export async function endMount(mount: Mount, lazy: boolean, files: MountedFiles, log: Log): Promise<void> {
+export async function endMount(mount: Mount, lazy: boolean, files: EndingFiles, log: Log): Promise<void> {
   try {
     return await mount.unmount();
   } catch (error) {

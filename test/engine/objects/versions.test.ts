@@ -144,6 +144,22 @@ t.test('a write through the mount claims the quota of the version that it leaves
   t.equal(namespace.metadataStore.claims.size, 0);
 });
 
+t.test('an overwrite that a full pool has accepted is stored, and leaves a version', async (t) => {
+  const rig = await VersionRig.open(t);
+  const { namespace } = rig;
+  const { storage } = rig.s3.pool;
+  await rig.s3.put('k', 'old');
+  const ino = await rig.s3.existing('k');
+  storage.overwriteReserveBytes = 100_000;
+  storage.capacityBytes = 0;
+  await namespace.space.refresh(true);
+  const handle = await namespace.open(ino, O_RDWR, root);
+  await namespace.write(ino, handle, 0, Buffer.from('new'), root);
+  await namespace.flush(ino, handle);
+  await namespace.release(ino, handle);
+  t.same(await rig.history('k'), ['new', 'old']);
+});
+
 t.test('versioning begins with the files that a bucket has', async (t) => {
   const rig = await VersionRig.open(t, {});
   const { namespace, store, bucket } = rig;

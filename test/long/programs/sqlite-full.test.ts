@@ -16,8 +16,9 @@ const SPARE_BYTES = 4 * MiB;
 const skip = await lacking('python3');
 
 async function leaveRoom(folder: string): Promise<void> {
-  const { bavail, bsize } = await statfs(folder);
-  await randomFile(join(folder, 'ballast'), Math.floor((bavail * bsize - ROOM_BYTES) / MiB) * MiB);
+  // Root can use the blocks that ext4 reserves.
+  const { bfree, bsize } = await statfs(folder);
+  await randomFile(join(folder, 'ballast'), Math.floor((bfree * bsize - ROOM_BYTES) / MiB) * MiB);
 }
 
 async function fill(folder: string, journalMode: string, synchronous: string): Promise<unknown> {
@@ -29,8 +30,6 @@ async function fill(folder: string, journalMode: string, synchronous: string): P
 t.test('SQLite on a filling pool', { skip }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3, loopBytes: 128 * MiB });
   const [ext4 = ''] = (await TestPool.create(t, { disks: 1, loopBytes: 64 * MiB, raw: true })).disks;
-  // Root could use the blocks that ext4 reserves, which statfs does not count.
-  await run('sh', ['-c', 'tune2fs -m 0 "$(findmnt -no SOURCE "$1")"', 'sh', ext4]);
   await pool.mount();
   for (const folder of [ext4, pool.mountpoint]) await leaveRoom(folder);
   for (const journalMode of JOURNAL_MODES) {

@@ -59,6 +59,14 @@ export class PoolRoom {
   }
 
   /**
+   * Waits until the index may grow. Unlike `wait`, it starts no commit, so a commit may call it.
+   * @throws OperatingError ENOSPC
+   */
+  async waitForIndex(): Promise<void> {
+    if (!(await this.options.space.makeIndexRoom())) throw this.#refusal(undefined);
+  }
+
+  /**
    * Repeats an attempt, and makes room in between for as long as that helps.
    * @throws OperatingError ENOSPC, EDQUOT; EIO or EROFS if too few disks are online
    */
