@@ -156,9 +156,10 @@ export class PoolNamespace extends PublicComponents implements Namespace {
    * Runs a change that adds to the index. The last space on full disks is kept for deletions.
    * @throws OperatingError ENOSPC
    */
-  #made(change: () => Awaitable<Committed<InodeRow>>): Awaitable<Attributes> {
+  #made(change: () => Awaitable<Committed<InodeRow>>, isFile = false): Awaitable<Attributes> {
     this.#checkWritable();
-    return when(this.#components.writeBack.room(), () =>
+    const { poolRoom } = this.#components.writeBack;
+    return when(isFile ? poolRoom.waitForEmptyFile() : poolRoom.wait(1, undefined), () =>
       when(this.#settled(change), (row) => this.#components.activeInodes.attributes(row)),
     );
   }
@@ -349,9 +350,9 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     const made = (row: InodeRow): void => {
       handle = this.#components.files.created(row, flags);
     };
-    const created = this.#made(() =>
-      this.#components.directories.make(parent, name, S_IFREG | (mode & PERMISSION_BITS), caller, { made }),
-    );
+    const make = (): Awaitable<Committed<InodeRow>> =>
+      this.#components.directories.make(parent, name, S_IFREG | (mode & PERMISSION_BITS), caller, { made });
+    const created = this.#made(make, true);
     if (!(created instanceof Promise)) return { attributes: created, handle };
     return created.then(
       (attributes) => ({ attributes, handle }),

@@ -78,6 +78,8 @@ export const BATCH_SKEW_SECONDS = 30;
 export const RANGE_INDEX_BYTES = 256;
 /** A writer that empties a file keeps room for this much new content. A larger claim would withhold freed space. */
 export const REPLACEMENT_BYTES_MAX = 1 * MiB;
+/** Empty files may take the overwrites' share of the reserve, except for this much. */
+export const OVERWRITE_ROOM_KEPT_BYTES = 2 * REPLACEMENT_BYTES_MAX;
 /**
  * Pages of mappings may exceed a quota by this much. It is four times what the kernel keeps dirty for root's mounts.
  */

@@ -1,5 +1,5 @@
 /** Tests that SQLite behaves on a pool that fills as it does on ext4, in each journal mode (I22). */
-import { statfs } from 'node:fs/promises';
+import { rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
@@ -11,19 +11,24 @@ import { randomFile } from '../../support/tree.js';
 
 const PROGRAM = join(packageRoot, 'test/e2e/programs/filling_sqlite.py');
 const JOURNAL_MODES = ['delete', 'truncate', 'persist', 'memory', 'wal', 'off'];
-const ROOM_BYTES = 10 * MiB;
+const ROOM_BYTES = 6 * MiB;
+/** On small disks, the pool's log takes a good part of this in the course of the test. */
+const WORK_BYTES = 48 * MiB;
 const SPARE_BYTES = 4 * MiB;
 const skip = await lacking('python3');
 
-async function leaveRoom(folder: string): Promise<void> {
+async function leaveRoom(folder: string, name: string, roomBytes: number): Promise<void> {
   // Root can use the blocks that ext4 reserves.
   const { bfree, bsize } = await statfs(folder);
-  await randomFile(join(folder, 'ballast'), Math.floor((bfree * bsize - ROOM_BYTES) / MiB) * MiB);
+  await randomFile(join(folder, name), Math.max(0, Math.floor((bfree * bsize - roomBytes) / MiB) * MiB));
 }
 
 async function fill(folder: string, journalMode: string, synchronous: string): Promise<unknown> {
   await randomFile(join(folder, 'spare'), SPARE_BYTES);
+  await leaveRoom(folder, 'ballast', ROOM_BYTES);
   const { stdout } = await run('python3', [PROGRAM, folder, journalMode, synchronous], { limitMs: 300_000 });
+  await rm(join(folder, 'ballast'));
+  await run('sync', ['-f', folder]);
   return JSON.parse(stdout);
 }
 
@@ -31,7 +36,7 @@ t.test('SQLite on a filling pool', { skip }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3, loopBytes: 128 * MiB });
   const [ext4 = ''] = (await TestPool.create(t, { disks: 1, loopBytes: 64 * MiB, raw: true })).disks;
   await pool.mount();
-  for (const folder of [ext4, pool.mountpoint]) await leaveRoom(folder);
+  for (const folder of [ext4, pool.mountpoint]) await leaveRoom(folder, 'lasting-ballast', WORK_BYTES);
   for (const journalMode of JOURNAL_MODES) {
     for (const synchronous of ['off', 'full']) {
       const found = await fill(pool.mountpoint, journalMode, synchronous);

@@ -8,6 +8,7 @@ import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js'
 import type { RoomUse } from '../content/space.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
+import { OVERWRITE_ROOM_KEPT_BYTES } from '../limits.js';
 
 /**
  * A caller gives up after this many rounds of reclaiming that leave it no better off, while others succeed. Programs
@@ -56,6 +57,14 @@ export class PoolRoom {
     if (this.has(bytes, storageClass)) return undefined;
     const shortage: Shortage = { bytes, storageClass, use: 'growth' };
     return this.retry(() => (this.has(bytes, storageClass) ? { value: undefined } : shortage));
+  }
+
+  /**
+   * Works like `wait`, for a new file. As on ext4, a full pool refuses its data and not its name, for a while. SQLite
+   * would otherwise report a journal that it cannot create as an error of another kind.
+   */
+  waitForEmptyFile(): Promise<void> | undefined {
+    return this.has(OVERWRITE_ROOM_KEPT_BYTES, undefined, 'overwrite') ? undefined : this.wait(1, undefined);
   }
 
   /**
