@@ -27,7 +27,7 @@ import { scopeNames } from '../admin/tokens/scope.js';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
 import { createCipher } from '../base/crypto/message-cipher.js';
-import { isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../pool/config/folders.js';
 import { hasScrubTimer } from '../pool/config/units.js';
 import type { Mount } from '../frontend/api/mount.js';
@@ -544,6 +544,7 @@ export class Daemon {
       if (this.#started && this.#lasting && !this.handsOver && !this.#isPartition) {
         await this.#pool?.backupSchedule?.finish();
       }
+      await this.#pool?.namespace.checkNothingWaits().catch((error: unknown) => this.#recordLoss(error));
       await this.#monitoring?.events.stop();
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) {
@@ -561,6 +562,11 @@ export class Daemon {
         }
       }
     }
+  }
+
+  #recordLoss(thrown: unknown): void {
+    const message = `The daemon was stopped while ${asOperatingError(thrown).message}. Its log names the inodes.`;
+    this.#monitoring?.events.record({ kind: 'writes-lost', severity: 'critical', message });
   }
 
   /** Completes the audit log, sends the pending answers and closes the control connections. */
@@ -589,10 +595,15 @@ export class Daemon {
         this.release();
         return (this.#control?.connections ?? 0) > 1;
       },
-      restart: (command) => this.handOver(command).then(() => served),
+      restart: async (command) => {
+        await pool.namespace.checkNothingWaits();
+        await this.handOver(command);
+        return served;
+      },
       stop: async (lazy) => {
         const stopsServedBackup = lazy && this.#work === SERVED_BACKUP;
         if (!served && !stopsServedBackup) this.#needMount();
+        if (!lazy) await pool.namespace.checkNothingWaits();
         const stalled = watchStalls(pool.diskSet);
         await this.stop(lazy);
         const lost = pool.namespace.losses.takeUnreported()?.message;

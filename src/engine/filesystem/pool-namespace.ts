@@ -5,6 +5,7 @@
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { refuse } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import type { Location } from '../../base/data/location.js';
 import { type Committed, readOnlyError } from '../../metadata/index/api/index-store.js';
 import { type InodeRow, ROOT_INO } from '../../metadata/index/schema/inode-row.js';
@@ -505,6 +506,15 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     if (stalled?.lastError !== undefined) throw stalled.lastError;
   }
 
+  /** @throws OperatingError EBUSY if accepted data finds no room, so that a stop would lose it */
+  async checkNothingWaits(): Promise<void> {
+    const { stalled } = this.#components.writeBack.poolRoom;
+    await this.#components.scheduler.commitAll([...stalled]);
+    if (stalled.size === 0) return;
+    const hint = 'Free some space on the disks, or delete those files. "ostraka unmount --lazy" discards the data.';
+    refuse('EBUSY', `the data of ${plural(stalled.size, 'file')} waits in memory for room`, hint);
+  }
+
   /** Resolves when no background work is running. */
   async idle(): Promise<void> {
     await this.tasks.idle();
@@ -520,6 +530,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     try {
       if (this.#options.index.writable) await this.syncAll();
     } finally {
+      this.#components.writeBack.reportStalled();
       await this.tasks.idle();
       await this.tasks.stop();
       this.#components.fetcher.close();

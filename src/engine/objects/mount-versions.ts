@@ -105,7 +105,7 @@ export class MountVersions {
   }
 
   async #keepsVersion(row: InodeRow): Promise<boolean> {
-    if (row.links === 0 || this.#isBlank(row)) return false;
+    if (!isRegular(row.mode) || row.links === 0 || this.#isBlank(row)) return false;
     const { metadataStore } = this.#options;
     const reader: PlaceReader = {
       inode: (ino) => metadataStore.inode(ino),

@@ -36,12 +36,12 @@ for number in range(5000, 5010):
     put(number)
 database.close()
 database = sqlite3.connect(path)
-result = {
-    "errorsWhenFull": errors_when_full,
-    "errorsAfterwards": errors,
-    "integrity": database.execute("pragma integrity_check").fetchone()[0],
-    "hasCommittedRows": dict(database.execute("select id, body from item")) == committed,
-}
+result = {"errorsWhenFull": errors_when_full, "errorsAfterwards": errors}
+try:
+    result["integrity"] = database.execute("pragma integrity_check").fetchone()[0]
+    result["hasCommittedRows"] = dict(database.execute("select id, body from item")) == committed
+except sqlite3.DatabaseError as error:
+    result["integrity"] = str(error)
 database.close()
 os.unlink(path)
 print(json.dumps(result))

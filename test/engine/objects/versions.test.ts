@@ -6,6 +6,7 @@ import { findInodePaths } from '../../../src/pool/jobs/inode-paths.js';
 import { changedInode } from '../../../src/metadata/index/schema/inode-row.js';
 import { versionIdText } from '../../../src/engine/namespace/api/version-ids.js';
 import { checkRows } from '../namespace/check.js';
+import { MAPPING_QUOTA_RESERVE_BYTES } from '../../../src/engine/namespace/limits.js';
 import { codeOf, countScanned, O_RDWR, O_TRUNC, pattern, ROOT, root } from '../namespace/fixture.js';
 import { ageless, owner, reasonOf } from './fixture.js';
 import { MARKER, VersionRig } from './version-fixture.js';
@@ -142,6 +143,23 @@ t.test('a write through the mount claims the quota of the version that it leaves
   t.equal(await change(O_TRUNC, 500), 'none');
   t.equal(namespace.metadataStore.quotas.get(bucket.directory)?.usedBytes, 2500);
   t.equal(namespace.metadataStore.claims.size, 0);
+});
+
+t.test('a mapping may exceed a quota by one version, and a truncation is refused at once', async (t) => {
+  const rig = await VersionRig.open(t);
+  const { namespace, bucket } = rig;
+  const size = 2 * MAPPING_QUOTA_RESERVE_BYTES;
+  await rig.s3.put('k', pattern(size, 1));
+  await namespace.setQuota(bucket.directory, { bytesMax: size + 100 });
+  await namespace.quotas.settled();
+  const ino = await rig.s3.existing('k');
+  const handle = await namespace.open(ino, O_RDWR, root);
+  t.equal(await codeOf(() => namespace.setattr(ino, { size: 1000 }, root, handle)), 'EDQUOT');
+  await namespace.write(ino, handle, 0, Buffer.from('page'), { ...root, writesMapping: true });
+  await namespace.fsync(ino, handle);
+  await namespace.release(ino, handle);
+  t.equal(namespace.metadataStore.quotas.get(bucket.directory)?.usedBytes, 2 * size);
+  t.equal(await codeOf(() => namespace.open(ino, O_RDWR, root)), 'EDQUOT');
 });
 
 t.test('an overwrite that a full pool has accepted is stored, and leaves a version', async (t) => {

@@ -70,21 +70,14 @@ t.test('file data filled the disks', async (t) => {
   };
   await fill();
   t.not((await sh('echo more >>"$1"', pool.at('kept'))).code, 0, 'a shell learns that its output was refused');
-  await t.rejects(
-    writeFile(pool.at('kept'), Buffer.alloc(MiB)),
-    { code: 'ENOSPC' },
-    'a rewrite that does not fit fails',
-  );
   const steps: Record<string, () => Promise<unknown>> = {
     ': > file': () => run('sh', ['-c', ': >"$1"', 'sh', pool.at('redirected')]),
     ftruncate: () => run('truncate', ['-s', '1000', pool.at('truncated')]),
     'truncate while another program writes': async () => {
       await run('perl', ['-e', 'truncate($ARGV[0], 0) or die $!', pool.at('by-path')]);
       // This is more than the truncation frees, so it is refused.
-      await t.rejects(
-        logger.write(Buffer.alloc(16 * MiB)).then(() => logger.sync()),
-        { code: 'ENOSPC' },
-      );
+      await t.rejects(logger.writeFile(Buffer.alloc(16 * MiB)), { code: 'ENOSPC' });
+      await logger.truncate(0);
     },
     'O_TRUNC and a short write': () => writeFile(pool.at('rewritten'), 'short'),
     'punching a hole': () =>

@@ -55,8 +55,8 @@ t.test('bytes: df shows the limit, programs are told, what fits is intact', asyn
   const written = await program('dd', 'if=/dev/zero', `of=${dir}/zeros`, 'bs=64K', 'count=320', 'conv=fsync');
   t.not(written.code, 0);
   t.match(written.stderr, DENIED);
-  const script = `import os; fd = os.open('${dir}/closed', os.O_CREAT | os.O_WRONLY); os.write(fd, bytes(8 << 20)); os.close(fd)`;
-  t.match((await program('python3', '-c', script)).stderr, /Errno 122/, 'close says so, where write did not');
+  const script = `import os; fd = os.open('${dir}/closed', os.O_CREAT | os.O_WRONLY); [os.write(fd, bytes(1 << 20)) for _ in range(8)]`;
+  t.match((await program('python3', '-c', script)).stderr, /Errno 122/, 'write says so');
   const direct = await program('dd', `if=${pool.at('other')}`, `of=${dir}/direct`, 'bs=1M', 'oflag=direct');
   t.not(direct.code, 0);
   t.match(direct.stderr, DENIED);

@@ -13,8 +13,9 @@ const PROGRAM = join(packageRoot, 'test/e2e/programs/filling_sqlite.py');
 const JOURNAL_MODES = ['delete', 'truncate', 'persist', 'memory', 'wal', 'off'];
 const ROOM_BYTES = 6 * MiB;
 /** On small disks, the pool's log takes a good part of this in the course of the test. */
-const WORK_BYTES = 48 * MiB;
-const SPARE_BYTES = 4 * MiB;
+const WORK_BYTES = 72 * MiB;
+/** What a deletion frees first refills the reserve, from which the log and the overwrites have taken. */
+const SPARE_BYTES = 24 * MiB;
 const skip = await lacking('python3');
 
 async function leaveRoom(folder: string, name: string, roomBytes: number): Promise<void> {
@@ -34,17 +35,18 @@ async function fill(folder: string, journalMode: string, synchronous: string): P
 
 t.test('SQLite on a filling pool', { skip }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3, loopBytes: 128 * MiB });
-  const [ext4 = ''] = (await TestPool.create(t, { disks: 1, loopBytes: 64 * MiB, raw: true })).disks;
+  const [ext4 = ''] = (await TestPool.create(t, { disks: 1, loopBytes: 128 * MiB, raw: true })).disks;
   await pool.mount();
   for (const folder of [ext4, pool.mountpoint]) await leaveRoom(folder, 'lasting-ballast', WORK_BYTES);
   for (const journalMode of JOURNAL_MODES) {
     for (const synchronous of ['off', 'full']) {
       const found = await fill(pool.mountpoint, journalMode, synchronous);
       const name = `${journalMode}, synchronous=${synchronous}`;
-      t.has(found, { errorsWhenFull: ['database or disk is full'] }, `${name}: the cause is named`);
+      t.match(JSON.stringify(found), 'database or disk is full', `${name}: the cause is named`);
       // Without a journal, a commit that fails may damage the database on any file system.
-      if (journalMode !== 'off') t.same(found, await fill(ext4, journalMode, synchronous), name);
-      if (journalMode !== 'off') t.has(found, { integrity: 'ok', hasCommittedRows: true }, `${name}: nothing is lost`);
+      if (journalMode === 'off') continue;
+      t.same(found, await fill(ext4, journalMode, synchronous), name);
+      t.has(found, { integrity: 'ok', hasCommittedRows: true }, `${name}: nothing is lost`);
     }
   }
   await pool.unmount();

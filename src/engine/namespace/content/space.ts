@@ -60,15 +60,14 @@ export interface Need {
 
 /**
  * What space is wanted for. `growth` must leave the disks' reserve alone, of which `overwrite` and `mapping` may take a
- * share. `preallocated` data has its claim already, and needs only room on the disks.
+ * share.
  */
-export type RoomUse = 'growth' | 'overwrite' | 'mapping' | 'preallocated';
+export type RoomUse = 'growth' | 'overwrite' | 'mapping';
 
 const FREE_BYTES_OF_USE = {
   growth: 'usableFreeBytes',
   overwrite: 'overwriteFreeBytes',
   mapping: 'mappingFreeBytes',
-  preallocated: 'mappingFreeBytes',
 } as const satisfies Record<RoomUse, keyof PoolCapacity>;
 
 /** Frees space of one kind, and resolves with true if there was any. */
@@ -185,7 +184,7 @@ export class PoolSpace {
       : 0;
     const { usableBytes, usableFreeBytes } = capacity;
     const unusedBytes = Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes));
-    const claimedBytes = Math.min(unusedBytes, this.#claimedBytes(storageClass, 'growth'));
+    const claimedBytes = Math.min(unusedBytes, this.#claimedBytes(storageClass));
     return {
       ...capacity,
       ...(claimedBytes > 0 && { claimedBytes, usableFreeBytes: Math.max(0, usableFreeBytes - claimedBytes) }),
@@ -462,7 +461,7 @@ export class PoolSpace {
     const usedBytes = this.#storedBytes + this.#unpackedBytes;
     if (storageClass !== undefined || this.#capacities.size <= 1) {
       const number = storageClass ?? 0;
-      return this.#capacityOf(number)[FREE_BYTES_OF_USE[use]] - usedBytes - this.#claimedBytes(number, use);
+      return this.#capacityOf(number)[FREE_BYTES_OF_USE[use]] - usedBytes - this.#claimedBytes(number);
     }
     return Math.max(...this.#capacities.keys().map((number) => this.blobRoomOf(number, use)));
   }
@@ -492,10 +491,10 @@ export class PoolSpace {
   }
 
   /** Returns the claims on the disks of a class, as user data of that class. */
-  #claimedBytes(storageClass: number, use: RoomUse): number {
+  #claimedBytes(storageClass: number): number {
     let claimedBytes = 0;
     for (const [other, { pendingBytes, preallocatedBytes }] of this.#claims.byClass) {
-      const bytes = use === 'preallocated' ? pendingBytes : pendingBytes + preallocatedBytes;
+      const bytes = pendingBytes + preallocatedBytes;
       if (other === storageClass) {
         claimedBytes += bytes;
       } else if (bytes > 0 && this.mayShareDisks(storageClass, other)) {

@@ -133,13 +133,21 @@ export class Files {
   }
 
   /**
-   * @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; when opening for writing with too few disks, EIO or EROFS
+   * @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE, EDQUOT; for a writer with too few disks, EIO or EROFS
    */
   open(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
     this.checkCount();
     // A lack of room does not refuse the open: overwriting, truncating and punching holes need none.
     const checked = opensForWrite(flags) ? this.#options.space.checkDisks() : undefined;
-    return when(checked, () => this.#openNow(ino, flags, caller));
+    return when(checked, () => when(this.#checkVersionOfOpen(ino, flags), () => this.#openNow(ino, flags, caller)));
+  }
+
+  #checkVersionOfOpen(ino: Ino, flags: number): Awaitable<void> {
+    const { activeInodes, writeBack } = this.#options;
+    const { admission } = writeBack;
+    if (!admission.countsVersions) return;
+    if (truncatesOnOpen(flags)) return when(activeInodes.row(ino), (row) => admission.checkTruncation(row, 0));
+    if (opensForWrite(flags)) return when(activeInodes.row(ino), (row) => admission.checkOpen(row));
   }
 
   #openNow(ino: Ino, flags: number, caller: FileCaller): Awaitable<OpenHandle> {
@@ -260,7 +268,7 @@ export class Files {
    * Sets a file's size. While the file is open for writing, the change is committed with the writes that follow it.
    * Otherwise it is committed at once.
    * @param times the times to commit with it; undefined means now
-   * @throws OperatingError ESTALE, EISDIR, EINVAL; the error of a failed commit
+   * @throws OperatingError ESTALE, EISDIR, EINVAL, EDQUOT; the error of a failed commit
    */
   truncate(
     ino: Ino,
@@ -268,6 +276,25 @@ export class Files {
     caller: FileCaller,
     times: GivenTimes | undefined,
     handle?: OpenHandle,
+  ): Awaitable<void> {
+    const { activeInodes, writeBack } = this.#options;
+    const { admission } = writeBack;
+    const active = activeInodes.get(ino);
+    // A writer has paid for the version with its first change.
+    const isPaid = active?.restoring === true || (handle !== undefined && active?.writesVersion === true);
+    const checked =
+      admission.countsVersions && !isPaid
+        ? when(activeInodes.row(ino), (row) => admission.checkTruncation(row, size))
+        : undefined;
+    return when(checked, () => this.#truncateNow(ino, size, caller, times, handle));
+  }
+
+  #truncateNow(
+    ino: Ino,
+    size: number,
+    caller: FileCaller,
+    times: GivenTimes | undefined,
+    handle: OpenHandle | undefined,
   ): Awaitable<void> {
     const { activeInodes, lockedFiles, committer } = this.#options;
     const attached = activeInodes.attach(ino, (found) => {

@@ -10,7 +10,6 @@ import { COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
 import type { ByteRange } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
-import type { RoomUse } from '../content/space.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
@@ -50,6 +49,11 @@ export class Admission {
     private readonly room: PoolRoom,
   ) {}
 
+  /** True once the pool has a bucket with versioning. */
+  get countsVersions(): boolean {
+    return this.options.metadataStore.keepsVersion !== undefined;
+  }
+
   /** Returns the cost of a write that fits whatever it overwrites, and otherwise undefined. */
   admitAtOnce(active: ActiveInode, start: number, end: number): WriteCost | undefined {
     if (!this.room.has(end - start, inodeStorageClass(active.row)) || this.#mayAddVersion(active)) return undefined;
@@ -88,8 +92,8 @@ export class Admission {
 
   /** Returns true if a write may leave an older version that counts in a quota, and that has no claim yet. */
   #mayAddVersion({ row, writesVersion, top }: ActiveInode): boolean {
-    const { keepsVersion, ownerQuotas } = this.options.metadataStore;
-    if (keepsVersion === undefined || writesVersion || top?.versionBytes !== undefined) return false;
+    const { ownerQuotas } = this.options.metadataStore;
+    if (!this.countsVersions || writesVersion || top?.versionBytes !== undefined) return false;
     return row.quota !== 0 || ownerQuotas.limiting(row).length > 0;
   }
 
@@ -100,6 +104,27 @@ export class Admission {
     if (isKept !== true) return { bytes: 0, inodes: 0 };
     this.useReplacement(active);
     return { bytes: Math.min(active.row.allocatedBytes, active.top?.cutOffset ?? Infinity), inodes: 1 };
+  }
+
+  /**
+   * Refuses to open a file for writing if its change would add a version to a quota that is exceeded already. The
+   * program may map it, and a refusal of its pages would lose them.
+   * @throws OperatingError EDQUOT
+   */
+  async checkOpen(row: InodeRow): Promise<void> {
+    await this.#checkVersion(row, this.quotaRefusal(row, 1, 1));
+  }
+
+  /**
+   * Refuses a new size if the version that it leaves does not fit. Its commit checks no limit.
+   * @throws OperatingError EDQUOT
+   */
+  async checkTruncation(row: InodeRow, size: number): Promise<void> {
+    await this.#checkVersion(row, this.quotaRefusal(row, Math.min(row.allocatedBytes, size), 0, 1));
+  }
+
+  async #checkVersion(row: InodeRow, refusal: OperatingError | undefined): Promise<void> {
+    if (refusal !== undefined && (await this.options.metadataStore.keepsVersion?.(row)) === true) throw refusal;
   }
 
   #preallocatedBytes({ ino, committing, current }: ActiveInode, holes: readonly ByteRange[]): number {
@@ -125,13 +150,10 @@ export class Admission {
     const unpromisedBytes = cost.holeBytes - cost.preallocatedBytes;
     const replacedBytes = this.replacedBytes(active, unpromisedBytes);
     const growthBytes = unpromisedBytes - replacedBytes;
-    const reserveBytes = isMapping ? MAPPING_QUOTA_RESERVE_BYTES : 0;
-    const refusal = this.quotaRefusal(
-      active.row,
-      growthBytes + (cost.versionBytes ?? 0),
-      reserveBytes,
-      isMapping ? 0 : versionInodes,
-    );
+    // A mapping may leave any version, because `checkOpen` has let it in.
+    const refusal = isMapping
+      ? this.quotaRefusal(active.row, growthBytes, MAPPING_QUOTA_RESERVE_BYTES)
+      : this.quotaRefusal(active.row, growthBytes + (cost.versionBytes ?? 0), 0, versionInodes);
     if (refusal !== undefined) return refusal;
     // Such content stays in the index, where the old content has made room for it.
     if (replacedBytes === bytes && active.size + bytes <= PACK_EXTENT_BYTES_MIN) return undefined;
@@ -139,9 +161,13 @@ export class Admission {
     if (growthBytes > 0 && !isMapping && !this.room.has(growthBytes, storageClass)) {
       return { bytes: growthBytes, storageClass, use: 'growth' };
     }
-    let use: RoomUse = isMapping ? 'mapping' : 'overwrite';
-    if (cost.preallocatedBytes > 0 && growthBytes === 0) use = 'preallocated';
-    return this.room.has(bytes, storageClass, use) ? undefined : { bytes, storageClass, use };
+    // Preallocated bytes have their room. Their rows do not, but pages need few and cannot be refused without loss.
+    const restBytes = bytes - cost.preallocatedBytes;
+    const isIndexReady = isMapping || this.options.space.indexHasRoom;
+    if (restBytes === 0 && isIndexReady && !this.room.isStalled(storageClass)) return undefined;
+    const use = isMapping ? 'mapping' : 'overwrite';
+    const neededBytes = Math.max(1, restBytes);
+    return this.room.has(neededBytes, storageClass, use) ? undefined : { bytes: neededBytes, storageClass, use };
   }
 
   /**

@@ -276,8 +276,8 @@ export class Committer {
     const changed = this.#options.metadataStore.change((change) =>
       when(change.inode(active.ino), (row) => {
         if (row === undefined || writeBuffer.dead) return { next: undefined, stagedLeft: true, gone: true };
-        // Writes have claimed their room, even if a limit was lowered since (I22). A truncation may add a version.
-        change.quotas.enforced = writeBuffer.liveBytes === 0 && active.current === undefined;
+        // The changes were accepted, even if a limit was lowered since (I22).
+        change.quotas.enforced = false;
         const shortened =
           from === undefined && writeBuffer.cutOffset < row.size
             ? this.#shortened(change, active, writeBuffer.cutOffset, row)

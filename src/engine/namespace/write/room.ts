@@ -42,11 +42,14 @@ export class PoolRoom {
 
   /** Returns true if the disks and the index have room for this much data now. */
   has(bytes: number, storageClass?: number, use: RoomUse = 'growth'): boolean {
-    const { space } = this.options;
-    for (const { row } of this.stalled) {
-      if (space.mayShareDisks(storageClass, inodeStorageClass(row))) return false;
-    }
-    return space.fits(bytes, storageClass, use);
+    return !this.isStalled(storageClass) && this.options.space.fits(bytes, storageClass, use);
+  }
+
+  /** Returns true if accepted data waits for room on the disks of a class. */
+  isStalled(storageClass: number | undefined): boolean {
+    const sharesDisks = ({ row }: ActiveInode): boolean =>
+      this.options.space.mayShareDisks(storageClass, inodeStorageClass(row));
+    return this.stalled.size > 0 && this.stalled.values().some(sharesDisks);
   }
 
   /**

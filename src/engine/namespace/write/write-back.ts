@@ -341,6 +341,12 @@ export class WriteBack {
     this.#options.onInvalidate(ino);
   }
 
+  /** Reports the data that still waits for room as lost, because the daemon stops. */
+  reportStalled(): void {
+    const error = new OperatingError('ENOSPC', 'the daemon has stopped while the disks were full');
+    for (const active of this.poolRoom.stalled) this.reportLoss(active, error);
+  }
+
   /** Gives up the unsaved data of an earlier daemon, and whatever was restored of it. */
   lose(active: ActiveInode): void {
     const error = new OperatingError('EIO', 'the previous daemon ended before it saved the data', {

@@ -128,6 +128,21 @@ for (const [limit, code] of Object.entries(LIMITS) as [keyof typeof LIMITS, stri
   });
 }
 
+t.test('a preallocation is kept although overhead has taken its room', async (t) => {
+  const { namespace, storage, create, write, fill } = await limited(t, 'pool');
+  const file = await create('allocated');
+  await namespace.allocate(...file, 0, 40 * KiB, { keepSize: false, punch: false, zero: false }, root);
+  await fill(await create('filler'));
+  await namespace.syncAll();
+  storage.capacityBytes -= 2 * RESERVE_BYTES + 40 * KiB;
+  await namespace.space.refresh(true);
+  const content = pattern(40 * KiB, 1);
+  t.equal(await write(file, 0, content.subarray(0, 20 * KiB)), 'none');
+  t.equal(await write(file, 20 * KiB, content.subarray(20 * KiB), mapping), 'none');
+  await namespace.fsync(...file);
+  t.ok(content.equals(await contentOf(namespace, file[0])));
+});
+
 t.test('a quota that is lowered keeps no accepted write out, and a copy cannot take claimed room', async (t) => {
   const { namespace, create, write } = await limited(t, 'directory');
   const source = await create('source');
