@@ -162,12 +162,11 @@ export class Admission {
       return { bytes: growthBytes, storageClass, use: 'growth' };
     }
     // Preallocated bytes have their room. Their rows do not, but pages need few and cannot be refused without loss.
-    const restBytes = bytes - cost.preallocatedBytes;
-    const isIndexReady = isMapping || this.options.space.indexHasRoom;
-    if (restBytes === 0 && isIndexReady && !this.room.isStalled(storageClass)) return undefined;
+    const isPromised =
+      cost.preallocatedBytes > 0 && growthBytes === 0 && (isMapping || this.options.space.indexHasRoom);
+    if (isPromised && !this.room.isStalled(storageClass)) return undefined;
     const use = isMapping ? 'mapping' : 'overwrite';
-    const neededBytes = Math.max(1, restBytes);
-    return this.room.has(neededBytes, storageClass, use) ? undefined : { bytes: neededBytes, storageClass, use };
+    return this.room.has(bytes, storageClass, use) ? undefined : { bytes, storageClass, use };
   }
 
   /**
