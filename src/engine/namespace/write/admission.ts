@@ -161,10 +161,12 @@ export class Admission {
     if (growthBytes > 0 && !isMapping && !this.room.has(growthBytes, storageClass)) {
       return { bytes: growthBytes, storageClass, use: 'growth' };
     }
-    // Preallocated bytes have their room. Their rows do not, but pages need few and cannot be refused without loss.
-    const isPromised =
-      cost.preallocatedBytes > 0 && growthBytes === 0 && (isMapping || this.options.space.indexHasRoom);
-    if (isPromised && !this.room.isStalled(storageClass)) return undefined;
+    // Preallocated bytes have their room, but their rows do not. The kernel may send a page of them several times.
+    const { space, metadataStore } = this.options;
+    const isPromised = isMapping
+      ? metadataStore.preallocations.get(active.ino) !== undefined
+      : cost.preallocatedBytes > 0 && space.indexHasRoom;
+    if (isPromised && growthBytes === 0 && !this.room.isStalled(storageClass)) return undefined;
     const use = isMapping ? 'mapping' : 'overwrite';
     return this.room.has(bytes, storageClass, use) ? undefined : { bytes, storageClass, use };
   }
