@@ -261,6 +261,7 @@ export class Daemon {
     }
 
     await monitoring.events.start(this.#lasting);
+    pool.namespace.losses.watch((error) => this.#recordLoss(error));
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
     audit.recordStart({ mountpoint, readOnly });
     schedules.scheduler.task.start(0);
@@ -565,7 +566,7 @@ export class Daemon {
   }
 
   #recordLoss(thrown: unknown): void {
-    const message = `The daemon was stopped while ${asOperatingError(thrown).message}. Its log names the inodes.`;
+    const message = `Data written through the mount is lost: ${asOperatingError(thrown).message}. The daemon's log names the inodes.`;
     this.#monitoring?.events.record({ kind: 'writes-lost', severity: 'critical', message });
   }
 

@@ -15,7 +15,7 @@ import { S3Pool } from '../support/s3-pool.js';
 import { byTier } from '../support/tier.js';
 import { findDifferences, seed, writeCarelessly } from './careless-writers.js';
 
-const DISK_BYTES = 96 * MiB;
+const DISK_BYTES = 256 * MiB;
 const ROOM_BYTES = 12 * MiB;
 const OBJECTS = 8;
 const skip = await lacking('python3');
@@ -66,7 +66,7 @@ t.test('a pool', { skip }, (t) =>
   fillAndEmpty(t, async (pool) => {
     const { bavail, bsize } = await statfs(pool.mountpoint);
     const count = Math.floor((bavail * bsize - ROOM_BYTES) / MiB);
-    await run('dd', ['if=/dev/urandom', `of=${pool.at('ballast')}`, 'bs=1M', `count=${count}`], { limitMs: 600_000 });
+    await run('dd', ['if=/dev/zero', `of=${pool.at('ballast')}`, 'bs=1M', `count=${count}`], { limitMs: 600_000 });
   }),
 );
 

@@ -502,6 +502,8 @@ export class FuseMount implements Mount {
    */
   async tune(readAheadBytes: number, dirtyBytesMax: number): Promise<void> {
     if (this.#entry === undefined || !mayMount()) return;
+    // The answer to INIT lowers the read-ahead, and leaves only at the end of this tick.
+    await this.#clock.yield();
     const suffix = this.#entry.type === BLOCK_MOUNT_TYPE ? '-fuseblk' : '';
     const folder = `/sys/class/bdi/${this.#entry.device}${suffix}`;
     if (readAheadBytes > 0) {

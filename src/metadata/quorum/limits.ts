@@ -7,8 +7,8 @@ import { KiB, MiB } from '../../base/limits.js';
  */
 export const LOG_FILE_BYTES_MAX = 16 * MiB;
 /**
- * A voter starts a new log file before the size above if the present file has reached this share of its disk. Three
- * such files take less than half of a small disk's reserve.
+ * A voter starts a new log file before the size above if the present file has reached this share of its disk's free
+ * space. The log of a full disk then takes little of the reserve.
  */
 export const LOG_FILE_DISK_SHARE = 1 / 64;
 /** The approximate memory overhead of an entry that the leader holds in memory. */

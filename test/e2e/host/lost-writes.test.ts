@@ -55,6 +55,9 @@ t.test('"sync" reports a loss of the daemon before', async (t) => {
   await mapped.change('new');
   await mapped.end();
   await until('the page is refused', async () => (await pool.daemonLog()).join().includes('is lost'));
+  await until('an event says so', async () =>
+    (await pool.ostraka(['events', pool.name, '--json'])).stdout.includes('writes-lost'),
+  );
   await pool.ostraka(['restart', pool.name]);
   t.match((await pool.ostraka(['sync', pool.name], mayFail)).stderr, LOST);
   await pool.ostraka(['restart', pool.name]);

@@ -10,12 +10,20 @@ export class WriteLosses {
   #count = 0;
   #last: OperatingError | undefined;
   #kept: LossRecord = { hasUnreportedLoss: false };
+  #listener: ((error: OperatingError) => void) | undefined;
   readonly #observe = this.observer();
 
   record(error: OperatingError): void {
     this.#count++;
     this.#last = error;
+    if (!this.#kept.hasUnreportedLoss) this.#listener?.(error);
     this.#kept.hasUnreportedLoss = true;
+  }
+
+  /** Tells a listener of the first loss so far, and of the first one after each report. */
+  watch(listener: (error: OperatingError) => void): void {
+    this.#listener = listener;
+    if (this.#last !== undefined) listener(this.#last);
   }
 
   /** Takes over what an earlier daemon has not reported, and leaves the same to the next one. */

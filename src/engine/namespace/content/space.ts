@@ -480,11 +480,12 @@ export class PoolSpace {
   }
 
   /**
-   * If only the estimate of the index's growth leaves no room, waits for the replicas. Resolves with true if it has.
+   * Waits for the replicas, and resolves with true if it has. That helps if only the estimate of the index's growth
+   * leaves no room, or if the log has taken from the reserve.
    */
-  async settleIndex({ bytes, storageClass }: Need): Promise<boolean> {
+  async settleIndex({ bytes, storageClass }: Need, use: RoomUse): Promise<boolean> {
     const spareBytes = this.blobRoomOf(storageClass) - bytes;
-    if (spareBytes < 0 || spareBytes >= this.#indexShareOf(storageClass)) return false;
+    if (use === 'growth' && (spareBytes < 0 || spareBytes >= this.#indexShareOf(storageClass))) return false;
     if (!(await this.#indexSpace.awaitReplicas())) return false;
     await this.#measureAgain();
     return true;

@@ -105,7 +105,7 @@ export class PoolRoom {
       if (isSuccess(outcome) || outcome instanceof OperatingError) return outcome;
       if (!hasGained || fruitlessRounds === FRUITLESS_ROUNDS_MAX) return outcome;
       const { bytes, storageClass, use } = outcome;
-      if ((await space.settleIndex(outcome)) && this.has(bytes, storageClass, use)) continue;
+      if ((await space.settleIndex(outcome, use)) && this.has(bytes, storageClass, use)) continue;
       const successCount = this.#successCount;
       hasGained = await space.reclaimForWrite({ bytes, storageClass });
       if (this.stalled.size > 0) await this.commitAll();

@@ -163,7 +163,13 @@ export class WriteBack {
       check();
       this.#accept(active, offset, data, caller, cost);
     };
-    await this.admission.admit(active, () => ranges, caller.writesMapping === true, accept);
+    try {
+      await this.admission.admit(active, () => ranges, caller.writesMapping === true, accept);
+    } catch (thrown) {
+      // The kernel drops its pages after a refusal, and a new daemon would need them for the earlier writes.
+      if ((active.top?.liveBytes ?? 0) > 0) await this.commit(active);
+      throw thrown;
+    }
   }
 
   /** Works like `write`, for data that an earlier daemon has accepted. */

@@ -139,11 +139,12 @@ function packRecords(records: readonly LogRecord[]): PackedRecords {
 }
 
 /**
- * On a small disk, files of the usual size would use up the reserve, which a full pool needs to reclaim space (I18).
+ * On a full disk, files of the usual size would use up the reserve, which the pool needs for overwrites and to reclaim
+ * space (I18, I22).
  */
 async function fileBytesMaxOn(disk: WriterOptions['disk']): Promise<number> {
-  const { totalBytes } = await disk.capacity();
-  return Math.min(LOG_FILE_BYTES_MAX, Math.max(LOG_PREALLOCATE_BYTES, totalBytes * LOG_FILE_DISK_SHARE));
+  const { freeBytes } = await disk.capacity();
+  return Math.min(LOG_FILE_BYTES_MAX, Math.max(LOG_PREALLOCATE_BYTES, freeBytes * LOG_FILE_DISK_SHARE));
 }
 
 export class VoterWriter {
@@ -220,7 +221,10 @@ export class VoterWriter {
     const last = must(records.at(-1), 'there is something to append');
     if (this.#offset >= LOG_PREALLOCATE_BYTES) this.#fileBytesMax ??= await fileBytesMaxOn(disk);
     const startsFile = this.#file === undefined || this.#offset >= (this.#fileBytesMax ?? Infinity);
-    if (startsFile) await this.#startFile();
+    if (startsFile) {
+      this.#fileBytesMax = undefined;
+      await this.#startFile();
+    }
     const file = must(this.#file, 'a log file is open');
     if (startsFile) await disk.syncDirectory(QUORUM_DIRECTORY);
     const { writes, places, rows } = packRecords(records);

@@ -143,6 +143,14 @@ t.test('a preallocation is kept although overhead has taken its room', async (t)
   t.ok(content.equals(await contentOf(namespace, file[0])));
 });
 
+t.test('a refusal commits the writes that only the pages of the kernel could restore', async (t) => {
+  const { namespace, create, write } = await limited(t, 'directory');
+  const file = await create('file');
+  await write(file, 0, pattern(ROOM_BYTES - 4 * KiB, 1));
+  t.equal(await write(file, ROOM_BYTES - 4 * KiB, pattern(8 * KiB, 2)), 'EDQUOT');
+  t.equal(namespace.status().usedBytes, ROOM_BYTES - 4 * KiB);
+});
+
 t.test('a quota that is lowered keeps no accepted write out, and a copy cannot take claimed room', async (t) => {
   const { namespace, create, write } = await limited(t, 'directory');
   const source = await create('source');
