@@ -47,6 +47,8 @@ export function reserveBytes(totalBytes: number): number {
  */
 export const OVERWRITE_RESERVE_LEFT = 0.8125;
 export const MAPPING_RESERVE_LEFT = 0.625;
+/** The fraction that a write into preallocated space leaves, whose room the index may have taken since. */
+export const PROMISED_RESERVE_LEFT = 0.375;
 /** The fraction of the reserve that a repack leaves for the log, the replica and an index backup. */
 export const REPACK_RESERVE_LEFT = 0.25;
 /**

@@ -385,6 +385,7 @@ export class MemoryStorage implements Storage {
       usableFreeBytes,
       overwriteFreeBytes: freeBytes(this.overwriteReserveBytes),
       mappingFreeBytes: freeBytes(2 * this.overwriteReserveBytes),
+      promisedFreeBytes: freeBytes(Math.max(3 * this.overwriteReserveBytes, (3 * this.reserveBytes) / 4)),
       refusal: undefined,
       rawTotalBytes: this.capacityBytes * 1.5,
       rawFreeBytes: usableFreeBytes * 1.5,

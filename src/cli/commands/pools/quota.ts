@@ -53,9 +53,9 @@ and before redundancy. Every file, directory and symbolic link is one inode.
 Older versions and the parts of uploads count too.
 
 An operation that would exceed a quota fails with EDQUOT, "Disk quota exceeded",
-or in S3 with QuotaExceeded. For writes, the error can come from write, fsync or
-close, but never after a successful close. Deleting files and overwriting
-existing data always work. df on a directory shows its limit and what is left.
+or in S3 with QuotaExceeded. A write that has succeeded is stored. Deleting
+files and overwriting existing data always work. df on a directory shows its
+limit and what is left.
 
 Quotas can be nested and combined, and all that cover a file apply to it. The
 root of the mount can have a quota too.

@@ -191,9 +191,10 @@ export interface PoolCapacity {
   /** The amount of user data that all disks together can hold in the class that was asked for, by default class 0. */
   readonly usableBytes: number;
   readonly usableFreeBytes: number;
-  /** The free space together with the share of the reserve that overwrites may use, and that mappings may use. */
+  /** The free space together with the share of the reserve that overwrites, mappings and preallocations may use. */
   readonly overwriteFreeBytes: number;
   readonly mappingFreeBytes: number;
+  readonly promisedFreeBytes: number;
   /** The raw space that compaction can free, on disks whose file systems cannot punch holes. */
   readonly rawDeadBytes?: number;
   /** The raw space that is missing from the reserves of the disks. Freed space goes there first. */

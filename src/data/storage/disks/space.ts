@@ -17,6 +17,7 @@ import {
   CAPACITY_TIMEOUT_MS,
   MAPPING_RESERVE_LEFT,
   OVERWRITE_RESERVE_LEFT,
+  PROMISED_RESERVE_LEFT,
   REPACK_RESERVE_LEFT,
   reserveBytes,
   SEGMENT_RESERVE_SHARE,
@@ -267,6 +268,7 @@ export class DiskSpace {
       usableFreeBytes: usableFree(1),
       overwriteFreeBytes: usableFree(OVERWRITE_RESERVE_LEFT),
       mappingFreeBytes: usableFree(MAPPING_RESERVE_LEFT),
+      promisedFreeBytes: usableFree(PROMISED_RESERVE_LEFT),
       refusal,
     };
   }

@@ -59,15 +59,16 @@ export interface Need {
 }
 
 /**
- * What space is wanted for. `growth` must leave the disks' reserve alone, of which `overwrite` and `mapping` may take a
- * share.
+ * What space is wanted for. `growth` must leave the disks' reserve alone, of which the others may take a share.
+ * `promised` is for a file that has a preallocation, and may also take the space that is preallocated.
  */
-export type RoomUse = 'growth' | 'overwrite' | 'mapping';
+export type RoomUse = 'growth' | 'overwrite' | 'mapping' | 'promised';
 
 const FREE_BYTES_OF_USE = {
   growth: 'usableFreeBytes',
   overwrite: 'overwriteFreeBytes',
   mapping: 'mappingFreeBytes',
+  promised: 'promisedFreeBytes',
 } as const satisfies Record<RoomUse, keyof PoolCapacity>;
 
 /** Frees space of one kind, and resolves with true if there was any. */
@@ -101,6 +102,7 @@ const NO_CAPACITY: PoolCapacity = {
   usableFreeBytes: 0,
   overwriteFreeBytes: 0,
   mappingFreeBytes: 0,
+  promisedFreeBytes: 0,
   refusal: undefined,
 };
 
@@ -461,7 +463,8 @@ export class PoolSpace {
     const usedBytes = this.#storedBytes + this.#unpackedBytes;
     if (storageClass !== undefined || this.#capacities.size <= 1) {
       const number = storageClass ?? 0;
-      return this.#capacityOf(number)[FREE_BYTES_OF_USE[use]] - usedBytes - this.#claimedBytes(number);
+      const claimedBytes = this.#claimedBytes(number, use !== 'promised');
+      return this.#capacityOf(number)[FREE_BYTES_OF_USE[use]] - usedBytes - claimedBytes;
     }
     return Math.max(...this.#capacities.keys().map((number) => this.blobRoomOf(number, use)));
   }
@@ -469,7 +472,7 @@ export class PoolSpace {
   /** Returns true if the disks and the index have room for this much data, by the last measurement. */
   fits(bytes: number, storageClass: number | undefined, use: RoomUse): boolean {
     if (this.#isOld) this.refresh().catch(ignoreUntilRetry);
-    const hasIndexRoom = this.#indexSpace.takes(Math.min(bytes, COMMIT_INLINE_BYTES_MAX));
+    const hasIndexRoom = use === 'promised' || this.#indexSpace.takes(Math.min(bytes, COMMIT_INLINE_BYTES_MAX));
     const indexBytes = use === 'growth' ? this.#indexShareOf(storageClass) : 0;
     return hasIndexRoom && this.blobRoomOf(storageClass, use) - indexBytes >= bytes;
   }
@@ -492,10 +495,10 @@ export class PoolSpace {
   }
 
   /** Returns the claims on the disks of a class, as user data of that class. */
-  #claimedBytes(storageClass: number): number {
+  #claimedBytes(storageClass: number, countsPreallocated = true): number {
     let claimedBytes = 0;
     for (const [other, { pendingBytes, preallocatedBytes }] of this.#claims.byClass) {
-      const bytes = pendingBytes + preallocatedBytes;
+      const bytes = pendingBytes + (countsPreallocated ? preallocatedBytes : 0);
       if (other === storageClass) {
         claimedBytes += bytes;
       } else if (bytes > 0 && this.mayShareDisks(storageClass, other)) {

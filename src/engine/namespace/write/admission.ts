@@ -10,6 +10,7 @@ import { COMMIT_INLINE_BYTES_MAX } from '../../../base/limits.js';
 import type { ByteRange } from '../../../data/storage/api/storage.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import type { RoomUse } from '../content/space.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
@@ -161,13 +162,13 @@ export class Admission {
     if (growthBytes > 0 && !isMapping && !this.room.has(growthBytes, storageClass)) {
       return { bytes: growthBytes, storageClass, use: 'growth' };
     }
-    // Preallocated bytes have their room, but their rows do not. The kernel may send a page of them several times.
-    const { space, metadataStore } = this.options;
+    let use: RoomUse = isMapping ? 'mapping' : 'overwrite';
+    // The kernel may send a preallocated page several times.
     const isPromised = isMapping
-      ? metadataStore.preallocations.get(active.ino) !== undefined
-      : cost.preallocatedBytes > 0 && space.indexHasRoom;
-    if (isPromised && growthBytes === 0 && !this.room.isStalled(storageClass)) return undefined;
-    const use = isMapping ? 'mapping' : 'overwrite';
+      ? this.options.metadataStore.preallocations.get(active.ino) !== undefined
+      : cost.preallocatedBytes > 0 && this.options.space.indexHasRoom;
+    // A promise does not prove that the room is there. The file may have got another class since, or a disk has left.
+    if (isPromised && growthBytes === 0) use = 'promised';
     return this.room.has(bytes, storageClass, use) ? undefined : { bytes, storageClass, use };
   }
 

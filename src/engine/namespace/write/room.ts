@@ -45,11 +45,12 @@ export class PoolRoom {
     return !this.isStalled(storageClass) && this.options.space.fits(bytes, storageClass, use);
   }
 
-  /** Returns true if accepted data waits for room on the disks of a class. */
+  /** Returns true if accepted data waits for room on the disks of a class, or on those of every class. */
   isStalled(storageClass: number | undefined): boolean {
-    const sharesDisks = ({ row }: ActiveInode): boolean =>
-      this.options.space.mayShareDisks(storageClass, inodeStorageClass(row));
-    return this.stalled.size > 0 && this.stalled.values().some(sharesDisks);
+    if (this.stalled.size === 0) return false;
+    const { space, metadataStore } = this.options;
+    if (storageClass === undefined) return metadataStore.classes.all().every(({ number }) => this.isStalled(number));
+    return this.stalled.values().some(({ row }) => space.mayShareDisks(storageClass, inodeStorageClass(row)));
   }
 
   /**

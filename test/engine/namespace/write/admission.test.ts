@@ -143,6 +143,21 @@ t.test('a preallocation is kept although overhead has taken its room', async (t)
   t.ok(content.equals(await contentOf(namespace, file[0])));
 });
 
+t.test('a preallocation whose room has gone accepts only what can be stored', async (t) => {
+  const { namespace, storage, create, write } = await limited(t, 'pool');
+  const file = await create('allocated');
+  await namespace.allocate(...file, 0, 380 * KiB, { keepSize: true, punch: false, zero: false }, root);
+  storage.capacityBytes = 0;
+  await namespace.space.refresh(true);
+  const content = pattern(380 * KiB, 1);
+  let bytes = 0;
+  while (bytes < content.length && (await write(file, bytes, content.subarray(bytes, bytes + 20 * KiB))) === 'none') {
+    bytes += 20 * KiB;
+  }
+  await namespace.fsync(...file);
+  t.ok(bytes > 0 && content.subarray(0, bytes).equals(await contentOf(namespace, file[0])));
+});
+
 t.test('a refusal commits the writes that only the pages of the kernel could restore', async (t) => {
   const { namespace, create, write } = await limited(t, 'directory');
   const file = await create('file');
