@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { about, texts, text, count, flag } from '../../base/data/schemas.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { clusterReportSchema } from '../monitoring/api/cluster-report.js';
 import { consoleSettingsSchema } from '../../pool/config/console-settings.js';
 import { s3SettingsSchema, websiteSettingsSchema } from '../../pool/config/s3-settings.js';
@@ -82,9 +83,10 @@ export const serviceOperations = [
     ...reading,
     answer: nothing,
     async run({ pool: { namespace } }) {
-      await namespace.syncAll();
-      const loss = namespace.losses.takeUnreported();
-      if (loss !== undefined) throw loss;
+      const failure = await namespace.syncAll().catch(asOperatingError);
+      // A failure may pass, so a loss must not hide behind it.
+      const error = namespace.losses.takeUnreported() ?? failure;
+      if (error instanceof OperatingError) throw error;
       return {};
     },
   }),
