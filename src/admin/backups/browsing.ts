@@ -1,19 +1,20 @@
 /**
- * Looks into the points of a pool's own backups. No operation returns the content of a file, so no token can read any.
- * Only the console's operator downloads, who may also read the pool's own files.
+ * Looks into the points of a pool's own backups. No token can read the content of a file in them. Only the console's
+ * operator and the owner of the control socket can, who may also read the pool's own files.
  */
 import * as v from 'valibot';
-import { about, text } from '../../base/data/schemas.js';
+import { about, count, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
 import type { OpenPoint } from '../../copies/backup/restore/browse/backup-reader.js';
 import { fileReportSchema } from '../../copies/backup/restore/browse/file-report.js';
-import { openDestination } from '../../copies/backup/destinations/open-destination.js';
+import { accessSchema } from '../../copies/backup/common/definitions.js';
+import { openDestination, refuseSealed } from '../../copies/backup/destinations/open-destination.js';
 import { incompleteSchema, pointReportSchema } from '../../copies/backup/common/results.js';
 import type { BackupWork } from '../../copies/backup/common/backup-context.js';
 import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import type { ArchiveSource, BackupSelection } from '../../frontend/console/api/archive-source.js';
-import { operation } from '../api/operation.js';
+import { always, operation } from '../api/operation.js';
 import { splitBackupPath, path } from './fields.js';
 import { ownBackup } from './own-backup.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
@@ -73,6 +74,31 @@ export async function openSelection(
 }
 
 export const browseOperations = [
+  operation({
+    name: 'backup-access',
+    summary: 'Return what opens a backup, for a command that reads its destination itself',
+    route: 'one',
+    access: 'socket',
+    changes: false,
+    discloses: true,
+    request: { name: text },
+    answer: v.object({
+      access: accessSchema,
+      whole: about("The address of a whole cluster's backup, of which `access` is one part.", v.optional(text)),
+      partition: v.optional(count),
+      own: v.object({ pool: text, lastState: v.optional(text) }),
+      damaged: about('The points that a check has found incomplete.', texts),
+    }),
+    audit: { fields: ['name'], when: always },
+    async run({ backups, cluster }, { name }) {
+      const backup = await backups.definitions.get(name);
+      const { target, whole, damage } = backup;
+      refuseSealed(target);
+      const own = ownBackup(backups.backupContext, backup);
+      const partition = whole === undefined ? undefined : (cluster?.partition ?? 0);
+      return { access: target, whole, partition, own, damaged: damage?.points ?? [] };
+    },
+  }),
   operation({
     name: 'backup-files',
     summary: "List a directory of a point in a backup's repository, by the bytes of the names",

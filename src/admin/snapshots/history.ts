@@ -6,6 +6,7 @@ import { nameFromStored, storedName, unescapeName } from '../../base/printable.j
 import { SUBCODES } from '../../base/subcodes.js';
 import { respell } from '../../base/values/spellings.js';
 import type { EntrySpace, FileVersion, FoundPath, SpaceSums } from '../../engine/namespace/api/path-history.js';
+import type { PathTest } from '../../engine/namespace/api/path-history.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { always, operation, type Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
@@ -179,32 +180,28 @@ export type FoundPathReport = Infer<typeof foundPathSchema>;
 
 const findStateSchema = v.object({ examined, is_cut: about('More paths match than the limit allows.', flag) });
 
-const folded = (name: string): string => name.normalize('NFC').toLowerCase();
-
-/** Returns a test for names that contain the parts of `wanted` in order, whatever lies between them. */
-function nameTest(wanted: string): (stored: string) => boolean {
-  const parts = folded(wanted).split('*');
-  return (stored) => {
-    const name = /[^ -~]/.test(stored) ? folded(nameFromStored(stored)) : stored.toLowerCase();
-    let from = 0;
-    for (const part of parts) {
-      const at = name.indexOf(part, from);
-      if (at < 0) return false;
-      from = at + part.length;
-    }
-    return true;
-  };
+async function pathTest(typed: string, ignoresCase: boolean | undefined): Promise<PathTest> {
+  const { PathPattern } = await import('../../copies/backup/restore/browse/pattern.js');
+  const pattern = PathPattern.forSearch(typed, ignoresCase);
+  const decoded = (stored: string): string => (/[^ -~]/.test(stored) ? nameFromStored(stored) : stored);
+  if (pattern.isWord) return (name) => pattern.matchesName(decoded(name));
+  return (_, path, isDirectory) => pattern.matches(`/${decoded(path.join('/'))}`, isDirectory);
 }
 
 function findTask(
   context: OperationContext,
-  request: Parsed<typeof pathFields> & { readonly name: string; readonly limit: number },
+  request: Parsed<typeof pathFields> & {
+    readonly name: string;
+    readonly limit: number;
+    readonly ignoreCase?: boolean | undefined;
+  },
 ): PagedTask<FoundPathReport, Infer<typeof findStateSchema>> {
   const start: Infer<typeof findStateSchema> = { examined: 0, is_cut: false };
   const { name, limit } = request;
   return new PagedTask(context.clock, start, (task) =>
     onPath(context, request, async (top) => {
-      const found = await context.pool.namespace.history.find(top, nameTest(name), limit + 1, (names) => {
+      const matches = await pathTest(name, request.ignoreCase);
+      const found = await context.pool.namespace.history.find(top, matches, limit + 1, (names) => {
         task.state = { ...task.state, examined: names };
         return task.pace();
       });
@@ -263,7 +260,11 @@ export const historyOperations = [
     changes: false,
     request: {
       ...pathFields,
-      name: about('A part of the name, in any case. * stands for any text.', v.pipe(text, v.nonEmpty())),
+      name: about(
+        'A part of a name, or a name or a path with the wildcards of .gitignore.',
+        v.pipe(text, v.nonEmpty()),
+      ),
+      ignoreCase: about('A path matches in any case too, as a name always does.', v.optional(flag)),
       limit: v.optional(integer(1, FOUND_PATHS_MAX), FOUND_PATHS_MAX),
     },
     answer: taskPageSchema(foundPathSchema, findStateSchema),

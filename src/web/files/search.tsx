@@ -47,7 +47,7 @@ export function FileSearch({ top, text }: { readonly top: BrowserPath; readonly 
   return (
     <>
       <Notice>
-        These names contain <strong>{text}</strong>, now or in a snapshot.{' '}
+        These names match <strong>{text}</strong>, now or in a snapshot.{' '}
         {load.data?.state.is_cut === true && `Only the first ${formatCount(FOUND_MAX)} are shown. `}
         <a href={folderLink(top)}>Back to the folder</a>
       </Notice>

@@ -116,6 +116,7 @@ t.test('few operations were left out', async (t) => {
   const onlyOnSocket = [
     'send',
     'receive',
+    'backup-access',
     'backup-serve',
     'stream-exchange',
     'server-start',

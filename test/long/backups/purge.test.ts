@@ -13,7 +13,8 @@ void t.test('a mirror goes on after a purge, and a restore names what its own po
   const purged = await source.ostraka(['snapshot', 'purge', source.name, 'scan', '--yes']);
   t.match(purged.stdout, /from 1 snapshot[^]*keeps it until backup "copy" has run again/);
   t.has(await pair.run(), { is_full: false });
-  t.match((await source.ostraka(['snapshot', 'find', source.name, 'scan'])).stdout, /No name matches/);
+  const found = await source.ostraka(['snapshot', 'find', source.name, 'scan'], { mayFail: true });
+  t.match(found, { code: 3, stdout: /No name matches/ });
 
   await other.ostraka(['snapshot', 'purge', other.name, `${COPY}/scan`, '--yes']);
   const listed = await source.ostraka(['backup', 'list', source.name, COPY, '--json']);

@@ -1,4 +1,4 @@
-/** `ostraka backup ls` and `ostraka backup find`: show the files in a backup, without a pool. */
+/** `ostraka backup ls` and `ostraka backup find`: show the files in a backup. */
 import { splitBackupPath } from '../../../admin/backups/fields.js';
 import { plural } from '../../../base/plural.js';
 import type { BackupReader } from '../../../copies/backup/restore/browse/backup-reader.js';
@@ -8,10 +8,12 @@ import type { IncompleteReport } from '../../../copies/backup/common/results.js'
 import { command } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
-import { onlyOne, poolPath } from '../../shared/parameters.js';
+import { onlyOne } from '../../shared/parameters.js';
+import { IGNORE_CASE, PATTERN_ABOUT, PATTERN_HELP } from '../../shared/search.js';
 import { formatSize, formatTime } from '../../shared/values.js';
-import { FROM_ADDRESS, withReader } from './direct.js';
+import { pointChoice, withReader } from './direct.js';
 import { POINT_CHOICE } from './restore.js';
+import { findBackupSource, FROM_BACKUP, sourceArguments } from './source.js';
 import { incompleteLines } from './transfers.js';
 
 /** The rows that are aligned and printed together. */
@@ -88,21 +90,22 @@ function warnOfData(output: Output, { kind }: BackupReader): void {
   }
 }
 
-export const ls = command('ls', 'list the files of a point in time, without any pool', {
+export const ls = command('ls', 'list the files of a point in time, also without any pool', {
   takes: {
-    '[PATH]': poolPath('a directory or a file, from the top of what was copied'),
-    ...FROM_ADDRESS,
+    ...sourceArguments('a PATH from the top of what was copied'),
+    ...FROM_BACKUP,
     ...POINT_CHOICE,
     '-r, --recursive': 'also list what the directories contain',
   },
   help: 'It chooses the point as "backup restore" does. "ostraka backup list" shows the\npoints.',
-  examples: ['--from /mnt/usb/nas', '--from s3://backups/nas --at yesterday -r 2024'],
+  examples: ['photos usb 2024', '--from /mnt/usb/nas', '--from s3://backups/nas --at yesterday -r 2024'],
 }).action(async (session, given) => {
   const { output } = session;
-  const path = splitBackupPath(given.path ?? '/');
+  const source = await findBackupSource(session, given, 1);
+  const path = splitBackupPath(source.operand ?? '/');
   const { PointListing } = await import('../../../copies/backup/restore/browse/listing.js');
-  await withReader(session, given, async (reader) => {
-    const point = await reader.open(given);
+  await withReader(session, source, given, async (reader) => {
+    const point = await reader.open(pointChoice(source, given));
     const listing = await PointListing.open(point, path);
     if (!listing.isFile) warnOfData(output, reader);
     async function* files(): AsyncGenerator<FileReport, void, undefined> {
@@ -120,33 +123,34 @@ export const ls = command('ls', 'list the files of a point in time, without any 
 
 export const find = command('find', 'search the points in time for files, and show their versions', {
   takes: {
-    '[PATTERN]': poolPath('a name or a path, with the wildcards of .gitignore'),
-    ...FROM_ADDRESS,
+    ...sourceArguments(`the PATTERN, which is ${PATTERN_ABOUT}`),
+    ...FROM_BACKUP,
     '--path <PATH>': { ...onlyOne('only this directory or file, from the top of what was copied'), inPool: true },
-    '-i, --ignore-case': 'let the pattern match capital and small letters alike',
+    ...IGNORE_CASE,
     ...POINT_CHOICE,
   },
   help: `
-It needs no pool, and searches all points unless --at or --point chooses one.
+It searches all points unless --at or --point chooses one.
 Each line is one version of a file, with the first and the last point that have
 it. Versions differ in their size or their time of modification.
 
-A pattern without a slash matches a name at any depth. A directory that matches
-is listed with its contents. If nothing matches, the exit code is 3.`,
-  examples: ["--from /mnt/usb/nas -i '*.jpg'", '--from /mnt/usb/nas --path 2024/taxes.ods'],
+${PATTERN_HELP}`,
+  examples: ['photos usb beach', "--from /mnt/usb/nas '*.jpg'", '--from /mnt/usb/nas --path 2024/taxes.ods'],
 }).action(async (session, given) => {
   const { output } = session;
-  const { pattern: typed, ignoreCase = false } = given;
+  const { ignoreCase = false } = given;
+  const source = await findBackupSource(session, given, 1);
+  const typed = source.operand;
   if (typed === undefined && given.path === undefined) session.usage('give a pattern, or a file with --path');
   if (typed === undefined && ignoreCase) session.usage('--ignore-case needs a pattern');
   const { PathPattern } = await import('../../../copies/backup/restore/browse/pattern.js');
   const { findVersions } = await import('../../../copies/backup/restore/browse/find.js');
-  const pattern = typed === undefined ? undefined : new PathPattern(typed, ignoreCase);
+  const pattern = typed === undefined ? undefined : PathPattern.forSearch(typed, ignoreCase);
   const path = given.path === undefined ? undefined : splitBackupPath(given.path);
-  const count = await withReader(session, given, (reader) => {
+  const count = await withReader(session, source, given, (reader) => {
     warnOfData(output, reader);
     const versions = findVersions(reader, {
-      choice: given,
+      choice: pointChoice(source, given),
       path,
       pattern,
       onProgress: (done, all) =>

@@ -1,32 +1,24 @@
-/** Opens a backup by its address. The command contacts the destination itself, so it needs no pool. */
+/** Opens a backup for reading. The command contacts the destination itself, so with an address it needs no pool. */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import type { BackupReader } from '../../../copies/backup/restore/browse/backup-reader.js';
 import type { OpenPart } from '../../../copies/backup/restore/partitions/choose-parts.js';
+import type { PointChoice } from '../../../copies/backup/restore/points/choose-point.js';
 import type { DestinationAccess } from '../../../copies/backup/common/definitions.js';
 import type { DestinationOptions } from '../../../copies/backup/destinations/destination.js';
 import { TransferMeter } from '../../../copies/backup/common/meter.js';
-import { normaliseDestination, openDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { openDestination } from '../../../copies/backup/destinations/open-destination.js';
 import { destinationKind, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { partAddress } from '../../../copies/backup/transfer/part-address.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { CommandSession } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
-import { KEY_FILE, ownCredentials, unlockRepositoryHeader } from './places.js';
+import { ownCredentials, unlockRepositoryHeader, warnOfUnreadKey } from './places.js';
+import type { BackupSource } from './source.js';
 import { progressBar } from './transfers.js';
 
 const PROGRESS_MS = 200;
-
-/** The options that name a backup by its address and its key file. */
-export const FROM_ADDRESS = {
-  '--from <ADDRESS>': {
-    about: 'an ssh:// or s3:// address, or the path of a directory',
-    parse: normaliseDestination,
-    required: true,
-  },
-  ...KEY_FILE,
-} as const;
 
 /** Returns the options with which the command itself opens a destination. */
 export function directOptions(): DestinationOptions {
@@ -79,10 +71,14 @@ export async function checkAllPartitions(
   if (flaws.length > 0) process.exitCode = exitCodes.incomplete.code;
 }
 
-interface Source {
-  readonly from: string;
+interface ReadOptions {
   readonly backupKeyFile: string | undefined;
   readonly limit?: number | undefined;
+}
+
+/** Returns the choice of a point, with what a pool knows of its own backup. */
+export function pointChoice({ known }: BackupSource, { at, point, source }: PointChoice): PointChoice {
+  return { at, point, source, own: known?.own, damaged: known?.damaged };
 }
 
 /**
@@ -91,13 +87,15 @@ interface Source {
  */
 export async function withReader<T>(
   session: CommandSession,
-  { from, backupKeyFile, limit }: Source,
+  { address: from, known }: BackupSource,
+  { backupKeyFile, limit }: ReadOptions,
   use: (reader: BackupReader, options: DestinationOptions) => Promise<T>,
 ): Promise<T> {
-  const access = await readDestinationAccess(session, from, backupKeyFile);
+  if (known !== undefined) warnOfUnreadKey(session, backupKeyFile);
+  const access = known?.access ?? (await readDestinationAccess(session, from, backupKeyFile));
   const options = { ...directOptions(), limit };
   const { BackupReader } = await import('../../../copies/backup/restore/browse/backup-reader.js');
-  const partition = access.address === from ? undefined : 0;
+  const partition = access.address === from ? undefined : (known?.partition ?? 0);
   const reader = new BackupReader((address) => openDestination({ ...access, address }, options), from, partition);
   const show = progressBar(session.output);
   const stop = repeatEvery(systemClock, PROGRESS_MS, () => {

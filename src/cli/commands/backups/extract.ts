@@ -11,9 +11,10 @@ import { command } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { onlyOne } from '../../shared/parameters.js';
 import { formatSize, formatTime } from '../../shared/values.js';
-import { FROM_ADDRESS, withReader } from './direct.js';
+import { pointChoice, withReader } from './direct.js';
 import { LIMIT } from './places.js';
 import { POINT_CHOICE, POINT_PATHS } from './restore.js';
+import { findBackupSource, FROM_BACKUP, sourceArguments } from './source.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Only the last name of the path may be missing. */
@@ -24,9 +25,10 @@ async function physical(path: string): Promise<string> {
   return parent === undefined ? path : join(parent, basename(path));
 }
 
-export const extract = command('extract', 'restore a point in time into an ordinary directory, without any pool', {
+export const extract = command('extract', 'restore a point in time into an ordinary directory, also without a pool', {
   takes: {
-    ...FROM_ADDRESS,
+    ...sourceArguments(),
+    ...FROM_BACKUP,
     '--to <DIR>': { ...onlyOne('the directory that gets the files; it is made if its parent exists'), required: true },
     ...POINT_CHOICE,
     ...POINT_PATHS,
@@ -46,14 +48,19 @@ cannot store is changed. The command reports each such name.
 
 Nothing is replaced. A name that DIR already has, and a file that is damaged or
 cannot be written, is named and left out, and the exit code is 10.`,
-  examples: ['--from /mnt/usb/nas --to restored', '--from s3://backups/nas --to . --path 2024/a.jpg'],
+  examples: [
+    'photos usb --to restored',
+    '--from /mnt/usb/nas --to restored',
+    '--from s3://backups/nas --to . --path 2024/a.jpg',
+  ],
 }).action(async (session, given) => {
   const { output } = session;
   if (given.to === '') refuse('EINVAL', 'the directory after --to is empty', 'Write . for the current directory.');
   const paths = (given.path ?? ['/']).map(splitBackupPath);
   if (paths.length > INCLUDED_PATHS_MAX) session.usage(`give --path at most ${INCLUDED_PATHS_MAX} times`);
   const to = await physical(given.to);
-  if (isDirectoryAddress(given.from) && isInsideDirectory(to, await physical(given.from))) {
+  const source = await findBackupSource(session, given, 0);
+  if (isDirectoryAddress(source.address) && isInsideDirectory(to, await physical(source.address))) {
     refuse('EINVAL', `${to} is inside the backup`, 'Choose another directory.');
   }
 
@@ -61,8 +68,8 @@ cannot be written, is named and left out, and the exit code is 10.`,
   const onProblem = ({ path, reason }: ExtractionProblem): void => output.warning(`${path}: ${reason}.`);
   const onRenaming = ({ path, to: stored, reason }: Renaming): void =>
     output.warning(`${path} is extracted as ${stored}: ${reason}.`);
-  const result = await withReader(session, given, (reader, work) =>
-    extraction.extract(reader, { choice: given, paths, to, onProblem, onRenaming }, work),
+  const result = await withReader(session, source, given, (reader, work) =>
+    extraction.extract(reader, { choice: pointChoice(source, given), paths, to, onProblem, onRenaming }, work),
   );
   output.warnings(result.notes);
   const amount = `${plural(result.files, 'file')} (${formatSize(result.bytes)})`;

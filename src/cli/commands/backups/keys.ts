@@ -2,14 +2,14 @@
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { deriveSlotKey, slotFingerprint } from '../../../base/crypto/key-slots.js';
 import { refuse } from '../../../base/errors.js';
-import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
 import { destinationKind } from '../../../copies/backup/destinations/kinds.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
 import { checkAllPartitions } from './direct.js';
 import { lastingKeyPath } from './key-file.js';
-import { KEY_FILE, ownCredentials, unlockRepositoryHeader } from './places.js';
+import { ownCredentials, unlockRepositoryHeader } from './places.js';
 import { printSheet } from './sheet.js';
+import { findBackupSource, FROM_BACKUP, sourceArguments } from './source.js';
 import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
 
 export const changeKey = remoteCommand('change-key', 'replace the key or passphrase of a backup', {
@@ -56,17 +56,20 @@ backup at another address.`,
 
 export const testKey = command('test-key', 'test whether a key opens a backup, and print its fingerprint', {
   takes: {
-    '--from <ADDRESS>': { about: 'a directory or an s3:// address', required: true, parse: normaliseDestination },
-    ...KEY_FILE,
+    ...sourceArguments(),
+    ...FROM_BACKUP,
   },
   help: `
-The command needs no pool, and reads no file's data. Compare the
-fingerprint with that on the recovery sheet.`,
-  examples: ['--from /mnt/usb/nas --backup-key-file key'],
-}).action(async (session, { from: address, backupKeyFile: file }) => {
+With an address, the command needs no pool. It reads no file's data. Compare
+the fingerprint with that on the recovery sheet.`,
+  examples: ['--from /mnt/usb/nas --backup-key-file key', 'photos usb --backup-key-file key'],
+}).action(async (session, given) => {
+  const { backupKeyFile: file } = given;
+  const { address, known } = await findBackupSource(session, given, 0);
   if (!destinationKind(address).needsKey) refuse('EINVAL', 'a backup over ssh has no key');
   const { findRepository, readCurrentSlot } = await import('../../../copies/backup/repository/open-repository.js');
-  const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
+  const credentials = known?.access.credentials ?? ownCredentials(session, address);
+  const options = { address, credentials, clock: systemClock, random: systemRandom };
   const { header, ...found } = await findRepository(options);
   const key = await unlockRepositoryHeader(session, header, file);
   if (key.slot === undefined) refuse('EINVAL', 'the backup at this address is not encrypted');

@@ -6,14 +6,15 @@ import type { BackupReport, CopiesReport, MirrorReport } from '../../../copies/b
 import { shortId, withDoubts } from '../../../copies/backup/restore/points/choose-point.js';
 import { listPoints } from '../../../copies/backup/restore/points/list-points.js';
 import { isAtRisk } from '../../../copies/backup/common/damage-text.js';
-import { normaliseDestination, withDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { withDestination } from '../../../copies/backup/destinations/open-destination.js';
 import type { PointReport } from '../../../copies/backup/common/results.js';
-import { remoteCommand, type CommandSession } from '../../shared/command.js';
+import { createSession, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import type { Cell, Output } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
 import { readDestinationAccess, checkAllPartitions, directOptions } from './direct.js';
 import { KEY_FILE, warnOfUnreadKey } from './places.js';
+import { isBackupName, onlyPool, parseBackupSource } from './source.js';
 
 function stateOf(backup: BackupReport): string {
   const { running, last_failure: failure, overdue, last_good: good, damage } = backup;
@@ -110,17 +111,21 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
     '[NAME]': 'the pool',
     '[BACKUP]': "list the points at this backup's destination",
     '--from <ADDRESS>': {
-      about: 'list the points at this address, without any pool',
-      parse: normaliseDestination,
+      about: 'list the points at this address, without any pool, or those of the backup of this name',
+      parse: parseBackupSource,
       local: true,
     },
     ...KEY_FILE,
   },
   examples: ['photos', 'photos cloud', '--from s3://backups/nas --backup-key-file key'],
-}).action(async (session, { backup: name, from, backupKeyFile: file }) => {
+}).action(async (named, { backup, from: source, backupKeyFile: file }) => {
+  if (source !== undefined && backup !== undefined) named.usage('give either a backup or --from');
+  const isName = source !== undefined && isBackupName(source);
+  const name = isName ? source : backup;
+  const from = isName ? undefined : source;
+  const session = isName && named.pool === '' ? createSession({ ...named, pool: await onlyPool(named) }) : named;
   const { output, pool } = session;
   if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');
-  if (from !== undefined && name !== undefined) session.usage('give either a backup or --from');
   if (from === undefined) warnOfUnreadKey(session, file);
   if (from !== undefined) return printPoints(output, await pointsAt(session, from, file));
   const showCopies: Show = async (own, client) => {

@@ -6,8 +6,10 @@ import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
+import { exitCodes } from '../../shared/exit-codes.js';
 import type { Cell } from '../../shared/output.js';
 import { onlyOne, poolPath } from '../../shared/parameters.js';
+import { IGNORE_CASE, PATTERN_ABOUT, PATTERN_HELP } from '../../shared/search.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { formatTime, present } from '../../shared/values.js';
 import { historyPath, parseCountLimit } from './snapshot-paths.js';
@@ -45,7 +47,8 @@ export const find = remoteCommand('find', 'search the pool and all snapshots for
   clusterName: 'whole',
   takes: {
     '<POOL>': 'the pool',
-    '<TEXT>': 'a part of the name, in any case; * stands for any text',
+    '<PATTERN>': poolPath(PATTERN_ABOUT),
+    ...IGNORE_CASE,
     '--path <DIR>': { ...onlyOne('search only below this directory'), inPool: true },
     '--limit <NUMBER>': {
       about: `list at most this many paths; the default is ${FOUND_PATHS_MAX}`,
@@ -53,11 +56,14 @@ export const find = remoteCommand('find', 'search the pool and all snapshots for
     },
   },
   help: `
-A path counts as deleted if only snapshots have it, as after a rename too.`,
+A path counts as deleted if only snapshots have it, as after a rename too.
+
+${PATTERN_HELP}`,
   examples: ['photos beach', "photos '2024*.jpg' --path holidays"],
-}).action(async (named, { text: name, path, limit = FOUND_PATHS_MAX }) => {
+}).action(async (named, { pattern: name, ignoreCase, path, limit = FOUND_PATHS_MAX }) => {
   const { names, session } = await historyPath(named, path ?? '/');
-  const request = { verb: 'snapshot-find', name, path: names, limit } as const;
+  const request = { verb: 'snapshot-find', name, path: names, limit, ignoreCase } as const;
+  let count = 0;
   const show: Show = async ({ output }, client) => {
     const found: FoundPathReport[] = [];
     let isCut = false;
@@ -66,10 +72,12 @@ A path counts as deleted if only snapshots have it, as after a rename too.`,
       isCut = state.is_cut;
       if (!done) output.progress('searching', { details: [plural(state.examined, 'name')] });
     }
+    count += found.length;
     output.list(found, 'No name matches.', ['PATH', 'STATE', 'NEWEST SNAPSHOT'], foundRow);
     if (isCut) output.warning('more paths match. Give a longer name, or --path.');
   };
   await forPartitions(session, request, show, { quiet: request });
+  if (count === 0) process.exitCode ??= exitCodes.missing.code;
 });
 
 function listExcluded(session: CommandSession): Promise<void> {

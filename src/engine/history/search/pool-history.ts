@@ -2,7 +2,14 @@
 import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
-import type { FileVersion, FoundPath, OnExamined, PathHistory, PathSpace } from '../../namespace/api/path-history.js';
+import type {
+  FileVersion,
+  FoundPath,
+  OnExamined,
+  PathHistory,
+  PathSpace,
+  PathTest,
+} from '../../namespace/api/path-history.js';
 import { checkFileName } from '../../namespace/tree/directories.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { type States, Timeline } from '../../namespace/transactions/timeline.js';
@@ -80,12 +87,7 @@ export class PoolHistory implements PathHistory {
     );
   }
 
-  find(
-    top: RestorePath,
-    matches: (name: string) => boolean,
-    limit: number,
-    onExamined?: OnExamined,
-  ): Promise<FoundPath[]> {
+  find(top: RestorePath, matches: PathTest, limit: number, onExamined?: OnExamined): Promise<FoundPath[]> {
     return withHistory(this.dependencies, top, { hidesExcluded: true, onExamined }, async (tree) => {
       const { links } = await tree.resolve(top);
       const directories = top.length === 0 ? [tree.root()] : links.filter(({ type }) => type === S_IFDIR);
@@ -100,12 +102,12 @@ async function findNames(
   tree: TreeHistory,
   top: RestorePath,
   tops: readonly InodeInStates[],
-  matches: (name: string) => boolean,
+  matches: PathTest,
   limit: number,
 ): Promise<FoundPath[]> {
   const found = new Map<string, { path: RestorePath; type: number; states: States }>();
   const note = (path: RestorePath, { type, states }: InodeInStates): void => {
-    if (!matches(path.at(-1) ?? '')) return;
+    if (!matches(path.at(-1) ?? '', path, type === S_IFDIR)) return;
     const key = path.join('/') + (type === S_IFDIR ? '/' : '');
     const known = found.get(key);
     if (known !== undefined) known.states |= states;

@@ -69,13 +69,16 @@ export interface FoundPath {
   readonly snapshot: Snapshot | undefined;
 }
 
+/** Decides whether a search lists a path, of which `name` is the last name. */
+export type PathTest = (name: string, path: Path, isDirectory: boolean) => boolean;
+
 export interface PathHistory {
   /** @throws OperatingError ENOENT if no state has the path */
   space(path: Path, entriesMax: number, onExamined?: OnExamined): Promise<PathSpace>;
   /** Returns the distinct versions of a file, oldest first. @throws OperatingError ENOENT, EISDIR */
   versions(path: Path): Promise<FileVersion[]>;
-  /** Returns the first paths below a directory, present or not, whose last name matches. */
-  find(top: Path, matches: (name: string) => boolean, limit: number, onExamined?: OnExamined): Promise<FoundPath[]>;
+  /** Returns the first paths below a directory, present or not, that match. */
+  find(top: Path, matches: PathTest, limit: number, onExamined?: OnExamined): Promise<FoundPath[]>;
 }
 
 export type Purge = PurgeRow;
