@@ -303,6 +303,7 @@ export class Daemon {
     if (!this.#options.mountOptions.readOnly) {
       this.#schedules?.backups.start();
       this.#schedules?.scrubs.start();
+      this.#schedules?.undoExpiry.start(0);
     }
     this.#schedules?.migrations.start();
     if (this.#holdsPorts) return;
@@ -322,7 +323,7 @@ export class Daemon {
 
   async #stopObjectChanges(): Promise<void> {
     await this.#schedules?.migrations.stop();
-    const { lifecycle, backups, targets, scrubs } = this.#schedules ?? {};
+    const { lifecycle, backups, targets, scrubs, undoExpiry } = this.#schedules ?? {};
     await Promise.all([
       this.#s3?.stop(),
       this.#monitoring?.stopServing(),
@@ -330,6 +331,7 @@ export class Daemon {
       backups?.stop(),
       targets?.stop(),
       scrubs?.stop(),
+      undoExpiry?.stop(),
       this.#tasks.interrupt(),
     ]);
   }

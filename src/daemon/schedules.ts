@@ -10,6 +10,7 @@ import type { PartitionFront } from '../cluster/node/partition/front.js';
 import { BackupService } from '../copies/backup/backup-service.js';
 import { scrubSchedule } from '../pool/jobs/scrub-schedule.js';
 import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
+import { undoExpiry } from '../pool/jobs/undo-expiry.js';
 import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
 import { MigrationService, type MigrationOptions } from '../copies/migration/migration-service.js';
 import { TargetService } from '../copies/targets/target-service.js';
@@ -17,6 +18,7 @@ import { TargetService } from '../copies/targets/target-service.js';
 /** The daemon's timed services, such as lifecycle rules, snapshots, backups and scrubs. */
 export type Schedules = Pick<OperationContext, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & {
   readonly scrubs: Task;
+  readonly undoExpiry: Task;
 };
 
 /** The settings of the S3 server that these services obey too. */
@@ -68,6 +70,9 @@ export function createSchedules(
       bases: () => schedules.backups.neededSnapshots(),
     }),
     scrubs: tasks.group(dependencies).add(scrubs),
+    undoExpiry: tasks
+      .group(dependencies)
+      .add(undoExpiry({ namespace: pool.namespace, needed: () => schedules.backups.neededSnapshots(), log })),
     backups: new BackupService({
       ...dependencies,
       cluster: front,

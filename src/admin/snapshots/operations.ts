@@ -27,8 +27,11 @@ import {
   restoreFields,
   restoreOmissionSchema,
   restoreFailureSchema,
+  restoreStateSchema,
+  replacedFileSchema,
   deletionStateSchema,
 } from './reports.js';
+import { isVacant, planRestore, restoreTask } from './restore.js';
 import {
   rollbackFields,
   rollbackItemSchema,
@@ -39,7 +42,7 @@ import {
 } from './rollback.js';
 import { scheduleOperation } from './schedule.js';
 import { steps, taskPageSchema } from './task-pages.js';
-import { deleteTask, diffTask, listSnapshotGaps, listTask, restoreTask, snapshotNamed, storedPaths } from './tasks.js';
+import { deleteTask, diffTask, listSnapshotGaps, listTask, snapshotNamed, storedPaths } from './tasks.js';
 
 const identityField = about('In a cluster, a node gives all parts of the new snapshot the same one.', v.optional(uuid));
 
@@ -126,6 +129,16 @@ export const snapshotOperations = [
     },
   }),
   operation({
+    name: 'snapshot-vacant',
+    summary: 'Tell whether a path of this partition is new or an empty directory, as a restore to it requires',
+    route: 'one',
+    access: 'console',
+    changes: false,
+    request: { to: restoreFields.to, escaped: restoreFields.escaped },
+    answer: v.object({ vacant: flag }),
+    run: async (context, { to, escaped }) => ({ vacant: await isVacant(context, to, escaped) }),
+  }),
+  operation({
     name: 'snapshot-diff',
     summary: 'Compare a snapshot with a later one, or with the present files',
     route: 'each',
@@ -152,18 +165,18 @@ export const snapshotOperations = [
     access: 'console',
     changes: true,
     request: restoreFields,
-    plan: planReading,
+    plan: planRestore,
     // A later partition may bring back a bucket that this one could not.
     mark({ items }, { path, to }) {
       const lacksBucket = items.some((item) => 'kind' in item && item.kind === 'bucket');
       return lacksBucket && isDeepStrictEqual(path, to) ? 'lacks a bucket' : undefined;
     },
     answer: taskPageSchema(
-      v.union([restoreOmissionSchema, restoreFailureSchema]),
-      v.object(v.entriesFromList(['files', 'bytes', 'unchanged', 'failed', 'versions', 'omitted'], count)),
+      v.union([restoreOmissionSchema, restoreFailureSchema, replacedFileSchema]),
+      restoreStateSchema,
     ),
     steps,
-    audit: { fields: ['name', 'path', 'to', 'oldPermissions'], answer: ['state'] },
+    audit: { fields: ['name', 'path', 'to', 'oldPermissions', 'overwrite', 'dryRun'], answer: ['state'] },
     run: (context, request, { connection }) =>
       context.tasks.begin(connection, 'restore', restoreTask(context, request)),
   }),

@@ -2,7 +2,10 @@
 import * as v from 'valibot';
 import { text, count, about, flag, type Infer, texts } from '../../base/data/schemas.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
+import { undoReportSchema } from '../../engine/namespace/api/undo-report.js';
+import { undoExpirySeconds } from '../../pool/jobs/undo-expiry.js';
 import type { Pool } from '../../pool/pool.js';
+import { dryRunField, overwriteField } from '../api/undo.js';
 import { RESTORE_DEPTH_MAX } from '../limits.js';
 
 export const snapshotReportSchema = v.object({
@@ -10,6 +13,7 @@ export const snapshotReportSchema = v.object({
   created_at: count,
   held_until: about('Null unless a hold is in force.', v.nullable(count)),
   scheduled: about('The schedule took it, and may delete it.', flag),
+  expires_at: about('Only the undo snapshot of a restore or a rollback has it.', v.optional(count)),
   cluster: about(
     'In a partition: the snapshot of the cluster that it is part of.',
     v.optional(
@@ -54,16 +58,17 @@ export const listedSnapshotSchema = v.object({
 });
 export type ListedSnapshot = Infer<typeof listedSnapshotSchema>;
 
-export function snapshotReport(
-  { name, created, heldUntilSeconds, scheduled, part }: Snapshot,
-  { namespace }: Pool,
-): SnapshotReport {
-  const nowSeconds = namespace.metadataStore.clockWatch.trustedMs / 1000;
+export function snapshotReport(snapshot: Snapshot, { namespace }: Pool): SnapshotReport {
+  const { name, created, heldUntilSeconds, scheduled, part } = snapshot;
+  const { clockWatch } = namespace.metadataStore;
+  const nowSeconds = clockWatch.trustedMs / 1000;
+  const expirySeconds = undoExpirySeconds(snapshot, clockWatch);
   return {
     name,
     created_at: created.seconds,
     held_until: heldUntilSeconds > nowSeconds ? heldUntilSeconds : null,
     scheduled,
+    ...(expirySeconds !== undefined && { expires_at: expirySeconds }),
     ...(part && { cluster: { identity: part.identity, partitions: part.partitions, bucket_map: part.bucketMap } }),
   };
 }
@@ -86,7 +91,26 @@ export const restoreFields = {
   escaped: about('Any byte of a name may be written as %XX, which a name that is not UTF-8 needs.', v.optional(flag)),
   oldPermissions: about('Restores permissions even if they grant more than the present ones.', v.optional(flag)),
   omissions: about('The items also name what was left out on purpose.', v.optional(flag)),
+  overwrite: about(
+    'Which present files are replaced. Without it, all are at the old path, and any other path must be new.',
+    overwriteField,
+  ),
+  copy: about('`to` must be new even if it is the old path.', v.optional(flag)),
+  dryRun: dryRunField,
 };
+
+/** The progress of a restore. */
+export const restoreStateSchema = v.object({
+  ...v.entriesFromList(['files', 'bytes', 'unchanged', 'failed', 'versions', 'omitted'], count),
+  replaced: about('The files whose present state was replaced by another.', v.optional(count)),
+  skipped: about('The present files that `overwrite` has left as they are.', v.optional(count)),
+  undo: about('The ways back to the replaced files.', v.optional(v.array(undoReportSchema))),
+});
+export type RestoreState = Infer<typeof restoreStateSchema>;
+
+/** A file that a restore would replace. Only a dry run lists them. */
+export const replacedFileSchema = v.object({ path: text, replaced: v.literal(true) });
+export type ReplacedFile = Infer<typeof replacedFileSchema>;
 
 export const restoreFailureSchema = v.object({ path: text, reason: text });
 export type RestoreFailure = Infer<typeof restoreFailureSchema>;

@@ -1,23 +1,14 @@
-/** Lists, compares, restores and deletes snapshots. Each of these can take long, and so is a paged task. */
+/** Lists, compares and deletes snapshots. Each of these can take long, and so is a paged task. */
 import { Buffer } from 'node:buffer';
 import { OperatingError, orElse } from '../../base/errors.js';
 import { decodeName, unescapeName, storedName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../engine/namespace/api/modes.js';
-import type { Difference, RestoreProgress, Snapshot } from '../../engine/namespace/api/snapshots.js';
+import type { Difference, Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { OperationContext } from '../api/operation-context.js';
-import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { spelledInBoth } from '../api/spelled-paths.js';
-import {
-  snapshotReport,
-  type DeletionState,
-  type DifferenceReport,
-  type ListedSnapshot,
-  type RestoreFailure,
-  type RestoreOmission,
-  type restoreFields,
-} from './reports.js';
+import { snapshotReport, type DeletionState, type DifferenceReport, type ListedSnapshot } from './reports.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** How often a deletion measures its progress. */
@@ -118,35 +109,6 @@ export function diffTask(
     for await (const difference of pool.namespace.snapshots.diff(from, to)) {
       task.add(differenceReport(difference));
       await task.pace();
-    }
-  });
-}
-
-export function restoreTask(
-  context: OperationContext,
-  request: Parsed<typeof restoreFields>,
-): PagedTask<RestoreFailure | RestoreOmission, RestoreProgress> {
-  const { path, to, escaped = false, oldPermissions, omissions } = request;
-  const snapshot = snapshotNamed(context, request.name);
-  const none = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
-  return new PagedTask<RestoreFailure | RestoreOmission, RestoreProgress>(context.clock, none, async (task) => {
-    try {
-      const { saved } = await storedPaths(context, snapshot, path, escaped);
-      const { present } = await storedPaths(context, snapshot, to, escaped);
-      task.state = await context.pool.namespace.snapshots.restore(snapshot, saved, present, {
-        onProgress: (progress) => {
-          task.state = progress;
-          return task.pace();
-        },
-        oldPermissions,
-        moved: context.cluster?.movedBuckets(),
-        onOmission: (omission) => {
-          if (omissions === true) task.add({ ...omission, path: formatSnapshotPath(omission.path) });
-        },
-        onFailure: (failed, reason) => task.add({ path: formatSnapshotPath(failed), reason }),
-      });
-    } finally {
-      context.log('info', 'a restore has ended', { snapshot: snapshot.name, to: `/${to.join('/')}`, ...task.state });
     }
   });
 }

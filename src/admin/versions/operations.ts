@@ -13,12 +13,15 @@ import {
   type ObjectStore,
   type VersionId,
 } from '../../engine/namespace/api/object-store.js';
+import { undoReportSchema } from '../../engine/namespace/api/undo-report.js';
 import { parseVersionId, versionIdText } from '../../engine/namespace/api/version-ids.js';
 import { toText } from '../../engine/objects/keys.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
 import { type Parsed, ofBucket, operation, nothing } from '../api/operation.js';
 import { placeInBucket, type ObjectPlace, objectPlaceSchema } from '../api/paths.js';
+import { dryRunField, overwriteField, undoReport } from '../api/undo.js';
+import { restoreVersion } from './restore.js';
 
 export const versionReportSchema = v.object({
   key: text,
@@ -32,6 +35,17 @@ export const versionReportSchema = v.object({
   legal_hold: flag,
 });
 export type VersionReport = Infer<typeof versionReportSchema>;
+
+const restoredVersionSchema = about(
+  'The new version. If none was made, it is the one that was named.',
+  v.object({
+    ...versionReportSchema.entries,
+    skipped: about('`overwrite` has left the present file as it is.', v.optional(flag)),
+    previous: about('The id of the version that was current, if it stays as an older one.', v.optional(text)),
+    replaces_null: about('Versioning is suspended, so the copy takes the place of the null version.', v.optional(flag)),
+    undo: about('The way back to that null version.', v.optional(v.array(undoReportSchema))),
+  }),
+);
 
 /** One page of the versions of a file. The next page begins after the last item. An empty page is the last. */
 export const versionPageSchema = v.object({ items: v.array(versionReportSchema) });
@@ -195,15 +209,27 @@ export const versionOperations = [
     summary: 'Make a copy of a version the current one',
     ...inBucket,
     changes: true,
-    request: versionFields,
-    answer: versionReportSchema,
-    audit: { fields: ['bucket', 'key', 'id'] },
-    async run({ store }, request) {
+    request: {
+      ...versionFields,
+      overwrite: about('Whether a present file is replaced. The default is `always`.', overwriteField),
+      dryRun: dryRunField,
+    },
+    answer: restoredVersionSchema,
+    audit: { fields: ['bucket', 'key', 'id', 'overwrite', 'dryRun'] },
+    async run(context, request) {
+      const { store } = context;
       const bucket = bucketNamed(store, request.bucket);
       const version = await existingVersion(store, bucket, request);
-      const restored = await store.versions.restore(bucket, request.key, version);
+      const restored = await restoreVersion(context, bucket, { ...request, version });
       if (restored === undefined) throw noContent(request.id);
-      return reportOf(store, bucket, { ...restored, isMarker: false, isLatest: true });
+      const { summary, isLatest, previous, undo } = restored;
+      return {
+        ...(await reportOf(store, bucket, { ...summary, isMarker: false, isLatest })),
+        skipped: restored.isSkipped,
+        previous: previous === undefined ? undefined : versionIdText(previous),
+        replaces_null: restored.replacesNull,
+        undo: undo === undefined ? [] : [undoReport(context, undo)],
+      };
     },
   }),
   operation({

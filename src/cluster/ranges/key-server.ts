@@ -24,7 +24,7 @@ function withDraft<T>(
 
 /** Answers the calls of `KeyCalls` from this partition's objects. */
 export function keyCalls(context: RangeContext): KeyCalls {
-  const { objects } = context.dependencies;
+  const { objects, snapshots } = context.dependencies;
   const { versions, uploads, buckets } = objects;
   const listeners = new RemoteListeners(context);
   const source = sourceMethods(objects);
@@ -54,6 +54,11 @@ export function keyCalls(context: RangeContext): KeyCalls {
     listUploads: own((bucket, options) => uploads.list(bucket, options)),
     versionsOf: own((bucket, { key, limit, after }) => versions.of(bucket, key, limit, after)),
     restore: own((bucket, { key, version }) => versions.restore(bucket, key, version)),
+    keep: own(async (bucket, { key, earlier }) => {
+      // This fails if the key has just moved to another partition.
+      await objects.head(bucket, key);
+      return snapshots.keepKey(bucket, key, earlier);
+    }),
     delete: own((bucket, { key, options }) => objects.delete(bucket, key, withCondition(options))),
     put: own((bucket, { key, draft, options }) =>
       withDraft(context, draft, (made) => objects.put(bucket, key, made, withCondition(options))),

@@ -1,5 +1,6 @@
 /** Writes the objects of a snapshot to the partitions that own their keys now. */
 import { isDeepStrictEqual } from 'node:util';
+import type { Time } from '../../base/async/clock.js';
 import { isSplit, findKeyRange } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
@@ -22,7 +23,27 @@ export function movedBuckets(
   bucketIn: (partition: number, name: string) => Promise<Bucket | undefined>,
 ): MovedBuckets {
   const { dependencies, layouts, call, clock, partition } = context;
-  const write = async (to: number, bucket: Bucket, key: string, object: SavedObject): Promise<boolean> => {
+  /** The name of the undo snapshot that each partition has taken. */
+  const undoNames = new Map<number, string>();
+  const atOwner = async <T>(bucket: Bucket, key: string, act: (owner: number) => Promise<T>): Promise<T> => {
+    const endMs = clock.monotonicMs() + KEY_WAIT_MS;
+    for (let failures = 1; ; failures++) {
+      try {
+        const { layout } = await layouts.read(bucket.name);
+        return await act(findKeyRange(layout, toBytes(key)).partition);
+      } catch (thrown) {
+        if (!(isKeyAway(thrown) || isErrno(thrown, 'EAGAIN')) || clock.monotonicMs() > endMs) throw thrown;
+        await clock.sleep(backoffMs(BACKOFF, failures));
+      }
+    }
+  };
+  const write = async (
+    to: number,
+    bucket: Bucket,
+    key: string,
+    object: SavedObject,
+    admits: (present: Time | undefined) => Promise<boolean>,
+  ): Promise<boolean> => {
     const { options } = object;
     const present = await call(to, 'head', { bucket, key, version: undefined });
     if (
@@ -37,6 +58,7 @@ export function movedBuckets(
         'it was private in the mount, which it cannot be in a bucket that has moved; give --old-permissions, or --to with a directory',
       );
     }
+    if (!(await admits(present?.modified))) return false;
     const draft = await createMovedDraft(dependencies, object);
     try {
       const own = to === partition ? dependencies.objects.buckets.get(bucket.name) : undefined;
@@ -66,21 +88,13 @@ export function movedBuckets(
         bucket ?? refuse('EEXIST', `the bucket "${name}" is being created or deleted in partition ${layout.primary}`)
       );
     },
-    async put(bucket, key, object) {
-      const endMs = clock.monotonicMs() + KEY_WAIT_MS;
-      for (let failures = 1; ; failures++) {
-        try {
-          return await write(
-            findKeyRange((await layouts.read(bucket.name)).layout, toBytes(key)).partition,
-            bucket,
-            key,
-            object,
-          );
-        } catch (thrown) {
-          if (!(isKeyAway(thrown) || isErrno(thrown, 'EAGAIN')) || clock.monotonicMs() > endMs) throw thrown;
-          await clock.sleep(backoffMs(BACKOFF, failures));
-        }
-      }
-    },
+    put: (bucket, key, object, admits) => atOwner(bucket, key, (owner) => write(owner, bucket, key, object, admits)),
+    keep: (bucket, key) =>
+      atOwner(bucket, key, async (owner) => {
+        const undo = await call(owner, 'keep', { bucket, key, earlier: undoNames.get(owner) });
+        if (undo === undefined) return undefined;
+        undoNames.set(owner, undo.snapshot);
+        return { ...undo, partition: owner };
+      }),
   };
 }

@@ -10,6 +10,7 @@ import type { WithTerms } from '../../frontend/s3/api/store.js';
 import type * as api from '../../engine/namespace/api/object-store.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import type { EventRow } from '../../engine/namespace/api/outbox.js';
+import type { Undo } from '../../engine/namespace/api/undo.js';
 import type { BackupScope, BucketBackup } from '../../engine/partitioning/ranges/bucket-backups.js';
 import type { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
 import type { MovedDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
@@ -88,6 +89,8 @@ export interface KeyCalls extends SourceMethods {
     wanted: OnKey & { readonly limit: number; readonly after: number | undefined },
   ): Promise<api.ListedVersion[]>;
   restore(wanted: OnKey & { readonly version: number }): Promise<api.ObjectSummary | undefined>;
+  /** See `SnapshotStore.keepKey`. */
+  keep(wanted: OnKey & { readonly earlier: string | undefined }): Promise<Undo | undefined>;
   delete(wanted: OnKey & { readonly options: WithTerms<api.DeleteOptions> }): Promise<api.Deleted>;
   put(
     wanted: OnKey & { readonly draft: SentDraft; readonly options: WithTerms<api.PutOptions> },

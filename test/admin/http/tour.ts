@@ -241,6 +241,7 @@ async function files(call: Call): Promise<void> {
   await call('snapshot-diff', { from: 'first' });
   await call('snapshot-diff', { from: 'first', to: 'gone' });
   await call('snapshot-holds', { name: 'first', path: [] });
+  await call('snapshot-vacant', { to: ['copy'] });
   await call('snapshot-at', { time: inAnHour() });
   await call('du', { path: ['photos'], limit: 1, escaped: false });
   await call('snapshot-versions', { path: ['photos', 'a', 'b'], escaped: true });

@@ -117,7 +117,7 @@ t.test('diff and list show what changed, and restore replaces what the kernel ha
 t.test('a deleted snapshot disappears at once, and its name can be used again', async (t) => {
   const file = await open(`${snapshots}/two/tree/sparse`);
   t.equal(await readFile(`${snapshots}/two/tree/a/small`, 'utf8'), 'small\n');
-  await snapshot('delete', 'two');
+  for (const name of await readdir(snapshots)) if (name !== 'one') await snapshot('delete', name);
   t.same([await readdir(snapshots), await exists(`${snapshots}/two/tree/a/small`)], [['one'], false]);
   await writeFile(pool.at('tree/a/small'), 'later');
   await snapshot('create', 'two');

@@ -165,6 +165,16 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, 
     t.equal((await node.ostraka(['snapshot', 'restore', CLUSTER, 'split', '/gone', '--to', '/halves'], true)).code, 10);
     await ostraka('snapshot', 'restore', CLUSTER, 'split', '/gone', '--to', '/rescue');
     t.same(await keysOf('rescue'), keys);
+    t.not((await node.ostraka(['snapshot', 'restore', CLUSTER, 'split', '/gone', '--to', '/rescue'], true)).code, 0);
+    for (const key of keys) await put(key, 7);
+    const { stdout } = await ostraka('snapshot', 'restore', CLUSTER, 'split', '/gone');
+    const sizes = async (): Promise<unknown> =>
+      (await client.send(new s3.ListObjectsV2Command({ Bucket: 'gone' }))).Contents?.map(({ Size }) => Size);
+    t.same(await sizes(), [1, 1]);
+    for (const [, words = ''] of stdout.matchAll(/^To undo this, run: ostraka (.*)$/gm))
+      await ostraka(...words.split(' '));
+    t.same(await sizes(), [7, 7], 'the owner of each key has kept it');
+    for (const key of keys) await put(key);
     await ostraka('quota', 'set', CLUSTER, '/gone/dir', '--bytes', '1K');
     for (const key of keys) await t.rejects(put(key, 5000), { name: 'QuotaExceeded' });
     await client.send(

@@ -72,6 +72,7 @@ export const snapshotActions: readonly Action[] = [
       const typed = path.normalize(dice.pick(['NFC', 'NFD']));
       return {
         command: words`snapshot restore tank ${name} /docs/${typed} --to /${copy}/${basename(path)}`,
+        isDone: async () => (await readdir(world.pool.at(copy))).length > 0,
         check: () => claimContents(world.pool.at(copy), within(state, [path])),
       };
     },

@@ -61,9 +61,8 @@ export class SnapshotClient extends Session {
     else this.begin(this.#delete(snapshot));
   }
 
-  async #create(): Promise<void> {
-    this.#count++;
-    const name = `s${this.#count}`;
+  /** Records the model of each snapshot that this daemon takes, also that of an undo snapshot. */
+  #recordSnapshots(): void {
     const { life, world } = this;
     const process = must(world.process, 'a running process');
     const { snapshots } = this.namespace;
@@ -80,6 +79,14 @@ export class SnapshotClient extends Session {
         for (const client of this.clients) client.compareCommitted(tree);
       }
     };
+  }
+
+  async #create(): Promise<void> {
+    this.#count++;
+    const name = `s${this.#count}`;
+    const { world } = this;
+    const { snapshots } = this.namespace;
+    this.#recordSnapshots();
     const { error } = await this.call(() => snapshots.create(name));
     if (error !== undefined) return this.excuse(error, 'snapshot:create');
     must(this.#taken.get(name), 'it was committed').state = 'exists';
@@ -165,6 +172,7 @@ export class SnapshotClient extends Session {
     if (found === undefined) return;
     const file = { path: found.path, content: found.file.content };
     this.#restored.push(file.content);
+    this.#recordSnapshots();
     const { error } = await this.call(() => this.namespace.snapshots.restore(snapshot, file.path, [this.name, 'file']));
     if (error !== undefined) return this.excuse(error, 'snapshot:restore');
     this.#restored = [file.content];

@@ -5,6 +5,7 @@ import type { RollbackItem, RollbackState } from '../../../admin/snapshots/rollb
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
+import { UNDO_DAYS } from '../../../engine/namespace/api/undo.js';
 import { remoteCommand, type CommandSession, createSession } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
@@ -34,7 +35,7 @@ export const rollback = remoteCommand(
     help: `
 The command counts what has changed, and asks. It then takes a snapshot of the
 present, named before-rollback-TIME, so that a rollback to that one undoes it.
-That snapshot keeps excluded directories too, and stays until you delete it.
+That snapshot keeps excluded directories too, and expires after 14 days.
 
 Newer files, versions and buckets are REMOVED, renamed ones are moved back, and
 the others get the contents and the permissions that they had. No data is
@@ -60,7 +61,7 @@ exit code is then 1. If the command is interrupted, run it again.`,
     // The pool of partition 0 has the name of the cluster, which may stand for all partitions.
     const own = context.partitions === 'one' && pool === named.pool ? `${pool}.0` : pool;
     output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);
-    output.line('That snapshot keeps all present files, also those in excluded directories, until you delete it.');
+    output.line(`That snapshot keeps all present files, also those in excluded directories, for ${UNDO_DAYS} days.`);
     output.result({
       pool,
       snapshot: name,

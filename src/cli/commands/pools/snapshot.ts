@@ -3,30 +3,22 @@ import { isNotHere } from '../../../admin/api/fan-out.js';
 import type { ControlRequest, DaemonClient } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import { partFinder } from '../../../admin/snapshots/identity.js';
-import type {
-  DifferenceReport,
-  RestoreFailure,
-  RestoreOmission,
-  DeletionState,
-  ListedSnapshot,
-} from '../../../admin/snapshots/reports.js';
+import type { DifferenceReport, DeletionState, ListedSnapshot } from '../../../admin/snapshots/reports.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { JobCounters } from '../../../engine/durability/jobs/progress.js';
-import type { RestoreProgress } from '../../../engine/namespace/api/snapshots.js';
 import { noun, remoteCommand, type CommandSession } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { parseUntil, poolPath } from '../../shared/parameters.js';
-import { listMountViews } from '../../shared/path-on-pool.js';
-import { formatTime, present } from '../../shared/values.js';
+import { parseUntil } from '../../shared/parameters.js';
+import { formatTime } from '../../shared/values.js';
 import { rollback } from './rollback.js';
 import { exclude, find, include, versions } from './snapshot-history.js';
 import { purge } from './snapshot-purge.js';
-import { FAILURES_KEPT_MAX, ownName, restoreSession, sourcePath, targetPath } from './snapshot-paths.js';
+import { restore } from './snapshot-restore.js';
 import { snapshotSchedule } from './snapshot-schedule.js';
 
 const SNAPSHOT = { '<POOL>': 'the pool', '<SNAPSHOT>': 'the snapshot' } as const;
@@ -80,7 +72,10 @@ exactly the same moment, and if one partition fails, the others keep theirs.`,
     help: `
 FREES is the file data that deleting only this snapshot would free, before
 redundancy. Data that several snapshots hold is counted for none of them.
-"ostraka status" shows what they all hold together.`,
+"ostraka status" shows what they all hold together.
+
+A snapshot that is BY "undo" has the state before a restore or a rollback, and
+expires after 14 days unless it is held.`,
   }).action(async ({ context, output, read, whole }) => {
     const all = whole !== undefined;
     const found = all ? await listAll(context) : await read((client) => listSnapshots(output, client));
@@ -112,79 +107,7 @@ hard links has a line for each name.`,
       { quiet: true },
     ),
   ),
-  remoteCommand('restore', 'put a file or a tree from a snapshot back into the pool', {
-    clusterName: 'whole',
-    takes: {
-      ...SNAPSHOT,
-      '<PATH>': poolPath('the file or directory to restore'),
-      '--to <PATH>': poolPath('the path that it gets in the pool; the default is its old one'),
-      '--old-permissions': 'restore owners, modes, ACLs and policies even if they grant more than the present ones',
-    },
-    help: `
-A restored file gets its contents, owner, mode, times and extended attributes
-from the snapshot. No data is copied. It REPLACES the file at its path. Files
-that the snapshot lacks are kept. To keep both versions, use --to.
-
-At its old path, a tree also gets back its locks, deleted buckets and deleted
-versions. Permissions that were tightened since stay so, and S3 grants that are
-no longer in force stay off, unless you give --old-permissions. The command
-lists all that it leaves out, which does not change the exit code.
-
-A path may be in the mount, in the snapshot's directory under .ostraka, or start
-at the pool's root. A relative path starts at the working directory if that
-leads into the mount, and otherwise at the pool's root. / is the entire pool.
-
-A path that cannot be restored, such as that of a locked file, is reported, and
-the exit code is then 1. If the command is interrupted, run it again.`,
-    examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
-  }).action(async (session, { oldPermissions, ...given }) => {
-    const mounts = await listMountViews(session);
-    const source = await sourcePath(given.path, mounts, given.snapshot);
-    const target = given.to === undefined ? source : await targetPath(given.to, mounts, !session.remote);
-    const reached = await restoreSession(session, source, target);
-    const path = source.names;
-    const to = target.names;
-    const request = {
-      verb: 'snapshot-restore',
-      name: given.snapshot,
-      path,
-      to,
-      oldPermissions,
-      omissions: true,
-    } as const;
-    await forPartitions(reached, request, async ({ context, output, pool }, client) => {
-      const name = ownName(context, given.snapshot);
-      const { failures, omissions, ...totals } = await restore(output, client, request);
-
-      const top = mounts.find((mount) => mount.pool === pool)?.entry?.mountpoint;
-      const destination = [top ?? '', ...to].join('/') || '/';
-      output.line(`Restored ${totalsText(totals).join(', ')}, at ${destination}.`);
-      const isElsewhere = session.whole !== undefined && pool !== session.pool;
-      if (isElsewhere && given.to !== undefined && target.home === undefined) {
-        output.note(`Unless the copy is in a bucket, only a mount of ${pool} shows it.`);
-      }
-      output.result({
-        pool,
-        snapshot: name,
-        path: `/${path.join('/')}`,
-        to: `/${to.join('/')}`,
-        ...totals,
-        failures,
-        omissions,
-      });
-      if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl')) {
-        output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
-      }
-      if (context.part !== undefined && omissions.some(({ kind }) => kind === 'part')) {
-        output.warning('To get all keys in one place, create a bucket, and give --to /BUCKET.');
-        process.exitCode ??= exitCodes.incomplete.code;
-      }
-      if (totals.failed > 0) {
-        output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
-        process.exitCode = exitCodes.failed.code;
-      }
-    });
-  }),
+  restore,
   rollback,
   versions,
   find,
@@ -291,7 +214,8 @@ async function whereFound(
 
 function rowOf(listed: ListedSnapshot): Cell[] {
   const { name, created_at: created, freed_bytes: freed, scheduled, held_until: held, base_of: backup } = listed;
-  const taker = scheduled ? 'schedule' : 'command';
+  const command = listed.expires_at === undefined ? 'command' : 'undo';
+  const taker = scheduled ? 'schedule' : command;
   return [
     name,
     formatTime(created),
@@ -385,57 +309,4 @@ async function diff(output: Output, client: DaemonClient, from: string, to: stri
     const { code, message, hint } = asOperatingError(thrown);
     throw count === 0 ? thrown : new OperatingError(code, `the diff is incomplete: ${message}`, { hint });
   }
-}
-
-function totalsText({ files, bytes, unchanged, versions, omitted }: RestoreProgress): string[] {
-  return present(
-    `${plural(files, 'file')} (${formatBytes(bytes)})`,
-    versions > 0 && plural(versions, 'older version'),
-    unchanged > 0 && `${unchanged} unchanged`,
-    omitted > 0 && `with ${plural(omitted, 'omission')}`,
-  );
-}
-
-async function restore(
-  output: Output,
-  client: DaemonClient,
-  request: ControlRequest<'snapshot-restore'>,
-): Promise<RestoreProgress & { failures: RestoreFailure[]; omissions: RestoreOmission[] }> {
-  const startMs = systemClock.monotonicMs();
-  const failures: RestoreFailure[] = [];
-  const omissions: RestoreOmission[] = [];
-  let totals: RestoreProgress = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
-  try {
-    for await (const { items, state, done } of taskPages(client, request)) {
-      totals = state;
-      for (const item of items) {
-        output.warning(`${item.path}: ${item.reason}`);
-        const kept: RestoreFailure[] = 'kind' in item ? omissions : failures;
-        if (kept.length < FAILURES_KEPT_MAX) kept.push(item);
-      }
-      const rate = Math.round(((state.files + state.unchanged) * 1000) / (systemClock.monotonicMs() - startMs));
-      if (!done) output.progress('restore', { details: [...totalsText(state), `${rate} files/s`] });
-    }
-  } catch (thrown) {
-    const { code, message, path, hint, subcode } = asOperatingError(thrown);
-    if (code === 'ENOENT' && hint === undefined && totals.files === 0) {
-      throw new OperatingError(code, message, {
-        path: `/${request.path.join('/')}`,
-        hint: "That is the path from the pool's root.",
-        subcode,
-      });
-    }
-    if ((code === 'EISDIR' || code === 'ENOTDIR') && hint === undefined && totals.files === 0) {
-      throw new OperatingError(code, message, {
-        path: `/${request.to.join('/')}`,
-        hint: 'Give another path with --to, including the last name.',
-      });
-    }
-    if (totals.files === 0) throw thrown;
-    throw new OperatingError(code, `the restore is incomplete: ${message}`, {
-      path,
-      hint: `${hint ?? ''} The files restored so far stay. Run the command again to restore the rest.`.trim(),
-    });
-  }
-  return { ...totals, failures, omissions };
 }

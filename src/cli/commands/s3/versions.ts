@@ -1,16 +1,18 @@
 /** `ostraka versions FILE`: lists, restores and deletes the versions of a file in a versioned bucket. */
 import { Buffer } from 'node:buffer';
-import { open, realpath, stat, unlink, type FileHandle } from 'node:fs/promises';
+import { lstat, open, realpath, stat, unlink, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { ObjectPlace } from '../../../admin/api/paths.js';
-import type { DaemonClient, Verb } from '../../../admin/operations.js';
+import type { AnswerOf, DaemonClient, Verb } from '../../../admin/operations.js';
 import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
 import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { shellWordForMessage } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
+import { DRY_RUN_LINE, restoreOptions, undoLines } from '../../shared/undo.js';
 import { formatTime, present, formatSize } from '../../shared/values.js';
 import { ignoreAbsent, ignoreInCleanup } from '../../../base/expected-errors.js';
 
@@ -20,6 +22,7 @@ export const versions = remoteCommand('versions', 'list or restore the versions 
     '<FILE>': 'a file or directory on a mounted pool or in POOL',
     '--restore <ID>': 'make a copy of this version the current one',
     '--to <PATH>': 'with --restore: write the version to this new file or into this directory, and leave FILE as it is',
+    ...restoreOptions('the default is always'),
     '--delete <ID>': {
       about: 'delete this version or delete marker permanently; may be repeated',
       repetition: 'each',
@@ -29,52 +32,74 @@ export const versions = remoteCommand('versions', 'list or restore the versions 
   },
   help: `
 FILE need not exist any more. For a directory, the versions of all files below
-it are listed. A restored version becomes a new version, so nothing is lost.`,
+it are listed. A restored version becomes a new version, so nothing is lost.
+While versioning is suspended, it replaces the version "null", which a snapshot
+then keeps for 14 days.`,
   examples: [
     '/srv/photos/docs/plan.odt',
     '/srv/photos/docs/plan.odt --restore 00000000000004d2',
     '/srv/photos/docs/plan.odt --restore null --to ~/old.odt',
   ],
-}).action(
-  async ({ context, output, usage }, { pool: named, file, restore, to, delete: removed, bypassGovernance = false }) => {
-    if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
-    if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
-    const local = named === undefined ? await splitPath(file) : undefined;
-    let verb: Verb = 'version-list';
-    if (removed !== undefined) verb = 'version-delete';
-    else if (restore !== undefined && to === undefined) verb = 'version-restore';
+}).action(async ({ context, output, usage }, given) => {
+  const { pool: named, file, restore, to, overwrite, dryRun, delete: removed, bypassGovernance = false } = given;
+  if (restore === undefined && (overwrite ?? dryRun) !== undefined) {
+    usage("options '--overwrite <WHEN>' and '--dry-run' need option '--restore <ID>'");
+  }
+  if (to !== undefined && (overwrite ?? 'never') !== 'never') usage("option '--to <PATH>' never overwrites a file");
+  if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
+  if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
+  const local = named === undefined ? await splitPath(file) : undefined;
+  let verb: Verb = 'version-list';
+  if (removed !== undefined) verb = 'version-delete';
+  else if (restore !== undefined && to === undefined) verb = 'version-restore';
 
-    await withPath(context, named, local?.directory ?? file, verb, async (found) => {
-      const { client, pool } = found;
-      const ino = found.place.ino ?? ROOT_INO;
-      const rest = [found.place.path?.slice(1), local?.rest].filter(Boolean).join('/');
-      const place = await client.request({ verb: 'version-locate', ino, rest });
-      const subject = { file, pool, ...place };
-      if (restore !== undefined && to !== undefined) {
-        const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
-        output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
-        output.result({ ...subject, restored: restore, to: copy });
-      } else if (restore !== undefined) {
-        const version = await client.request({ verb: 'version-restore', ...place, id: restore });
-        output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
-        output.result({ ...subject, restored: restore, version });
-      } else if (removed !== undefined) {
-        await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
-        output.line(`Deleted version ${removed} of ${file}.`);
-        output.result({ ...subject, deleted: removed });
-      } else {
-        const all = await versionsAt(client, place);
-        if (all.length === 0 && (local?.rest ?? place.key) !== '') {
-          throw new OperatingError('ENOENT', `${file} has no versions in the bucket "${place.bucket}"`, {
-            hint: 'Give its directory to list the versions of all files there.',
-          });
-        }
-        output.result({ ...subject, versions: all });
-        print(output, place.key, all);
+  await withPath(context, named, local?.directory ?? file, verb, async (found) => {
+    const { client, pool } = found;
+    const ino = found.place.ino ?? ROOT_INO;
+    const rest = [found.place.path?.slice(1), local?.rest].filter(Boolean).join('/');
+    const place = await client.request({ verb: 'version-locate', ino, rest });
+    const subject = { file, pool, ...place };
+    if (restore !== undefined && to !== undefined) {
+      const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest), dryRun);
+      output.line(`${dryRun ? 'Would write' : 'Wrote'} version ${restore} of ${file} to ${copy}.`);
+      if (dryRun) output.line(DRY_RUN_LINE);
+      output.result({ ...subject, restored: restore, to: copy, dry_run: dryRun });
+    } else if (restore !== undefined) {
+      const version = await client.request({ verb: 'version-restore', ...place, id: restore, overwrite, dryRun });
+      const command = ['ostraka', 'versions', ...present(named), file].map(shellWordForMessage).join(' ');
+      output.lines(restoreLines(`version ${restore} of ${file}`, version, command, dryRun));
+      output.result({ ...subject, restored: restore, version, dry_run: dryRun });
+    } else if (removed !== undefined) {
+      await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
+      output.line(`Deleted version ${removed} of ${file}.`);
+      output.result({ ...subject, deleted: removed });
+    } else {
+      const all = await versionsAt(client, place);
+      if (all.length === 0 && (local?.rest ?? place.key) !== '') {
+        throw new OperatingError('ENOENT', `${file} has no versions in the bucket "${place.bucket}"`, {
+          hint: 'Give its directory to list the versions of all files there.',
+        });
       }
-    });
-  },
-);
+      output.result({ ...subject, versions: all });
+      print(output, place.key, all);
+    }
+  });
+});
+
+/** @param command the words that name this file to this command */
+function restoreLines(what: string, answer: AnswerOf<'version-restore'>, command: string, isDryRun = false): string[] {
+  const { id, skipped, previous, replaces_null: replacesNull, undo } = answer;
+  if (skipped === true) return [`The present file stays, so ${what} is not restored.`];
+  const lines = [isDryRun ? `Would restore ${what}.` : `Restored ${what} as the new version ${id}.`];
+  if (replacesNull === true) return [...lines, ...undoLines({ replaced: 1, undo }, isDryRun)];
+  if (isDryRun) {
+    const replacing = previous !== undefined && `Would replace 1 file, which would stay as version ${previous}.`;
+    return present(...lines, replacing, DRY_RUN_LINE);
+  }
+  if (previous === undefined) return lines;
+  const wayBack = `To undo this, run: ${command} --restore ${previous}`;
+  return [...lines, `Replaced 1 file, which stays as version ${previous}.`, wayBack];
+}
 
 type VersionName = ObjectPlace & { readonly id: string };
 
@@ -150,15 +175,20 @@ async function copyOut(
   version: VersionName,
   to: string,
   name: string,
+  isDryRun = false,
 ): Promise<string> {
   const read = (from: number): Promise<VersionPiece> => client.request({ verb: 'version-read', ...version, from });
   const first = await read(0);
   const existing = await stat(to).catch(ignoreAbsent);
   const path = existing?.isDirectory() === true ? join(to, name) : to;
+  const taken = new OperatingError('EEXIST', `${path} exists`, { hint: 'Give a new name with --to.' });
+  if (isDryRun) {
+    if ((await lstat(path).catch(ignoreAbsent)) !== undefined) throw taken;
+    return path;
+  }
   const target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
-    if (error.code !== 'EEXIST') throw error;
-    throw new OperatingError('EEXIST', `${path} exists`, { hint: 'Give a new name with --to.' });
+    throw error.code === 'EEXIST' ? taken : error;
   });
   try {
     await fill(output, target, first, read);

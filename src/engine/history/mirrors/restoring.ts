@@ -152,6 +152,7 @@ export class Restoring {
     if (uid === top.uid && (top.mode & 0o077) === 0) return;
     change.putInode(changedInode(await madePrivate(change, top), { uid }));
     this.dependencies.xattrs.changedBy(change, top.ino);
+    if (this.plan.isStaged === true) return;
     const before = `It had the owner ${top.uid} and the mode ${(top.mode & 0o7777).toString(8)}.`;
     this.applying.note(
       `Only the user ${uid} can enter the restored directory, because others may have no access to the originals. ${before}`,

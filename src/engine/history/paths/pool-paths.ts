@@ -32,6 +32,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
 import { directory, entry, newInodeRow, target, type Directories } from '../../namespace/tree/directories.js';
 import { makeDirectory, newRow, publishFile } from '../../namespace/tree/entries.js';
+import { madePrivate } from '../../namespace/tree/private-paths.js';
 import { followDirectories, checkWritablePath } from '../../namespace/tree/mirror-directories.js';
 import type { Renames } from '../../namespace/tree/rename.js';
 import { checkPath, PathReader, resolvePoolPath, type PathReaderOptions } from './path-reader.js';
@@ -237,7 +238,7 @@ export class PoolPathStore implements PathStore {
     });
   }
 
-  async makeDirectory(path: PoolPath): Promise<void> {
+  async makeDirectory(path: PoolPath, isPrivate = false): Promise<void> {
     await this.#beginChange(path);
     await this.options.writeBack.room();
     await this.options.changes.run(async (change, now) => {
@@ -245,7 +246,8 @@ export class PoolPathStore implements PathStore {
       if (found.entry?.type === S_IFDIR) refuse('EEXIST', 'a directory has this name');
       if (found.entry !== undefined) refuse('ENOTDIR', 'a file has this name');
       const { parent, owner } = await this.#makeParents(change, found, now);
-      await makeDirectory(change, { parent, name: lastOf(path) }, owner, now);
+      const row = await makeDirectory(change, { parent, name: lastOf(path) }, owner, now);
+      if (isPrivate) change.putInode(await madePrivate(change, row));
     });
   }
 

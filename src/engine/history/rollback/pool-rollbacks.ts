@@ -33,7 +33,7 @@ import {
 
 type PoolRollbacksOptions = RollbackDependencies &
   KeptPathsDependencies & {
-    readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles' | 'whileRestoring'>;
+    readonly snapshots: Pick<PoolSnapshots, 'create' | 'whileRestoring'>;
   };
 
 export class PoolRollbacks implements Rollbacks {
@@ -109,8 +109,8 @@ export class PoolRollbacks implements Rollbacks {
     this.#isRunning = true;
     try {
       await this.check(snapshot, path);
-      await this.parts.snapshots.commitOpenFiles();
       const present = await this.parts.snapshots.create(options.presentName, {
+        undo: true,
         needsRoom: 'index',
         needsFull: true,
         part: options.presentPart,

@@ -3,6 +3,7 @@
  * another.
  */
 import { Buffer } from 'node:buffer';
+import { isDeepStrictEqual } from 'node:util';
 import { orElse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
@@ -64,6 +65,35 @@ export async function equalsSnapshotFile(
     await options.clock.yield();
   }
   return source.rdev === row.rdev;
+}
+
+/** Returns true if two files of one size have the same extents, as a restored file and its source do. */
+async function shareExtents(a: Seen, b: Seen): Promise<boolean> {
+  const end = a.row.size;
+  for (let start = 0; start < end;) {
+    const own = await a.state.extents(a.row, { start, end });
+    const other = await b.state.extents(b.row, { start, end });
+    if (!isDeepStrictEqual(own, other)) return false;
+    start = own.end;
+  }
+  return true;
+}
+
+/**
+ * Returns true if a live file has the content and the time of a file in a snapshot. It reads them only if they share no
+ * data, and a damaged file counts as another.
+ */
+export async function hasSameContent(
+  options: SnapshotFilesOptions,
+  snapshot: Snapshot,
+  saved: Seen,
+  live: Seen,
+): Promise<boolean> {
+  const source = saved.row;
+  const row = live.row;
+  if (source.size !== row.size || !sameTime(source.mtime, row.mtime)) return false;
+  if (isRegular(source.mode) && isRegular(row.mode) && (await shareExtents(saved, live))) return true;
+  return equalsSnapshotFile(options, snapshot, source, row).catch(orElse(false));
 }
 
 /**

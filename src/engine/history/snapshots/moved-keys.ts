@@ -3,6 +3,7 @@
  * written to its present owner as a new object, which shares the data of the snapshot.
  */
 import { must } from '../../../base/assert.js';
+import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { inodeStorageClass } from '../../../metadata/index/schema/class-rows.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
@@ -11,18 +12,28 @@ import { decodeObject, objectKey, parseEtag } from '../../../metadata/index/sche
 import { hasLock } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import { ACL_ENTRY, type Bucket } from '../../namespace/api/object-store.js';
+import { overwrites, type Undo } from '../../namespace/api/undo.js';
 import { admitsEveryone } from '../../namespace/tree/private-paths.js';
 import { summariseObject } from '../../objects/key-lookup.js';
 import { pathToObjectKey } from '../../objects/key-places.js';
 import { toText } from '../../objects/keys.js';
 import { readMetadata } from '../../objects/metadata.js';
+import type { PresentFiles } from './present-files.js';
 import type { RestorePath, RestoreRun } from './restore-run.js';
 import type { StatePaths } from './state-paths.js';
+
+/** What becomes of a key. `undo` is set once its present object is kept. */
+interface Decision {
+  outcome: 'unchanged' | 'skipped' | 'restored';
+  replaces: boolean;
+  undo?: Undo | undefined;
+}
 
 export class MovedKeys {
   constructor(
     private readonly run: RestoreRun,
     private readonly paths: StatePaths,
+    private readonly presentFiles: PresentFiles,
     private readonly bucket: Bucket,
     /** The number of names on the path of the bucket's directory. */
     private readonly depth: number,
@@ -72,7 +83,7 @@ export class MovedKeys {
     const metadata = new Map(await readMetadata(state, row));
     const stored = await state.get(objectKey(row.ino));
     const dropsAcl = options.oldPermissions !== true && metadata.delete(ACL_ENTRY);
-    const isWritten = await must(options.moved, 'it has found the bucket').put(bucket, key, {
+    const object = {
       size,
       isPrivate: isPrivate && options.oldPermissions !== true,
       extents: () => this.#extents(row, size),
@@ -84,15 +95,32 @@ export class MovedKeys {
         encryption: parseEtag(row.etag).encryption,
         checksum: stored && decodeObject(stored).checksum,
       },
-    });
-    if (!isWritten) {
-      progress.unchanged++;
+    };
+    const decision: Decision = { outcome: 'unchanged', replaces: false };
+    const admits = (present: Time | undefined): Promise<boolean> => this.#admit(row, key, present, decision);
+    await must(options.moved, 'it has found the bucket').put(bucket, key, object, admits);
+    if (decision.outcome !== 'restored') {
+      progress[decision.outcome]++;
       return;
     }
+    if (decision.replaces) this.presentFiles.record(path, decision.undo);
     progress.files++;
     progress.bytes += size;
     if (dropsAcl) run.omit(path, 's3-acl', 'its S3 ACL is left out, because its bucket has moved');
     if (hasLock(row)) run.omit(path, 'lock', 'its lock is left out, because its bucket has moved');
+  }
+
+  /** Fills in the decision, and returns true if the key is to be written. */
+  async #admit(source: InodeRow, key: string, present: Time | undefined, decision: Decision): Promise<boolean> {
+    const { bucket } = this;
+    const { moved, overwrite = 'always', dryRun = false } = this.run.options;
+    const isLeft = present !== undefined && !overwrites(overwrite, source.mtime, present);
+    decision.outcome = isLeft ? 'skipped' : 'restored';
+    decision.replaces = present !== undefined;
+    if (isLeft || dryRun) return false;
+    if (present !== undefined || bucket.versioning === 'suspended') decision.undo = await moved?.keep(bucket, key);
+    decision.replaces = decision.undo !== undefined;
+    return true;
   }
 
   async #extents(row: InodeRow, size: number): Promise<Extent[]> {

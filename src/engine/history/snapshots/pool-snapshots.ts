@@ -15,6 +15,8 @@ import { parseReceivedKey } from '../../../metadata/index/schema/mirror-rows.js'
 import { changeRange, encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type * as api from '../../namespace/api/snapshots.js';
+import type { Bucket } from '../../namespace/api/object-store.js';
+import type { Undo } from '../../namespace/api/undo.js';
 import type { PoolSpace } from '../../namespace/content/space.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import { SNAPSHOT_RETRY_MS } from '../limits.js';
@@ -33,6 +35,7 @@ import type { RestoreDependencies } from './restore-run.js';
 import { PRESENT } from './saved-state.js';
 import { SnapshotFiles } from './snapshot-tree.js';
 import { checkLive } from './snapshot-watch.js';
+import { UndoSnapshot } from './undo-snapshot.js';
 import { ignoreReportedElsewhere } from '../../../base/expected-errors.js';
 
 export type PoolSnapshotsOptions = RestoreDependencies & {
@@ -190,26 +193,27 @@ export class PoolSnapshots implements api.SnapshotStore {
   }
 
   async create(name: string, options: api.SnapshotOptions = {}): Promise<api.Snapshot> {
-    const { scheduled = false, needsRoom = 'data', needsFull = false, part } = options;
+    const { scheduled = false, undo = false, needsRoom = 'data', needsFull = false, part } = options;
     const { writeBack, metadataStore, nodesKnow } = this.#options;
     checkName(name);
     const isPart = part !== undefined && (await this.#allow('cluster-snapshots'));
     const hasFull = (): boolean => metadataStore.features.has('full-snapshots');
     const full = needsFull || nodesKnow === undefined || hasFull() || (await nodesKnow('full-snapshots'));
     if (needsRoom === 'data' || !this.#set.indexHasRoom()) await writeBack.room();
-    await this.#commitClosedFiles();
+    await (undo ? this.commitOpenFiles() : this.#commitClosedFiles());
     // The live rows of a mirror are a mixture of two states while received changes are applied.
     for (;;) {
       try {
         if (metadataStore.mirrors.changing !== undefined) await this.afterMirrorChange();
         return await this.#take(async (change) => {
           if (metadataStore.mirrors.changing !== undefined) throw new MirrorChanging();
-          if (this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
+          if (!undo && this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
           if (this.#set.live.length >= SNAPSHOTS_MAX) refuse('ENOSPC', `a pool has at most ${SNAPSHOTS_MAX} snapshots`);
           const excluded = needsFull ? [] : await this.exclusions.inEffect(change);
           // Every snapshot after a full one must be full.
           const row = {
-            ...this.#newRow(change, name, scheduled),
+            ...this.#newRow(change, this.#freeName(name), scheduled),
+            ...(undo && { undo }),
             full: full || hasFull(),
             ...(excluded.length > 0 && { excluded }),
           };
@@ -264,13 +268,17 @@ export class PoolSnapshots implements api.SnapshotStore {
   ): Promise<api.Snapshot> {
     const stem = isName(`${wanted}-${SNAPSHOTS_MAX}`) && isName(wanted) ? wanted : 'received';
     return this.#take((change) => {
-      const taken = new Set(this.#set.live.map(({ name }) => name));
-      let name = stem;
-      for (let number = 2; taken.has(name); number++) name = `${stem}-${number}`;
-      const snapshot = this.#newRow(change, name, false);
+      const snapshot = this.#newRow(change, this.#freeName(stem), false);
       more(change, snapshot);
       return snapshot;
     });
+  }
+
+  #freeName(stem: string): string {
+    const taken = new Set(this.#set.live.map(({ name }) => name));
+    let name = stem;
+    for (let number = 2; taken.has(name); number++) name = `${stem}-${number}`;
+    return name;
   }
 
   async #take(body: (change: MetadataTransaction) => Awaitable<api.Snapshot>, full = true): Promise<api.Snapshot> {
@@ -372,7 +380,14 @@ export class PoolSnapshots implements api.SnapshotStore {
     to: readonly string[],
     options: api.SnapshotRestoreOptions = {},
   ): Promise<api.RestoreProgress> {
-    return this.whileRestoring(snapshot, () => new Restore(this.#options, snapshot, { from: path, to }, options).run());
+    const undo = new UndoSnapshot(this.#options, this);
+    const restore = new Restore(this.#options, snapshot, { from: path, to }, undo, options);
+    return this.whileRestoring(snapshot, () => restore.run());
+  }
+
+  keepKey(bucket: Bucket, key: string, earlier?: string): Promise<Undo | undefined> {
+    const taken = earlier === undefined ? undefined : this.get(earlier);
+    return new UndoSnapshot(this.#options, this, taken).keepKey(bucket, key);
   }
 
   async whileRestoring<T>({ id }: api.Snapshot, work: () => Promise<T>): Promise<T> {

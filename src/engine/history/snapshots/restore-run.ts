@@ -22,6 +22,7 @@ import { SavedState } from './saved-state.js';
 import { type SnapshotFilesOptions } from './snapshot-tree.js';
 import { watchSnapshot } from './snapshot-watch.js';
 import { UnreadableFiles, type UnreadableFilesDependencies } from './unreadable-files.js';
+import { NotKept } from './undo-snapshot.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export interface RestoreDependencies
@@ -66,7 +67,7 @@ export const hasPathPrefix = (path: RestorePath, start: RestorePath): boolean =>
 export class RestoreRun {
   readonly state: SavedState;
   readonly copier: InodeCopier;
-  readonly progress = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
+  readonly progress = { files: 0, bytes: 0, unchanged: 0, replaced: 0, skipped: 0, failed: 0, versions: 0, omitted: 0 };
   readonly #checkSnapshot: () => void;
   readonly #unreadable: UnreadableFiles;
   #steps = 0;
@@ -131,7 +132,8 @@ export class RestoreRun {
       await action();
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (!PATH_ERRORS.has(error.code) && !(error instanceof MirrorError)) throw error;
+      const concernsPath = PATH_ERRORS.has(error.code) || error instanceof MirrorError || error instanceof NotKept;
+      if (!concernsPath) throw error;
       this.reportFailure(path, error.message);
     }
   }
@@ -144,6 +146,11 @@ export class RestoreRun {
   omit(path: RestorePath, kind: Omission['kind'], reason: string): void {
     this.progress.omitted++;
     this.options.onOmission?.({ path, kind, reason });
+  }
+
+  omitIfExcluded(directory: InodeRow, path: RestorePath): void {
+    if (this.snapshot.excluded?.includes(directory.ino) !== true) return;
+    this.omit(path, 'not-in-snapshot', 'the directory was excluded from the snapshot, so no file in it is restored');
   }
 
   /** Returns the row with the permissions that it may have; see `restored-access.ts`. The caller must write it. */

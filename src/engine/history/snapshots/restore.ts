@@ -1,7 +1,7 @@
 /**
  * Copies a file or a tree from a snapshot into the live tree. This file walks the tree and gives the copies their
- * names. The files named `restored-*.ts` decide their permissions, locks, quotas, classes, buckets and versions. A
- * restore that was interrupted can be repeated.
+ * names. The files named `restored-*.ts` decide their permissions, locks, quotas, classes, buckets and versions, and
+ * `present-files.ts` what becomes of the files in their way. A restore that was interrupted can be repeated.
  */
 import { must } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
@@ -34,6 +34,8 @@ import { addEntry, makeDirectory, publishFile } from '../../namespace/tree/entri
 import { admitsEveryone, admitsOnly, madePrivate } from '../../namespace/tree/private-paths.js';
 import { hasChanged, haveOtherXattrs, equalsSnapshotFile, isSameObject } from './comparison.js';
 import { MovedKeys } from './moved-keys.js';
+import { type Clearance, PresentFiles } from './present-files.js';
+import { RestorePreview } from './restore-preview.js';
 import { LACKS_DATA, RestoreRun, hasPathPrefix, type RestorePath, type RestoreDependencies } from './restore-run.js';
 import { ACCESS_XATTRS, isSameFile } from '../../namespace/tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
@@ -42,6 +44,7 @@ import { RestoredSettings } from './restored-settings.js';
 import { RestoredVersions } from './restored-versions.js';
 import { PRESENT, SavedState } from './saved-state.js';
 import { StatePaths } from './state-paths.js';
+import type { UndoSnapshot } from './undo-snapshot.js';
 
 /** The copy of a file with several names, some of which may still follow. */
 interface Copy {
@@ -58,6 +61,7 @@ export class Restore {
   readonly #settings: RestoredSettings;
   readonly #buckets: RestoredBuckets;
   readonly #versions: RestoredVersions;
+  readonly #presentFiles: PresentFiles;
   /** By the number of the original. */
   readonly #copies = new Map<Ino, Copy>();
 
@@ -65,6 +69,7 @@ export class Restore {
     private readonly dependencies: RestoreDependencies,
     snapshot: Snapshot,
     private readonly paths: { readonly from: RestorePath; readonly to: RestorePath },
+    undo: UndoSnapshot,
     options: SnapshotRestoreOptions,
   ) {
     const run = new RestoreRun(dependencies, snapshot, options, paths.from.join('/') === paths.to.join('/'));
@@ -74,9 +79,21 @@ export class Restore {
     this.#settings = new RestoredSettings(run);
     this.#buckets = new RestoredBuckets(run);
     this.#versions = new RestoredVersions(run, this.#settings);
+    this.#presentFiles = new PresentFiles(run, undo);
   }
 
   async run(): Promise<RestoreProgress> {
+    try {
+      await this.#restoreAll();
+    } catch (thrown) {
+      throw this.#presentFiles.withWayBack(thrown);
+    } finally {
+      await this.#presentFiles.finish();
+    }
+    return { ...this.#run.progress };
+  }
+
+  async #restoreAll(): Promise<void> {
     const { from, to } = this.paths;
     const run = this.#run;
     for (const name of [...from, ...to]) checkFileName(name);
@@ -98,9 +115,7 @@ export class Restore {
     const sources = await this.#walk(from);
     const source = must(sources.at(-1), 'a walk begins at the root');
     const isDone = run.inPlace ? await this.#restoreMoved(sources, from) : await this.#copyToMoved(sources);
-    if (isDone) {
-      return { ...run.progress };
-    }
+    if (isDone) return;
     await checkWritablePath(this.dependencies.metadataStore, to);
     if (to.length === 0 && !isDirectory(source.mode)) {
       refuse('ENOTDIR', "a file cannot replace the pool's root directory");
@@ -115,12 +130,21 @@ export class Restore {
     for (const purged of run.purgedPaths().filter((path) => hasPathPrefix(path, from))) {
       run.omit([...to, ...purged.slice(from.length)], 'not-in-snapshot', 'the path was purged from the snapshot');
     }
+    if (run.options.dryRun === true) return this.#preview(source);
     const place = await this.#topPlace(sources);
     await this.#restore(source, place);
     if (place.bucket !== undefined) await this.#versions.restore(place.bucket, source, from, to);
     for (const { lock } of this.#copies.values()) await lock?.();
     await this.dependencies.changes.settled();
-    return { ...run.progress };
+  }
+
+  #preview(source: InodeRow): Promise<void> {
+    const preview = new RestorePreview(this.#run, this.#paths, this.#presentFiles, {
+      source: (ino) => this.#source(ino),
+      isUnchanged: (row) => this.#isUnchanged(row),
+      countMoved: (row, path) => this.#restoreMoved([row], path),
+    });
+    return preview.count(source, this.paths.to);
   }
 
   /**
@@ -161,7 +185,8 @@ export class Restore {
         'Restore the files into a new bucket with --to.',
       );
     }
-    await new MovedKeys(run, this.#paths, live, path.length - found.within.length + 1).restore(found.within, path);
+    const depth = path.length - found.within.length + 1;
+    await new MovedKeys(run, this.#paths, this.#presentFiles, live, depth).restore(found.within, path);
     return true;
   }
 
@@ -183,7 +208,7 @@ export class Restore {
         'Choose another directory.',
       );
     }
-    await new MovedKeys(run, this.#paths, live, 1).restore(found.within, to);
+    await new MovedKeys(run, this.#paths, this.#presentFiles, live, 1).restore(found.within, to);
     return true;
   }
 
@@ -265,7 +290,8 @@ export class Restore {
    * it.
    */
   async #isExposed(olds: readonly InodeRow[], parents: readonly InodeRow[], source: InodeRow): Promise<boolean> {
-    if (this.#run.options.oldPermissions === true) return false;
+    const { oldPermissions, onlyContents } = this.#run.options;
+    if (oldPermissions === true || onlyContents === true) return false;
     for (const [depth, old] of olds.entries()) {
       const standsFor = (row: InodeRow, at: number): boolean =>
         row.ino === old.ino ||
@@ -359,7 +385,7 @@ export class Restore {
       throw this.dependencies.metadataStore.splitBuckets.refusal();
     }
     if (isNew) this.#run.progress.files++;
-    else await this.#checkMergeable(source, await this.#row(ino));
+    else if (!this.#isContainer(place)) await this.#checkMergeable(source, await this.#row(ino));
     await this.#fill(source, ino, place);
   }
 
@@ -377,23 +403,40 @@ export class Restore {
     }
   }
 
+  /** Returns true for the directory that only takes the entries of the source. */
+  #isContainer({ isTop }: RestoreEntry): boolean {
+    return isTop && this.#run.options.onlyContents === true;
+  }
+
+  /** Returns true if a directory that keeps its attributes may admit users whom the source kept out. */
+  async #exposesEntries(source: InodeRow, present: InodeRow, { isExposed }: RestoreEntry): Promise<boolean> {
+    if (this.#run.options.oldPermissions === true || admitsOnly(present, source.uid)) return false;
+    if (isExposed) return true;
+    const hasSameAccess = source.mode === present.mode && source.uid === present.uid && source.gid === present.gid;
+    const standsForSource = isSameFile(source, present) && (this.#run.inPlace || hasSameAccess);
+    return !standsForSource && !(await admitsEveryone(this.#run.state, source));
+  }
+
   async #fill(source: InodeRow, ino: Ino, own: RestoreEntry): Promise<void> {
     const run = this.#run;
     const { path } = own;
     const { failed } = run.progress;
-    await run.trying(path, () => this.#copyObject(source, ino, own));
-    await run.trying(path, () => this.#copyAttributes(source, ino, own));
-    await this.#compareClass(source, ino, own);
+    const present = await this.#row(ino);
+    const keepsAttributes = this.#isContainer(own) || this.#presentFiles.leaves(source, present);
+    if (!keepsAttributes) {
+      await run.trying(path, () => this.#copyObject(source, ino, own));
+      await run.trying(path, () => this.#copyAttributes(source, ino, own));
+    }
+    if (!this.#isContainer(own)) await this.#compareClass(source, ino, own);
     const saved = this.#buckets.savedAt(source.ino);
     const bucket = saved && {
       saved,
       live: await this.#buckets.restore(saved, await this.#row(ino), path),
       depth: path.length,
     };
-    if (run.snapshot.excluded?.includes(source.ino) === true) {
-      run.omit(path, 'not-in-snapshot', 'the directory was excluded from the snapshot, so no file in it is restored');
-    }
-    const below = { parent: ino, oldParent: source, bucket: bucket ?? own.bucket, isTop: false, isExposed: false };
+    run.omitIfExcluded(source, path);
+    const isExposed = keepsAttributes && (await this.#exposesEntries(source, present, own));
+    const below = { parent: ino, oldParent: source, bucket: bucket ?? own.bucket, isTop: false, isExposed };
     for await (const entry of this.#paths.entries(source.ino)) {
       const place = { ...below, name: entry.name, path: [...path, entry.name] };
       await run.trying(place.path, async () => {
@@ -408,7 +451,9 @@ export class Restore {
     // A deletion of the snapshot may have shortened the listing.
     run.checkLive();
     if (bucket !== undefined) await this.#versions.restore(bucket, source, path, path);
-    await run.trying(path, () => run.step((change, now) => run.copier.copyTimes(change, source, ino, now)));
+    if (!keepsAttributes) {
+      await run.trying(path, () => run.step((change, now) => run.copier.copyTimes(change, source, ino, now)));
+    }
     await this.#settings.quota(source, ino, path);
     await this.#settings.lock(
       source,
@@ -518,11 +563,21 @@ export class Restore {
     });
   }
 
+  async #isSkipped(source: InodeRow, present: InodeRow): Promise<boolean> {
+    if (!this.#presentFiles.leaves(source, present)) return false;
+    return present.ino !== source.ino || !(await this.#isUnchanged(source));
+  }
+
   async #file(source: InodeRow, place: RestoreEntry): Promise<void> {
     const run = this.#run;
-    const there = (await this.#live.dirent(place.parent, place.name))?.ino;
+    const present = await this.#presentFiles.presentFile(place);
+    const there = present?.ino;
     const copy = this.#copies.get(source.ino);
     const isLast = copy === undefined ? source.links === 1 : --copy.left === 0;
+    if (present !== undefined && (await this.#isSkipped(source, present))) {
+      run.progress.skipped++;
+      return run.pause();
+    }
     let ino = there !== undefined && (await this.#isRestored(source, there, place)) ? there : undefined;
     if (ino !== undefined) {
       run.progress.unchanged++;
@@ -530,7 +585,9 @@ export class Restore {
     } else {
       const isIntact = there !== source.ino && run.inPlace && source.links > 1 && (await this.#isUnchanged(source));
       const other = isIntact ? source.ino : copy?.ino;
-      ino = other !== undefined && (await this.#linked(other, place)) ? other : await this.#copy(source, place);
+      const clearance = await this.#presentFiles.clear(source, place, present);
+      const isLinked = other !== undefined && (await this.#linked(other, place, clearance));
+      ino = isLinked ? other : await this.#copy(source, place, clearance);
     }
     await this.#compareClass(source, ino, place);
     const locked = ino;
@@ -554,8 +611,8 @@ export class Restore {
   }
 
   /** Gives a file one more name. Returns false if it cannot have this one, so that a copy is needed. */
-  async #linked(ino: Ino, place: RestoreEntry): Promise<boolean> {
-    const linking = this.#run.step((change, now) => this.#link(change, ino, place, now));
+  async #linked(ino: Ino, place: RestoreEntry, clearance: Clearance): Promise<boolean> {
+    const linking = this.#run.step((change, now) => this.#link(change, ino, place, clearance, now));
     return linking.catch((error: unknown) => {
       // Locked files and those in versioned buckets take no further names.
       if (isErrno(error, 'EPERM')) return false;
@@ -563,7 +620,13 @@ export class Restore {
     });
   }
 
-  async #link(change: MetadataTransaction, ino: Ino, place: RestoreEntry, now: Time): Promise<boolean> {
+  async #link(
+    change: MetadataTransaction,
+    ino: Ino,
+    place: RestoreEntry,
+    clearance: Clearance,
+    now: Time,
+  ): Promise<boolean> {
     const row = await change.inode(ino);
     const quota = change.quotas.effective((await directory(change, place.parent)).quota);
     if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) {
@@ -572,18 +635,20 @@ export class Restore {
     if ((await change.dirent(place.parent, place.name))?.ino === ino) return true;
     // The file must not become private under its other names.
     if (place.isExposed) return false;
+    await this.#presentFiles.confirm(change, place, clearance);
     const linked = changedInode(row, { links: row.links + 1, flags: row.flags | INODE_HAD_NAMES });
     await publishFile(change, this.dependencies.directories, linked, place, now);
     return true;
   }
 
-  async #copy(source: InodeRow, place: RestoreEntry): Promise<Ino> {
+  async #copy(source: InodeRow, place: RestoreEntry, clearance: Clearance): Promise<Ino> {
     const run = this.#run;
     const { parent, name, path, isExposed } = place;
     const lacksData = await run.lacksData(source);
     const { ino } = await run.copy(source, async (change, copy, now) => {
       const entry = await change.dirent(parent, name);
       if (lacksData && entry !== undefined) refuse('EIO', `${LACKS_DATA}, so the present file stays`);
+      await this.#presentFiles.confirm(change, place, clearance);
       const replaced = entry === undefined || entry.type === S_IFDIR ? [] : [await target(change, entry)];
       const present = [...replaced, ...(await originalOf(change, source, entry?.ino))];
       let row = await run.withAccess(change, source, changedInode(copy, { links: 1 }), path, { present, isExposed });

@@ -74,8 +74,12 @@ export interface PathStore {
    * @throws OperatingError EEXIST unless `overwrite` is set, EISDIR, ENOTDIR, EDQUOT, EPERM
    */
   put(path: PoolPath, draft: Draft, overwrite: boolean): Promise<void>;
-  /** Makes a directory and its missing parents. @throws OperatingError EEXIST, ENOTDIR, EDQUOT, EPERM */
-  makeDirectory(path: PoolPath): Promise<void>;
+  /**
+   * Makes a directory and its missing parents.
+   * @param isPrivate only its owner can enter it
+   * @throws OperatingError EEXIST, ENOTDIR, EDQUOT, EPERM
+   */
+  makeDirectory(path: PoolPath, isPrivate?: boolean): Promise<void>;
   /**
    * Gives a file or a directory another path, in a directory that exists. It never replaces anything.
    * @param ino the inode that `from` must lead to

@@ -52,6 +52,8 @@ export const restorePlanSchema = v.object({
   isCopy: flag,
   /** The new place may admit users whom the originals keep out, so the top directory is closed. */
   isExposed: flag,
+  /** The files are to join another directory, so nothing is noted about the permissions of the top. */
+  isStaged: v.optional(flag),
   /** The users who may own a closed top. It goes to the first, unless it belongs to one of them. */
   keepers: v.array(integer(0)),
   /** The `accessFingerprint` of the private directory that the top replaces. A top with another one is closed. */

@@ -5,10 +5,12 @@
  * Paths are lists of names from the pool's root, and names have one character for each byte, as in `Namespace`.
  */
 import type { Buffer } from 'node:buffer';
+import type { Time } from '../../../base/async/clock.js';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { Bucket, PutOptions } from './object-store.js';
 import type { ClusterPart, SnapshotRow } from '../../../metadata/index/schema/snapshot-rows.js';
 import type { Attributes, DirectoryEntry, Ino } from './namespace.js';
+import type { OverwriteRule, Undo } from './undo.js';
 
 export type Snapshot = SnapshotRow;
 
@@ -54,6 +56,10 @@ export interface RestoreProgress {
   readonly bytes: number;
   /** The files that were already as in the snapshot. */
   readonly unchanged: number;
+  /** The files whose present state was replaced by another. An undo snapshot has them. */
+  readonly replaced: number;
+  /** The present files that the rule for overwriting has left as they are. */
+  readonly skipped: number;
   /** The paths that could not be restored. */
   readonly failed: number;
   /** The older versions and delete markers that were put back. */
@@ -95,8 +101,18 @@ export interface SavedObject {
 export interface MovedBuckets {
   /** Returns the present bucket of this name, if it is split or in another partition. */
   find(name: string): Promise<Bucket | undefined>;
-  /** Returns false if the key has this object already. */
-  put(bucket: Bucket, key: string, object: SavedObject): Promise<boolean>;
+  /**
+   * Returns false if the key has this object already, or `admits` has declined.
+   * @param admits gets the modification time of the key's present object, if it has one
+   */
+  put(
+    bucket: Bucket,
+    key: string,
+    object: SavedObject,
+    admits: (present: Time | undefined) => Promise<boolean>,
+  ): Promise<boolean>;
+  /** Works like `SnapshotStore.keepKey` in the owner of the key. Each partition takes one snapshot for all calls. */
+  keep(bucket: Bucket, key: string): Promise<Undo | undefined>;
 }
 
 export interface SnapshotRestoreOptions {
@@ -109,6 +125,19 @@ export interface SnapshotRestoreOptions {
    */
   readonly onFailure?: (path: readonly string[], reason: string) => void;
   readonly onOmission?: (omission: Omission) => void;
+  /** Is called for each file that is replaced, and in a dry run for each that would be. */
+  readonly onReplaced?: (path: readonly string[]) => void;
+  /** Is called whenever the ways back have changed. There is one for each undo snapshot. */
+  readonly onUndo?: (all: readonly Undo[]) => void;
+  /** The default is 'always'. With another rule, a directory that has entries keeps its attributes too. */
+  readonly overwrite?: OverwriteRule | undefined;
+  /** Changes nothing, and counts the files. It does not foresee a lack of space, older versions or omissions. */
+  readonly dryRun?: boolean | undefined;
+  /**
+   * Restores the entries of a directory into one that exists. That and all directories with entries keep their
+   * attributes, and the directories above the source do not count as private.
+   */
+  readonly onlyContents?: boolean | undefined;
   /** Restores owners, modes, ACLs and bucket policies exactly, even if they grant more than the present ones do. */
   readonly oldPermissions?: boolean | undefined;
 }
@@ -191,7 +220,8 @@ export interface SnapshotStore {
    * Copies a file or a tree into the live tree, with all its attributes, by sharing its blobs. Each file appears with
    * one transaction (I3) and replaces the file at its path. Directories are merged, so files that the snapshot lacks
    * stay. Missing parents of `to` are made. A restore to the same path also brings back locks, buckets and older
-   * versions. No restore widens access.
+   * versions. No restore widens access. Before the first file is replaced, the restore takes an undo snapshot, and it
+   * replaces no file that this snapshot lacks (I23).
    * @throws OperatingError ENOENT, ENOTDIR, ENOSPC, EDQUOT, EROFS, ESTALE
    */
   restore(
@@ -200,11 +230,22 @@ export interface SnapshotStore {
     to: readonly string[],
     options?: SnapshotRestoreOptions,
   ): Promise<RestoreProgress>;
+  /**
+   * Keeps in an undo snapshot what a write to a key would replace. Returns undefined if that is nothing.
+   * @param earlier the name of an undo snapshot that an earlier call has returned, to be used again
+   * @throws OperatingError if it cannot be kept
+   */
+  keepKey(bucket: Bucket, key: string, earlier?: string): Promise<Undo | undefined>;
 }
 
 export interface SnapshotOptions {
   /** A schedule takes the snapshot, and may delete it. */
   readonly scheduled?: boolean;
+  /**
+   * Takes an undo snapshot, which expires. It also has what was written to open files, and a number is appended to a
+   * name that is taken.
+   */
+  readonly undo?: boolean;
   /** With 'index', a pool that has no room for file data takes the snapshot too. */
   readonly needsRoom?: 'data' | 'index';
   /**

@@ -24,7 +24,7 @@ export interface RangeDependencies extends Pick<
   readonly outbox: PoolOutbox;
   readonly loans: PoolLoans;
   readonly quotas: QuotaKeeper;
-  readonly snapshots: Pick<PoolSnapshots, 'create' | 'get'>;
+  readonly snapshots: Pick<PoolSnapshots, 'create' | 'get' | 'keepKey'>;
   readonly writeBack: Pick<WriteBack, 'room'>;
 }
 

@@ -19,6 +19,7 @@ const DELETED = 2;
 const FULL = 4;
 const OF_CLUSTER = 8;
 const EXCLUDES = 16;
+const UNDO = 32;
 const writer = new ByteWriter(256);
 
 /**
@@ -52,6 +53,8 @@ export interface SnapshotRow {
   readonly heldUntilSeconds: number;
   /** True if a schedule took the snapshot. */
   readonly scheduled: boolean;
+  /** Set if the snapshot holds the state before a restore or a rollback, and expires. Earlier releases ignore it. */
+  readonly undo?: true;
   /** True if the snapshot is deleted, and its saved rows and ranges are still being released. */
   readonly deleted: boolean;
   /** True if the snapshot holds all saved tables. One from before the feature `full-snapshots` holds only the tree. */
@@ -70,6 +73,7 @@ export function encodeSnapshot({
   created,
   heldUntilSeconds,
   scheduled,
+  undo,
   deleted,
   full,
   part,
@@ -83,7 +87,7 @@ export function encodeSnapshot({
     .varint(created.seconds)
     .varint(created.nanoseconds)
     .varint(heldUntilSeconds);
-  const flags = (scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0);
+  const flags = (scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0) | (undo ? UNDO : 0);
   writer.u8(flags | (part ? OF_CLUSTER : 0) | (excluded ? EXCLUDES : 0));
   if (part !== undefined) {
     writer.text(part.identity).varint(part.partitions).varint(part.bucketMap).u8(Number(part.hadSplitBuckets));
@@ -112,6 +116,7 @@ export function decodeSnapshot({ key, value }: Row): SnapshotRow {
       scheduled: (flags & SCHEDULED) !== 0,
       deleted: (flags & DELETED) !== 0,
       full: (flags & FULL) !== 0,
+      ...((flags & UNDO) !== 0 && { undo: true as const }),
     };
     const part = (flags & OF_CLUSTER) === 0 ? undefined : getClusterPart(reader);
     const excluded = (flags & EXCLUDES) === 0 ? undefined : getNumbers(reader);

@@ -335,7 +335,16 @@ void t.test('a restore replaces what differs, keeps what is new, and reports wha
   const result = await namespace.snapshots.restore(snapshot, [], [], {
     onFailure: (path) => failed.push(path.join('/')),
   });
-  test.same(result, { files: 1, bytes: 5000, unchanged: 1, failed: 1, versions: 0, omitted: 0 });
+  test.same(result, {
+    files: 1,
+    bytes: 5000,
+    unchanged: 1,
+    replaced: 1,
+    skipped: 0,
+    failed: 1,
+    versions: 0,
+    omitted: 0,
+  });
   test.same(failed, ['blocked']);
   const after = await readLive(namespace);
   test.same([...after.keys()].sort(), ['', '/blocked', '/changed', '/link', '/new', '/same']);
