@@ -9,9 +9,11 @@ import type { ReceiveResult } from '../../copies/backup/common/results.js';
 import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
+import type { Undo } from '../../engine/namespace/api/undo.js';
 import { operation } from '../api/operation.js';
 import { refuseForeignBucket } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
+import { dryRunField, overwriteField, undoReport } from '../api/undo.js';
 import { SECONDS_MAX } from '../limits.js';
 import { createDefiner } from './definer.js';
 import { knownDamage, ownBackup } from './own-backup.js';
@@ -33,7 +35,7 @@ import {
 export const restoreOperations = [
   operation({
     name: 'backup-restore',
-    summary: 'Restore a point in time into a new directory',
+    summary: 'Restore a point in time, or some of its files, into a directory',
     route: 'one',
     access: 'console-or-named',
     extraScope: directoryScope,
@@ -52,6 +54,11 @@ export const restoreOperations = [
         'Brings back locks, buckets, versions and permissions as they were, wherever the files go.',
         v.optional(flag),
       ),
+      overwrite: about(
+        'Which present files are replaced. Without it, none is, and only named files join those that `into` has.',
+        overwriteField,
+      ),
+      dryRun: dryRunField,
       at: about(
         'Seconds since 1970. The default is the newest point, which is refused if it is doubtful. ' +
           'The largest value takes it anyway.',
@@ -65,7 +72,7 @@ export const restoreOperations = [
     },
     ...transfer,
     audit: {
-      fields: ['name', 'address', 'into', 'path', 'paths', 'at', 'point', 'accounts', 'exact'],
+      fields: ['name', 'address', 'into', 'path', 'paths', 'at', 'point', 'accounts', 'exact', 'overwrite', 'dryRun'],
       answer: ['outcome'],
     },
     async run(context, request, { connection }) {
@@ -88,6 +95,7 @@ export const restoreOperations = [
         named,
         exact: request.exact === true,
         definer: createDefiner(context),
+        describeUndo: (undo: Undo) => undoReport(context, undo),
       };
       await refuseForeignBucket(context, options.into);
 

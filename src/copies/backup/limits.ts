@@ -173,3 +173,6 @@ export const FAR_SMALLER = {
   tenthBytesMin: 64 * KiB,
   lastsSeconds: 30 * DAY_SECONDS,
 } as const;
+
+/** The paths in each list of a restore's result. They must fit in one answer, and the counts are complete anyway. */
+export const RESTORE_PATHS_LISTED_MAX = 50;

@@ -1,11 +1,14 @@
 /** `ostraka backup restore`: restores a point in time into a directory. */
 import { SECONDS_MAX } from '../../../admin/limits.js';
 import { must } from '../../../base/assert.js';
+import { plural } from '../../../base/plural.js';
 import { parsePast } from '../../../base/values/moment.js';
 import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
 import { destinationKind, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { remoteCommand } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
 import { repeated } from '../../shared/parameters.js';
+import { restoreOptions, undoLines } from '../../shared/undo.js';
 import { formatTime, nowMs } from '../../shared/values.js';
 import {
   KEY_FILE,
@@ -43,7 +46,7 @@ export const POINT_PATHS = {
   '--path <PATH>': { ...repeated('only this directory or file, from the top of what was copied'), inPool: true },
 } as const;
 
-export const restore = remoteCommand('restore', 'restore a point in time into a new directory of a pool', {
+export const restore = remoteCommand('restore', 'restore a point in time into a directory of a pool', {
   clusterName: 'first',
   takes: {
     '<POOL>': 'the pool that gets the files',
@@ -51,9 +54,14 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
       about: 'an ssh:// or s3:// address, the path of a directory, or the name of a backup of this pool',
       required: true,
     },
-    '--into <DIR>': { about: 'a new or empty directory', inPool: true, required: true },
+    '--into <DIR>': {
+      about: 'a new or empty directory, or one that is to get more files',
+      inPool: true,
+      required: true,
+    },
     ...POINT_CHOICE,
     ...POINT_PATHS,
+    ...restoreOptions('without it, none is'),
     ...KEY_FILE,
     ...LIMIT,
     '--accounts': 'also restore the S3 users, keys and policies',
@@ -68,6 +76,10 @@ A single file is restored as DIR/NAME. With several paths, DIR stands for their
 common directory. The files appear together at the end, and are writable. If the
 command is interrupted, run it again to continue.
 
+Named files can join those that DIR has. To replace one, or to merge a directory
+into DIR, give --overwrite. A snapshot then keeps the replaced files for 14
+days, and the command prints how to undo it.
+
 A whole point that goes into / or to its original path comes back with its
 buckets, locks, quotas, classes and notifications. Its lifecycle rules wait for
 "ostraka lifecycle confirm". Any other restore makes a plain copy of the files.
@@ -76,10 +88,12 @@ The copy gives no additional user access to them, and you can delete it.`,
     'photos --from s3://backups/nas --into /',
     'photos --from vault --into old --at "2 days ago"',
     'photos --from vault --into old --path 2024/a.jpg',
+    'photos --from vault --into 2024 --path 2024 --overwrite if-newer',
   ],
 }).action(async (named, given) => {
   const { session, path: into } = await newPath(named, given.into);
   const { from, at, point, source, path = ['/'], backupKeyFile: file, limit, accounts = false, exact } = given;
+  const { overwrite, dryRun } = given;
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
   const kind = address === undefined ? undefined : destinationKind(address);
@@ -96,6 +110,8 @@ The copy gives no additional user access to them, and you can delete it.`,
       limit,
       accounts,
       exact,
+      overwrite,
+      dryRun,
     } as const;
     if (address === undefined) {
       await client.request({ ...request, name: from });
@@ -116,7 +132,16 @@ The copy gives no additional user access to them, and you can delete it.`,
   const result = must(received, 'a finished restore has a result');
   output.warnings(result.notes);
   const kept = result.snapshot === '' ? '' : ` Snapshot "${result.snapshot}" keeps it too.`;
-  output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}.${kept}`);
+  const amount = result.files === undefined ? '' : `${plural(result.files, 'file')} in `;
+  const what = `${amount}the state of ${formatTime(result.state_at)} into ${result.into}`;
+  output.lines(result.replacements?.map((replaced) => `replace  ${replaced}`) ?? []);
+  output.line(`${dryRun ? 'Would restore' : 'Restored'} ${what}.${kept}`);
+  output.lines(undoLines(result, dryRun === true));
+  if (result.failures !== undefined) {
+    output.warnings(result.failures.paths);
+    output.warning(`${plural(result.failures.count, 'path')} ${dryRun ? 'cannot' : 'could not'} be restored.`);
+    process.exitCode = exitCodes.failed.code;
+  }
   reportIncomplete(
     output,
     result.incomplete,
@@ -125,5 +150,5 @@ The copy gives no additional user access to them, and you can delete it.`,
       'An earlier point or another backup may have it, and "ostraka lost put-back POOL --from BACKUP" fetches it. ' +
       'Until you repair or delete them, the backups of this pool lack them too.',
   );
-  output.result({ pool, ...result });
+  output.result({ pool, dry_run: dryRun, ...result });
 });

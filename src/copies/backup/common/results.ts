@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { about, count, flag, type Infer, text, texts } from '../../../base/data/schemas.js';
 import { type MissingFiles, missingPath } from '../../../engine/namespace/api/missing-files.js';
+import { undoReportSchema } from '../../../engine/namespace/api/undo-report.js';
 
 export const pointReportSchema = v.object({
   point: about("The point's number in a repository, or the name of its snapshot in the other machine's pool.", text),
@@ -75,6 +76,12 @@ export const receiveResultSchema = v.object({
   is_full: flag,
   incomplete,
   notes,
+  files: about('Only a dry run and a restore among other files have this and the next four.', v.optional(count)),
+  replaced: about('The files whose present state was replaced by another.', v.optional(count)),
+  skipped: about('The present files that `overwrite` has left as they are.', v.optional(count)),
+  failures: about('The paths that could not be put in place, each with the reason.', v.optional(incompleteSchema)),
+  undo: about('The ways back to the replaced files.', v.optional(v.array(undoReportSchema))),
+  replacements: about('In a dry run: the first of the files that would be replaced.', v.optional(texts)),
 });
 export type ReceiveResult = Infer<typeof receiveResultSchema>;
 

@@ -20,6 +20,7 @@ import {
   settingsWithin,
 } from '../../../engine/history/mirrors/tree-settings.js';
 import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
+import { ancestors as listAncestors } from '../../../engine/history/snapshots/ancestors.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import { accessFingerprint, admitsEveryone, admitsOnly } from '../../../engine/namespace/tree/private-paths.js';
 import { ownUsers } from '../transfer/accounts.js';
@@ -28,7 +29,7 @@ import { type Definer, RestoredDefinitions } from './restored-definitions.js';
 import { shown, type BackupContext, stored } from '../common/backup-context.js';
 import type { PointDownload } from '../destinations/destination.js';
 import { unconfirmedText } from '../common/damage-text.js';
-import { privateAncestorsInBackup, originalPath } from './points/point-paths.js';
+import { privateAncestorsInBackup, originalPath, type PathKind } from './points/point-paths.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A report has room for this many notes. */
@@ -41,6 +42,8 @@ export interface PlanOptions {
   readonly included?: Included;
   /** The whole point is restored, one of its directories at a time. */
   readonly isOneOfAll?: boolean;
+  /** A file, or the entries of a directory, join the files that `into` has. That makes a plain copy. */
+  readonly joins?: PathKind | undefined;
   readonly accounts: boolean;
   /** Everything comes back as it was, wherever it goes. */
   readonly exact: boolean;
@@ -60,12 +63,13 @@ export class RestorePlanner {
     private readonly download: PointDownload,
     private readonly options: PlanOptions,
   ) {
-    const { into, path, included, exact } = options;
+    const { into, path, included, exact, joins } = options;
     this.#carried = parseDefinitions(download.definitions?.toString());
     this.#origin = originalPath(download, this.#carried, path);
-    this.#isInPlace = shown(into).normalize() === shown(this.#origin).normalize();
+    const home = joins === 'file' ? this.#origin.slice(0, -1) : this.#origin;
+    this.#isInPlace = shown(into).normalize() === shown(home).normalize();
     const isPart = options.isOneOfAll !== true && (path.length > 0 || included !== undefined);
-    this.isCopy = !exact && (isPart || (into.length > 0 && !this.#isInPlace));
+    this.isCopy = joins !== undefined || (!exact && (isPart || (into.length > 0 && !this.#isInPlace)));
   }
 
   /** A refusal does not wait for the data. */
@@ -103,7 +107,22 @@ export class RestorePlanner {
         'Restore into a directory that is in no bucket, or give --exact.',
       );
     }
+    const joinsOthers = this.options.joins === 'directory' && !exact && !(this.#isInPlace && this.#isOwn);
+    if (joinsOthers) await this.#refuseBucketsBelow(must(rows.at(-1), 'the root'));
     return rows;
+  }
+
+  async #refuseBucketsBelow(top: InodeRow): Promise<void> {
+    const { metadataStore } = this.backupContext.pool.namespace;
+    for (const { name, directory } of [...metadataStore.buckets.values()]) {
+      const above = await listAncestors(metadataStore, directory);
+      if (!above.includes(top.ino)) continue;
+      refuse(
+        'EINVAL',
+        `${shown(this.options.into)} holds the bucket "${name}", whose users could read files that go there`,
+        'Restore into another directory, or give --exact.',
+      );
+    }
   }
 
   #note = (text: string): void => {
@@ -123,12 +142,17 @@ export class RestorePlanner {
 
     const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
     const hasOriginals = await this.#hasOriginals();
-    const isBeside = isCopy && hasOriginals && !this.#isInPlace;
+    if (options.joins !== undefined && options.exact) {
+      this.#note(
+        'Among other files, --exact brings back only the permissions. Restore into a new directory for the rest.',
+      );
+    }
+    const isBeside = isCopy && !options.exact && hasOriginals && !this.#isInPlace;
     const original = isBeside ? await this.#original() : 0;
     const since = this.#carried?.unconfirmedSince;
     if (since !== undefined) this.#note(unconfirmedText(since));
     const blocks = this.#carried?.blocksPublicAccess === true && backupContext.blocksPublicAccess?.() !== true;
-    if (isCopy && backupContext.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
+    if (isCopy && options.joins === undefined && backupContext.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
       this.#note("The copies count against their owners' quotas until you delete them.");
     }
 
@@ -138,6 +162,7 @@ export class RestorePlanner {
     const settings = isCopy ? undefined : await this.#define(strangers);
     return {
       isCopy,
+      ...(options.joins !== undefined && { isStaged: true }),
       original,
       strangers,
       publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,
@@ -186,14 +211,17 @@ export class RestorePlanner {
   ): Promise<Pick<RestorePlan, 'isExposed' | 'keepers' | 'replaced'>> {
     const { backupContext, download, options } = this;
     const live = openSavedState(backupContext);
-    const parents = destination.slice(0, -1);
+    // A directory that the files join keeps its permissions, so it counts among those above them.
+    const isJoined = options.joins !== undefined;
+    const parents = isJoined ? destination : destination.slice(0, -1);
     const top = must(destination.at(-1), 'the root');
     const operator = ownUid();
     if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
 
-    const isPrepared = backupContext.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
+    const isMade = backupContext.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory === true;
+    const isPrepared = !isMade && !isJoined;
     const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessFingerprint(live, top) : undefined;
-    const present = await listPrivateAncestors(live, stored(options.into));
+    const present = await listPrivateAncestors(live, stored(isJoined ? [...options.into, '-'] : options.into));
     const inBackup = privateAncestorsInBackup(download, this.#carried, options.path);
     const aboveOriginals = hasOriginals ? await listPrivateAncestors(live, stored(this.#origin)) : [];
     const ancestors = [...inBackup, ...aboveOriginals].filter((ancestor) => !present.includes(ancestor));

@@ -10,22 +10,27 @@ import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js
 import { pump } from '../transfer/pump.js';
 import { choosePoint, type PointChoice } from './points/choose-point.js';
 import { unrestoredNotes } from './points/predecessor.js';
-import { RestorePlanner, type PlanOptions } from './restore-planner.js';
+import { BackupDryRun } from './dry-run.js';
+import { chooseJoining, joinFiles, type JoinOptions } from './joining.js';
+import { RestorePlanner } from './restore-planner.js';
 import { describeIncomplete, type ReceiveResult } from '../common/results.js';
 import { shown, type BackupContext, stored, type BackupWork } from '../common/backup-context.js';
 import type { BackupDestination, PointDownload } from '../destinations/destination.js';
 import { parseDefinitions, openSavedState } from '../common/carried-definitions.js';
 import { chooseParts, type OpenPart } from './partitions/choose-parts.js';
-import { joinedDownload } from './partitions/joined-download.js';
+import { findJoinedPathKind, joinedDownload } from './partitions/joined-download.js';
 import { partNotes } from '../common/part-record.js';
-import { refuseSeveralPaths, spelledChoice } from './points/point-paths.js';
+import { findPathKind, refuseSeveralPaths, spelledChoice } from './points/point-paths.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 export type BackupRestoreOptions = PointChoice &
-  PlanOptions & {
+  JoinOptions & {
+    readonly dryRun?: boolean | undefined;
     /** All paths of the request. One that lies inside another must exist too. */
     readonly named?: readonly (readonly string[])[];
   };
+
+const OCCUPIED_HINT = 'Restore into a new directory, or give --overwrite with always, if-newer or never.';
 
 async function refuseMirror(backupContext: BackupContext, into: readonly string[]): Promise<void> {
   // A mirror would take a later state of its source in place of its files.
@@ -52,9 +57,11 @@ export async function restoreBackup(
 ): Promise<ReceiveResult> {
   await refuseMirror(backupContext, typed.into);
   const { point, notes } = await choosePoint(destination, typed);
-  const options = await respelled(typed, (path) => destination.download(point, path, false));
+  const spelled = await respelled(typed, (path) => destination.download(point, path, false));
+  const joins = await chooseJoining(backupContext, spelled, () => findPathKind(destination, point, spelled.path));
+  const options = { ...spelled, joins };
   const download = await destination.download(point, options.path, options.accounts, options.included);
-  const separate = await separateDirectories(backupContext, download, options);
+  const separate = joins === undefined ? await separateDirectories(backupContext, download, options) : undefined;
   const result =
     separate === undefined
       ? await receive(backupContext, download, point.at, options, work)
@@ -89,7 +96,11 @@ export async function restoreCluster(
   await refuseMirror(backupContext, typed.into);
   refuseSeveralPaths(typed.included);
   const parts = await chooseParts(open, own, typed);
-  const options = await respelled(typed, (path) => joinedDownload(open, parts, stored(path), false, []));
+  const spelled = await respelled(typed, (path) => joinedDownload(open, parts, stored(path), false, []));
+  const joins = await chooseJoining(backupContext, spelled, () =>
+    findJoinedPathKind(open, parts, stored(spelled.path)),
+  );
+  const options = { ...spelled, joins };
   const notes = [...parts.notes];
   const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
   const oldestAt = Math.min(...parts.newest.map(({ point }) => point.at));
@@ -128,7 +139,7 @@ async function receiveEach(
   options: BackupRestoreOptions,
   work: BackupWork,
 ): Promise<ReceiveResult> {
-  const hint = 'Restore into a new directory, and move the files from there.';
+  const hint = OCCUPIED_HINT;
   const pending: BackupRestoreOptions[] = [];
   for (const path of directories) {
     const into = [...options.into, ...path];
@@ -154,6 +165,7 @@ async function receiveEach(
   return {
     ...last,
     ...(count > 0 && { incomplete: { count, paths: gaps.flatMap(({ paths }) => paths) } }),
+    ...(options.dryRun === true && { files: results.reduce((sum, { files = 0 }) => sum + files, 0) }),
     into: shown(options.into),
     notes: [...new Set(results.flatMap(({ notes }) => notes))],
   };
@@ -166,23 +178,55 @@ async function receive(
   options: BackupRestoreOptions,
   work: BackupWork,
 ): Promise<ReceiveResult> {
-  const into = stored(options.into);
   const { transfer } = download.outgoing;
   if (transfer.base !== undefined) refuse('EPROTO', 'the destination offers only changes, and not the whole tree');
   const planner = await RestorePlanner.open(backupContext, download, options);
+  const fetchInto = (directory: readonly string[]): Promise<ReceiveResult> =>
+    fetchFiles(backupContext, download, planner, { at, directory, shownAs: options.into }, work);
+  if (options.dryRun !== true) {
+    return options.joins === undefined ? fetchInto(options.into) : joinFiles(backupContext, options, work, fetchInto);
+  }
+
+  const isBegun = (await backupContext.mirrors.at(stored(options.into))) !== undefined;
+  if (options.joins === undefined && !isBegun && (await isOccupied(backupContext, options.into))) {
+    refuse('ENOTEMPTY', `${shown(options.into)} is not empty`, OCCUPIED_HINT);
+  }
+  const counts = await new BackupDryRun(backupContext, options).count(download.outgoing, work);
+  const gaps = describeIncomplete(options.into, [download.outgoing.missing], download.damaged);
+  return { ...gaps, ...counts, into: shown(options.into), snapshot: '', state_at: at, is_full: true, notes: [] };
+}
+
+interface FetchTarget {
+  /** The time of the point. */
+  readonly at: number;
+  /** The new or empty directory that gets the files. */
+  readonly directory: readonly string[];
+  /** Where the files will be in the end. */
+  readonly shownAs: readonly string[];
+}
+
+async function fetchFiles(
+  backupContext: BackupContext,
+  download: PointDownload,
+  planner: RestorePlanner,
+  { at, directory, shownAs }: FetchTarget,
+  work: BackupWork,
+): Promise<ReceiveResult> {
+  const into = stored(directory);
+  const { transfer } = download.outgoing;
   const incoming = await backupContext.mirrors
     .incoming({ pool: backupContext.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })
-    .catch((thrown: unknown) => explainRefusal(backupContext, options.into, transfer, thrown));
+    .catch((thrown: unknown) => explainRefusal(backupContext, directory, transfer, thrown));
   const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
-    explainFailure(backupContext, options.into, thrown),
+    explainFailure(backupContext, directory, thrown),
   );
   return {
     ...describeIncomplete(
-      options.into,
+      shownAs,
       [download.outgoing.missing, await backupContext.mirrors.knownMissing(into)],
       download.damaged,
     ),
-    into: shown(options.into),
+    into: shown(shownAs),
     snapshot: planner.isCopy ? '' : snapshot.name,
     state_at: at,
     is_full: true,
@@ -220,11 +264,7 @@ async function explainRefusal(
   const perhaps = isDone
     ? ''
     : ' If a restore was interrupted while its files were published, the pool has completed it.';
-  return refuse(
-    'ENOTEMPTY',
-    `${shown(into)} is not empty${why}`,
-    `Restore into a new directory, and move the files from there.${perhaps}`,
-  );
+  return refuse('ENOTEMPTY', `${shown(into)} is not empty${why}`, `${OCCUPIED_HINT}${perhaps}`);
 }
 
 async function explainFailure(backupContext: BackupContext, into: readonly string[], thrown: unknown): Promise<never> {
