@@ -2,7 +2,7 @@
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
 import { PARITY_PERCENT } from '../../copies/backup/limits.js';
-import { formatKeep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
+import { KEEP_COUNTS } from '../../copies/backup/common/retention.js';
 import { shown } from '../../copies/backup/common/backup-context.js';
 import { destinationKind } from '../../copies/backup/destinations/kinds.js';
 import { VERIFY_SECONDS } from '../../copies/backup/run/verification.js';
@@ -24,15 +24,6 @@ export function droppedPaths(old: BackupSettings, wanted: BackupSettings): strin
   return chosenPaths(old)
     .map(shown)
     .filter((path) => !paths.includes(path));
-}
-
-/** Returns a warning if the new settings begin to delete the restore points of a backup that has kept them all. */
-export function expiryWarnings(old: BackupSettings, { keep }: BackupSettings): string[] {
-  if (old.keep !== undefined || keep === undefined) return [];
-  return [
-    `the backup has kept all its points so far. The next run deletes all but ${formatKeep(keep)} and the newest. ` +
-      '"ostraka backup set --keep all" prevents that.',
-  ];
 }
 
 /**
@@ -96,6 +87,5 @@ export function replacing(
     decide(options.join(', '), 'exclude', isUnencrypted && named.exclude === undefined);
   }
   if (old.excludesCaches === true && named.excludeCaches === undefined) dropped.push('--exclude-caches');
-  const warnings = replacementWarnings({ kept, dropped }, 'ostraka backup set');
-  return { settings, warnings: [...warnings, ...expiryWarnings(old, wanted)] };
+  return { settings, warnings: replacementWarnings({ kept, dropped }, 'ostraka backup set') };
 }

@@ -26,6 +26,7 @@ import type { OperationContext } from '../api/operation-context.js';
 import { always, operation, scoped, type Parsed } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
+import { dryRunField } from '../api/undo.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import {
   address,
@@ -43,10 +44,11 @@ import {
 } from './fields.js';
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
+import { expiringPointsField, forecastExpiry, mayExpireMore } from './expiring-points.js';
 import { patternMatches, patternMatchesSchema } from './pattern-matches.js';
 import { predecessorWarnings } from './predecessor.js';
 import { describeRecovery, recoverySchema } from './recovery.js';
-import { droppedPaths, expiryWarnings, replacing } from './replace.js';
+import { droppedPaths, replacing } from './replace.js';
 import { checkExclusions, exclusionFields, exclusionsAfter, patternWarnings } from './exclusions.js';
 import { checkTiming, timingAfter, timingFields } from './timing.js';
 
@@ -137,18 +139,29 @@ async function twinWarnings(
   return [`this is the repository of backup "${twin.name}", or a copy. No point expires while two backups share one.`];
 }
 
+interface DefineOptions {
+  readonly replace: boolean;
+  readonly refuseUnrestored?: boolean | undefined;
+  readonly dryRun?: boolean | undefined;
+}
+
 function define(
   context: OperationContext,
   kind: DestinationKind,
   settings: BackupSettings,
   header: RepositoryHeader | undefined,
-  { replace, refuseUnrestored = false }: { readonly replace: boolean; readonly refuseUnrestored?: boolean | undefined },
+  { replace, refuseUnrestored = false, dryRun = false }: DefineOptions,
   connection: AbortSignal,
 ) {
   return context.backups.perform(connection, async (work) => {
     const examined = kind.needsKey ? await examineRepository(context, settings, header, work) : undefined;
     const ofPoints = header === undefined ? await predecessorWarnings(context, settings, refuseUnrestored, work) : [];
-    const report = await context.backups.add(settings, header, replace, work);
+    const { backups } = context;
+    // The other partitions of a cluster may have no repository yet.
+    const hasDestination = header === undefined && (settings.whole === undefined || context.cluster?.partition === 0);
+    if (dryRun && hasDestination)
+      await backups.withDestination(settings.target, undefined, work, (opened) => opened.points());
+    const report = await (dryRun ? backups.rehearse(settings, replace) : backups.add(settings, header, replace, work));
     const warnings = [...(examined?.warnings ?? []), ...ofPoints, ...(await twinWarnings(context, settings))];
     return { ...report, warnings, recovery: describeRecovery(context, settings, examined?.slot) };
   });
@@ -182,6 +195,7 @@ const setFields = {
   expireOthers: v.optional(flag),
   parity: about('In percent. 0 is none.', v.optional(integer(0, 50))),
   verifyEvery: about('In seconds. 0 is never.', v.optional(integer(0))),
+  dryRun: dryRunField,
   ...scoped,
 };
 
@@ -248,6 +262,7 @@ const AUDITED_SETTINGS = [
   'expireOthers',
   'parity',
   'verifyEvery',
+  'dryRun',
 ] as const;
 
 export const setUpOperations = [
@@ -313,6 +328,7 @@ export const setUpOperations = [
         v.optional(integer(0)),
       ),
       replace: off,
+      dryRun: dryRunField,
       refuseUnrestored: about(
         "If the destination holds another pool's files, which this pool has not restored, the request fails with the " +
           'subcode `not-restored`. Otherwise that is a warning.',
@@ -326,6 +342,7 @@ export const setUpOperations = [
       ...backupReportSchema.entries,
       warnings: v.optional(texts),
       recovery: v.optional(recoverySchema),
+      expiring_points: expiringPointsField,
       matches,
     }),
     audit: {
@@ -375,9 +392,12 @@ export const setUpOperations = [
       const ofPaths = await pathWarnings(backups.backupContext, settings);
       checkSettings(context, kind, settings);
       const found = await patternMatches(backups.backupContext, settings);
+      // The count comes first, because the schedule may run the backup as soon as it is stored.
+      const expiry = header === undefined ? await forecastExpiry(context, old, settings, connection) : { warnings: [] };
       const answer = await define(context, kind, settings, header, request, connection);
       const ofPatterns = patternWarnings(settings, found, settings.exclude);
-      return { ...answer, matches: found, warnings: [...answer.warnings, ...warnings, ...ofPaths, ...ofPatterns] };
+      const all = [...answer.warnings, ...warnings, ...expiry.warnings, ...ofPaths, ...ofPatterns];
+      return { ...answer, ...expiry, matches: found, warnings: all };
     },
   }),
   operation({
@@ -388,7 +408,7 @@ export const setUpOperations = [
     changes: true,
     request: setFields,
     route: { definition: 'existing' },
-    answer: v.object({ ...backupReportSchema.entries, warnings: texts, matches }),
+    answer: v.object({ ...backupReportSchema.entries, warnings: texts, matches, expiring_points: expiringPointsField }),
     audit: {
       fields: ['name', 'address', ...AUDITED_SETTINGS],
     },
@@ -396,32 +416,37 @@ export const setUpOperations = [
       const { backups } = context;
       needWritable(context);
       const warnings: string[] = [];
-      const report = await backups.perform(connection, (work) =>
-        backups.edit(request.name, work, async (old) => {
-          const settings = await changed(context, old, request);
-          const kind = destinationKind(settings.target.address);
-          checkSettings(context, kind, settings);
-          const dropped = droppedPaths(old, settings);
-          if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
-          if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.backupContext, settings)));
-          warnings.push(...expiryWarnings(old, settings));
-          if (settings.target === old.target) return settings;
-          const examined = kind.needsKey ? await examineRepository(context, settings, undefined, work) : undefined;
-          warnings.push(...(examined?.warnings ?? []));
-          warnings.push(...(await predecessorWarnings(context, settings, false, work)));
-          return settings;
-        }),
-      );
-      if (request.address !== undefined && report.last_good === null) {
+      const present = await backups.definitions.get(request.name);
+      const wanted = await changed(context, present, request);
+      const asks = request.dryRun === true || mayExpireMore(present, wanted);
+      const expiry = asks ? await forecastExpiry(context, present, wanted, connection) : { warnings: [] };
+      const change = async (old: Backup, work: BackupWork): Promise<BackupSettings> => {
+        const settings = await changed(context, old, request);
+        const kind = destinationKind(settings.target.address);
+        checkSettings(context, kind, settings);
+        const dropped = droppedPaths(old, settings);
+        if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
+        if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.backupContext, settings)));
+        warnings.push(...expiry.warnings);
+        if (settings.target === old.target) return settings;
+        const examined = kind.needsKey ? await examineRepository(context, settings, undefined, work) : undefined;
+        warnings.push(...(examined?.warnings ?? []));
+        warnings.push(...(await predecessorWarnings(context, settings, false, work)));
+        return settings;
+      };
+      const report = await backups.perform(connection, async (work) => {
+        if (request.dryRun === true) return backups.rehearse(await change(present, work), true);
+        return backups.edit(request.name, work, (old) => change(old, work));
+      });
+      if (request.address !== undefined && report.last_good === null && request.dryRun !== true) {
         warnings.push('the new address has no current copy until the next run.');
       }
-      if ((request.exclude ?? request.paths) === undefined) return { ...report, warnings };
+      if ((request.exclude ?? request.paths) === undefined) return { ...report, ...expiry, warnings };
 
-      const backup = await backups.definitions.get(request.name);
-      const found = await patternMatches(backups.backupContext, backup);
+      const found = await patternMatches(backups.backupContext, wanted);
       // Other paths can leave an earlier pattern without a match.
-      warnings.push(...patternWarnings(backup, found, request.paths === undefined ? request.exclude : backup.exclude));
-      return { ...report, warnings, matches: found };
+      warnings.push(...patternWarnings(wanted, found, request.paths === undefined ? request.exclude : wanted.exclude));
+      return { ...report, ...expiry, warnings, matches: found };
     },
   }),
 ];

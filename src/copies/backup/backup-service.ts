@@ -371,16 +371,8 @@ export class BackupService implements CopiesReporter {
     work: AbortableWork,
   ): Promise<BackupReport> {
     const { name, target } = settings;
-    checkBackupName(name);
     return this.#adding.enqueue(async () => {
-      const all = await this.definitions.all();
-      const others = all.filter((each) => each.name !== name);
-      if (others.length < all.length && !replaces) {
-        refuse('EEXIST', `the backup "${name}" exists`, 'Change it with "ostraka backup set", or give --replace.');
-      }
-      if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
-
-      await this.#refuseRival(settings);
+      await this.rehearse(settings, replaces);
       await this.#create(settings, header, work);
       const points = await this.withDestination(target, undefined, work, (opened) => opened.points());
       return this.#exclusively(name, work, true, async () => {
@@ -389,6 +381,21 @@ export class BackupService implements CopiesReporter {
         return this.#store(old, settings, points);
       });
     });
+  }
+
+  /** Refuses settings that the pool cannot store, and returns the report of a new backup with them. */
+  async rehearse(settings: BackupSettings, replaces: boolean): Promise<BackupReport> {
+    const { name } = settings;
+    checkBackupName(name);
+    const all = await this.definitions.all();
+    const others = all.filter((each) => each.name !== name);
+    if (others.length < all.length && !replaces) {
+      refuse('EEXIST', `the backup "${name}" exists`, 'Change it with "ostraka backup set", or give --replace.');
+    }
+    if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
+    await this.#refuseRival(settings);
+    const { seconds } = this.backupContext.clock.now();
+    return backupReport({ ...settings, createdSeconds: seconds, snapshots: [] }, seconds, null);
   }
 
   /** Changes the settings of a backup. Only a changed destination must answer. */

@@ -13,6 +13,7 @@ import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.j
 import { remoteCommand, type CommandSession } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { lastingKeyPath } from './key-file.js';
+import { printDryRun } from './dry-run.js';
 import { exclusionFields, printMatches } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
 import {
@@ -121,7 +122,8 @@ which the pool then keeps, or from a profile in ~/.aws/credentials. With
 key elsewhere: NOTHING can be restored without it.
 
 --keep counts hourly, daily, weekly, monthly and yearly periods. It keeps the
-first point of each, and the newest. last=N keeps the N newest points.
+first point of each, and the newest. last=N keeps the N newest points. If the
+address has points already, the command says how many of them will expire.
 
 With --at or --away, the default of --every is 1d. Disks that take turns get a
 backup each, and with --away they may have the same address.`,
@@ -167,14 +169,17 @@ backup each, and with --away they may have the same address.`,
       replace,
       parity,
       verifyEvery,
+      dryRun: given.dryRun,
       ...repository,
     } as const;
     const keyFile = await lastingKeyPath(session, file);
     const send = (refuseUnrestored?: true) => client.request({ ...request, keyFile, refuseUnrestored });
-    const added = await (output.interactive && given.restore ? offeringRestore(output, file, send) : send());
+    const offers = output.interactive && given.restore && given.dryRun !== true;
+    const added = await (offers ? offeringRestore(output, file, send) : send());
     return { ...opened, key: repository?.key, answer: added };
   });
   const { warnings = [], recovery, ...report } = answer;
+  if (given.dryRun) return printDryRun(session, { ...report, warnings });
   if (report.cluster_target === undefined) {
     output.line(`Backup "${name}" copies ${copiedText(report)} of pool "${pool}" to ${report.target}.`);
   } else {

@@ -68,4 +68,5 @@ export const BACKUP_OPTIONS = {
   '--accounts': 'also copy the S3 users, keys and policies',
   '--no-accounts': 'undo --accounts',
   '--expire-others': 'let --keep expire the points that other pools have written, except their last copies',
+  '--dry-run': 'say how many points in time would expire, and change nothing',
 } as const;

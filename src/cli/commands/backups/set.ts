@@ -5,6 +5,7 @@ import { parseCounts } from '../../../copies/backup/common/retention.js';
 import { remoteCommand } from '../../shared/command.js';
 import { onlyOne, repeated } from '../../shared/parameters.js';
 import { needsChange } from '../../shared/single-changes.js';
+import { printDryRun } from './dry-run.js';
 import { exclusionFields, printMatches } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
 import { existingPaths, NEW_CREDENTIALS, newCredentials, parseRateLimit, refuseMountpoint } from './places.js';
@@ -28,8 +29,9 @@ export const set = remoteCommand('set', 'change some options of a backup, and ke
     ...NEW_CREDENTIALS,
   },
   help: `
-The command needs no key. Only --to and --new-credentials contact the
-destination. A run that is in progress ends, and the next one continues it.
+The command needs no key. Only --to and --new-credentials need the destination.
+If the retention is lowered, it says how many points in time will expire. A run
+that is in progress ends, and the next one continues it.
 
 A period that --keep does not name keeps its count, and 0 ends one. A backup
 that has kept all points has no counts yet, so name every period that you need.
@@ -58,7 +60,8 @@ files. Those of --exclude are added to the earlier ones.`,
   needsChange(session, { ...change, path }, '--every');
   if (address !== undefined) await refuseMountpoint(session, address);
 
-  const report = await session.open((client) => client.request({ verb: 'backup-set', name, ...change, paths }));
+  const request = { verb: 'backup-set', name, ...change, paths, dryRun: given.dryRun } as const;
+  const report = await session.open((client) => client.request(request));
   output.fields({
     backup: name,
     copies: copiedText(report),
@@ -69,6 +72,7 @@ files. Those of --exclude are added to the earlier ones.`,
     accounts: report.accounts === true ? 'yes' : 'no',
   });
   printMatches(output, report.matches);
+  if (given.dryRun) return printDryRun(session, report);
   output.warnings(report.warnings);
   if ((address ?? path ?? accounts) !== undefined) {
     output.line(`Print its recovery sheet again: ostraka backup sheet ${pool} ${name}`);
