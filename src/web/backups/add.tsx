@@ -10,6 +10,7 @@ import { Button } from '../ui/button.js';
 import { Copyable } from '../ui/copy.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextArea, TextField, useForm } from '../ui/field.js';
+import { plural } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { saveText } from '../ui/save.js';
 
@@ -204,7 +205,10 @@ function AttachDialog({ request, add, onClose, isEncrypted }: KeyProps & { reado
       onSubmit={submit}
       onClose={onClose}
     >
-      <p>Its points in time stay, and you can restore them. Later runs add this pool's files as new points.</p>
+      <p>
+        You can restore its points in time, and later runs add this pool's files as new points. If the retention would
+        delete some of them, you are asked first.
+      </p>
       {isEncrypted ? (
         <TextArea
           label="Key or passphrase"
@@ -251,6 +255,34 @@ function OfferDialog({ offer, onAdded, onClose }: AddProps & { readonly offer: O
   );
 }
 
+/** A backup that is not added yet, because its retention would delete points that its destination has. */
+interface Expiry {
+  readonly request: Request;
+  /** Null if the destination has not answered. */
+  readonly points: number | null;
+}
+
+function ExpiryDialog({ expiry, add, onClose }: Omit<KeyProps, 'request'> & { readonly expiry: Expiry }) {
+  const { request, points } = expiry;
+  const { form, field } = useForm({ keepsAll: true });
+  const amount = points === null ? 'an unknown number of points' : plural(points, 'point');
+  return (
+    <FormDialog
+      wide
+      title="Points in time would expire"
+      submitLabel={form.keepsAll ? 'Add, and keep every point' : 'Add, and let them expire'}
+      danger={!form.keepsAll}
+      onSubmit={() => add(form.keepsAll ? { ...request, keep: undefined } : request)}
+      onClose={onClose}
+    >
+      <Notice tone="warning">
+        With the retention that you have chosen, the next run deletes {amount} in time for good. Nothing is changed yet.
+      </Notice>
+      <Checkbox label="Keep every point instead" {...field('keepsAll')} />
+    </FormDialog>
+  );
+}
+
 interface AddProps {
   /** @param restores the operator wants to choose a point next */
   readonly onAdded: (name: string, warnings: readonly string[] | undefined, restores?: boolean) => void;
@@ -270,6 +302,7 @@ export function AddBackupDialog({ onAdded, onClose }: AddProps) {
   /** The first dialog closes for the second, which leads back to it unless it has added the backup. */
   const continues = useRef(false);
   const [offer, setOffer] = useState<Offer | undefined>(undefined);
+  const [expiry, setExpiry] = useState<Expiry | undefined>(undefined);
   const add = async (request: Request) => {
     try {
       const { name, warnings } = await control({ ...request, refuseUnrestored: true });
@@ -280,9 +313,15 @@ export function AddBackupDialog({ onAdded, onClose }: AddProps) {
       setOffer({ request, message: thrown.message });
     }
   };
+  const attach = async (request: Request) => {
+    const { expiring_points: points = 0 } = await control({ ...request, dryRun: true });
+    if (points === 0) return add(request);
+    continues.current = true;
+    setExpiry({ request, points });
+  };
   const submit = async () => {
     const request = requestOf(form);
-    if (form.kind === 'ssh') return add(request);
+    if (form.kind === 'ssh') return attach(request);
     const { header } = await control({
       verb: 'backup-header',
       address: request.address,
@@ -299,10 +338,15 @@ export function AddBackupDialog({ onAdded, onClose }: AddProps) {
     setOffer(undefined);
     back();
   };
+  const leaveExpiry = () => {
+    setExpiry(undefined);
+    back();
+  };
   if (offer !== undefined) return <OfferDialog offer={offer} onAdded={onAdded} onClose={leaveOffer} />;
+  if (expiry !== undefined) return <ExpiryDialog expiry={expiry} add={add} onClose={leaveExpiry} />;
   if (next?.found === 'nothing') return <NewKeyDialog secret={key} request={next.request} add={add} onClose={back} />;
   if (next !== undefined) {
-    return <AttachDialog request={next.request} isEncrypted={next.found === 'encrypted'} add={add} onClose={back} />;
+    return <AttachDialog request={next.request} isEncrypted={next.found === 'encrypted'} add={attach} onClose={back} />;
   }
   return (
     <FormDialog

@@ -3,9 +3,10 @@ import { useState } from 'preact/hooks';
 import type { PointReport } from '../../copies/backup/common/results.js';
 import { shownName } from '../files/names.js';
 import { FormDialog } from '../ui/dialog.js';
-import { TextField } from '../ui/field.js';
+import { Select, TextField } from '../ui/field.js';
 import { formatLocalTime } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
+import { KEPT_TEXT, OVERWRITE_OPTIONS } from '../ui/undo.js';
 import { start } from './transfers.js';
 
 const DOUBTS: Readonly<Record<NonNullable<PointReport['doubt']>, string>> = {
@@ -14,6 +15,8 @@ const DOUBTS: Readonly<Record<NonNullable<PointReport['doubt']>, string>> = {
   unconfirmed: 'Most files had vanished or changed before this point. An earlier point may have them.',
   smaller: 'This point is far smaller than an earlier one, which may have the files that you miss.',
 };
+
+const RULES = [{ value: '', label: 'Refuse the restore' }, ...OVERWRITE_OPTIONS] as const;
 
 export function RestoreBackupDialog({
   name,
@@ -29,6 +32,7 @@ export function RestoreBackupDialog({
 }) {
   const [path, setPath] = useState('/');
   const [into, setInto] = useState(`/restored-${name}-${point.point}`);
+  const [rule, setRule] = useState<(typeof RULES)[number]['value']>('');
   const restore = () => {
     void start(`Restore from "${name}" into ${into}`, {
       verb: 'backup-restore',
@@ -38,6 +42,7 @@ export function RestoreBackupDialog({
       paths: paths && [...paths],
       into,
       accounts: false,
+      overwrite: rule === '' ? undefined : rule,
     });
     window.scrollTo(0, 0);
   };
@@ -62,12 +67,14 @@ export function RestoreBackupDialog({
       )}
       <TextField
         label="Restore into"
-        hint="A new or empty folder of the pool, or a slash if the pool is empty. Nothing is replaced."
+        hint="A new folder of the pool, or a slash if the pool is empty. A file can also go into a folder that exists."
         required
         mono
         value={into}
         onChange={setInto}
       />
+      <Select label="Files that exist" options={RULES} value={rule} onChange={setRule} />
+      <p class="muted">{rule === '' || rule === 'never' ? 'Nothing is replaced.' : KEPT_TEXT}</p>
     </FormDialog>
   );
 }

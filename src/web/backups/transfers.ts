@@ -17,6 +17,7 @@ import { errorText, formatBytes, formatLocalTime, plural } from '../ui/format.js
 import type { Tone } from '../ui/indicators.js';
 import { ObservableValue } from '../ui/load.js';
 import { toast } from '../ui/toast.js';
+import { undoSentences } from '../ui/undo.js';
 
 export interface TransferResult {
   readonly tone: Tone;
@@ -86,7 +87,16 @@ function checkResult({
   return { tone: notes.length > 0 ? 'warning' : 'good', message: `The backup restores. ${work}`, details };
 }
 
-function restoreResult({ into, state_at: at, incomplete, notes }: ReceiveResult): TransferResult {
+function restoreResult(result: ReceiveResult): TransferResult {
+  const own = arrivalResult(result);
+  const { failures } = result;
+  const message = [own.message, ...undoSentences(result)].join(' ');
+  if (failures === undefined) return { ...own, message };
+  const failed = `${plural(failures.count, 'item')} could not be put in place.`;
+  return { ...own, tone: 'danger', message: `${failed} ${message}`, details: [...missing(failures), ...own.details] };
+}
+
+function arrivalResult({ into, state_at: at, incomplete, notes }: ReceiveResult): TransferResult {
   if (incomplete === undefined) {
     return {
       tone: notes.length > 0 ? 'warning' : 'good',

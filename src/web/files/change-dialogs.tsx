@@ -3,13 +3,15 @@
  * step.
  */
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import type { RestoreFailure } from '../../admin/snapshots/reports.js';
+import type { RestoreFailure, RestoreState } from '../../admin/snapshots/reports.js';
+import type { OverwriteRule } from '../../engine/namespace/api/undo.js';
 import { inAllPartitions } from '../api/partitions.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
 import { plural, sentence } from '../ui/format.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { toast } from '../ui/toast.js';
+import { KEPT_TEXT, OVERWRITE_OPTIONS, undoSentences } from '../ui/undo.js';
 import type { DialogProps } from './preview.js';
 import { escapeName, shownName } from './names.js';
 import { itemPath } from './source.js';
@@ -73,6 +75,12 @@ const TARGETS = [
   { value: 'copy', label: 'A copy with another name' },
 ] as const;
 
+const COPY_TEXT = 'The name must be new, and nothing is replaced.';
+
+function OverwriteSelect(field: { readonly value: OverwriteRule; readonly onChange: (rule: OverwriteRule) => void }) {
+  return <Select label="Files that exist" options={OVERWRITE_OPTIONS} {...field} />;
+}
+
 /**
  * Returns a function that restores a path of a snapshot, the line that shows its progress, and the signal of
  * `useClosing`.
@@ -80,18 +88,21 @@ const TARGETS = [
 function useRestore(snapshot: string, subject: string) {
   const [files, setFiles] = useState(0);
   const closing = useClosing();
-  const restore = async (path: string[], to: string[]) => {
+  /** @param overwrite undefined for a copy, which needs a new name */
+  const restore = async (path: string[], to: string[], overwrite: OverwriteRule | undefined) => {
     // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
     const paths = /\p{Cs}/u.test(path.join('/'))
       ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true }
       : { path, to };
-    const request = { verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths } as const;
-    const counts = await inAllPartitions(request, async (control) => {
+    const rule = overwrite === undefined ? { copy: true } : { overwrite };
+    const request = { verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths, ...rule } as const;
+    const states = await inAllPartitions(request, async (control) => {
       const failures: RestoreFailure[] = [];
       const omissions: RestoreFailure[] = [];
-      let state = { files: 0, failed: 0, omitted: 0, versions: 0 };
+      let state: RestoreState = { files: 0, bytes: 0, unchanged: 0, failed: 0, omitted: 0, versions: 0 };
       for await (const page of taskPages({ request: control }, request)) {
         for (const each of page.items) {
+          if ('replaced' in each) continue;
           const shown = 'kind' in each ? omissions : failures;
           if (shown.length < FAILURES_SHOWN_MAX) shown.push(each);
         }
@@ -99,19 +110,21 @@ function useRestore(snapshot: string, subject: string) {
         setFiles(state.files);
         if (closing.aborted && !page.done) return undefined;
       }
-      const reasons = [...failures, ...omissions]
-        .map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`))
-        .join(' ');
+      const flaws = [...failures, ...omissions].map(({ path: at, reason }) => sentence(`${shownName(at)}: ${reason}`));
+      const reasons = [...flaws, ...undoSentences(state)].join(' ');
       if (state.failed > 0) throw new Error(`${plural(state.failed, 'item')} could not be restored. ${reasons}`);
       if (state.omitted > 0) {
         throw new Error(`${subject} was restored with ${plural(state.omitted, 'omission')}. ${reasons}`);
       }
-      return state.files + state.versions;
+      return state;
     });
-    if (counts.includes(undefined)) return;
-    toast(
-      counts.every((count) => count === 0) ? `${subject} is already as in the snapshot.` : `${subject} was restored.`,
-    );
+    const ended = states.filter((state) => state !== undefined);
+    if (ended.length < states.length) return;
+    const hasChanged = ended.some(({ files, versions }) => files + versions > 0);
+    const hasSkipped = ended.some(({ skipped = 0 }) => skipped > 0);
+    const unchanged = hasSkipped ? 'Nothing was restored.' : `${subject} is already as in the snapshot.`;
+    const details = ended.flatMap(undoSentences);
+    toast([hasChanged ? `${subject} was restored.` : unchanged, ...details].join(' '), 'good', details.length > 0);
   };
   return { restore, closing, progress: files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p> };
 }
@@ -122,8 +135,13 @@ export function RestoreFileDialog({ item, onClose }: Pick<DialogProps, 'item' | 
   const [target, setTarget] = useState<'place' | 'copy'>('place');
   const [copy, setCopy] = useState(name.replace(/(?<=.)(\.\w+)?$/, ' (restored)$1'));
   const { restore, closing, progress } = useRestore(snapshot, `"${name}"`);
-  const submit = () =>
-    restore([...itemPath(item)], [...folder, target === 'place' ? item.entry.name : checkTypedName(copy)]);
+  const [overwrite, setOverwrite] = useState<OverwriteRule>('always');
+  const isFolder = item.entry.type === 'directory';
+  const submit = () => {
+    const path = [...itemPath(item)];
+    if (target === 'place') return restore(path, [...folder, item.entry.name], overwrite);
+    return restore(path, [...folder, checkTypedName(copy)], undefined);
+  };
   return (
     <FormDialog
       title={`Restore "${name}"?`}
@@ -132,11 +150,12 @@ export function RestoreFileDialog({ item, onClose }: Pick<DialogProps, 'item' | 
       onClose={() => closing.aborted || onClose()}
     >
       <p>
-        The pool copies it from the snapshot "{snapshot}". A file that now has the same path is replaced.
-        {item.entry.type === 'directory' && ' Files that were added to the folder later stay.'}
+        The pool copies it from the snapshot "{snapshot}". {target === 'copy' ? COPY_TEXT : KEPT_TEXT}
+        {isFolder && target === 'place' && ' Files that were added to the folder later stay.'}
       </p>
       <Select label="Restore to" options={TARGETS} value={target} onChange={setTarget} />
       {target === 'copy' && <TextField label="Name of the copy" required value={copy} onChange={setCopy} />}
+      {isFolder && target === 'place' && <OverwriteSelect value={overwrite} onChange={setOverwrite} />}
       {progress}
     </FormDialog>
   );
@@ -152,21 +171,25 @@ export function RestoreAllDialog({ snapshot, onClose }: { readonly snapshot: str
   const [target, setTarget] = useState<'place' | 'copy'>('copy');
   const [copy, setCopy] = useState(`restored-${snapshot}`);
   const { restore, closing, progress } = useRestore(snapshot, 'Everything');
+  const [overwrite, setOverwrite] = useState<OverwriteRule>('always');
   return (
     <FormDialog
       title={`Restore everything from "${snapshot}"?`}
       submitLabel="Restore"
       danger={target === 'place'}
-      onSubmit={() => restore([], target === 'place' ? [] : [checkTypedName(copy)])}
+      onSubmit={() =>
+        target === 'place' ? restore([], [], overwrite) : restore([], [checkTypedName(copy)], undefined)
+      }
       onClose={() => closing.aborted || onClose()}
     >
       <p>
-        A file that now has the same path is replaced. Files that were added later stay.
+        {target === 'copy' ? COPY_TEXT : `${KEPT_TEXT} Files that were added later stay.`}
         {useIsCluster() && ' A cluster restores all partitions that its name stands for.'} To restore less, browse the
         snapshot.
       </p>
       <Select label="Restore to" options={WHOLE_TARGETS} value={target} onChange={setTarget} />
       {target === 'copy' && <TextField label="Name of the folder" required value={copy} onChange={setCopy} />}
+      {target === 'place' && <OverwriteSelect value={overwrite} onChange={setOverwrite} />}
       {progress}
     </FormDialog>
   );

@@ -71,7 +71,8 @@ export const poolSource: FileSource = {
   },
 
   async restoreVersion(item, id) {
-    await control({ verb: 'version-restore', ...itemObjectAddress(item), id });
+    const { undo = [] } = await control({ verb: 'version-restore', ...itemObjectAddress(item), id });
+    return { replaced: undo.length, undo };
   },
 
   async share(item, seconds, options) {

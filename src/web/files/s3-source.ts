@@ -45,6 +45,24 @@ async function isVersioned(bucket: string): Promise<boolean> {
   );
 }
 
+/** A user of S3 cannot take the snapshot that would keep the null version. @throws Error */
+async function refuseLosingNullVersion(bucket: string, key: string): Promise<void> {
+  const isSuspended = await s3Xml('GET', bucket, '', { query: { versioning: '' } }).then(
+    (answer) => text(answer, 'Status') === 'Suspended',
+    () => false,
+  );
+  if (!isSuspended) return;
+  const hasNullVersion = await s3('HEAD', bucket, key, { query: { versionId: 'null' } }).then(
+    () => true,
+    () => false,
+  );
+  if (!hasNullVersion) return;
+  throw new Error(
+    'Versioning is suspended, so a restore would replace the version "null" for good. ' +
+      'Download the version that you need, or ask the operator to restore it.',
+  );
+}
+
 function entriesOf(answer: Document, prefix: string): ListedEntry[] {
   const folders = all(answer, 'CommonPrefixes').map((each): ListedEntry => ({
     name: keyIn(each, 'Prefix').slice(prefix.length, -1),
@@ -173,8 +191,10 @@ export const s3Source: FileSource = {
 
   async restoreVersion(item, id) {
     const { bucket, key } = itemObjectAddress(item);
+    if (id !== 'null') await refuseLosingNullVersion(bucket, key);
     const source = `/${bucket}/${encodeURIComponent(key)}?versionId=${encodeURIComponent(id)}`;
     checked(await s3Xml('PUT', bucket, key, { headers: { 'x-amz-copy-source': source } }));
+    return {};
   },
 
   share(item, seconds) {

@@ -1,4 +1,5 @@
 /** What the page needs of the pool's files. The operator gets them from the file routes, and a user through S3. */
+import type { ReplacedFiles } from '../ui/undo.js';
 import type { ShareReport } from '../../admin/access/reports.js';
 import type { EntryReport, ListingReport, TagsReport } from '../../frontend/console/files/messages.js';
 import { ApiError } from '../api/client.js';
@@ -46,7 +47,8 @@ export interface FileSource {
   tags(item: Item): Promise<TagsReport['tags']>;
   /** Returns at most VERSIONS_PAGE versions, newest first. */
   versions(item: Item, after?: string): Promise<readonly Version[]>;
-  restoreVersion(item: Item, id: string): Promise<void>;
+  /** Resolves with what it has replaced, unless an older version keeps that. */
+  restoreVersion(item: Item, id: string): Promise<ReplacedFiles>;
   /** Only the operator can choose the signer and the address. */
   share(
     item: Item,

@@ -7,6 +7,7 @@ import { Badge, Notice } from '../ui/indicators.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
 import { toast } from '../ui/toast.js';
+import { undoSentences } from '../ui/undo.js';
 import { shownName } from './names.js';
 import { usePages } from './pages.js';
 import type { ItemProps } from './preview.js';
@@ -32,10 +33,10 @@ export function Versions({ source, item, onRestored }: ItemProps & { readonly on
   const { load, more, isBusy } = usePages((after) => source.versions(item, after), nextOf, [item]);
   const name = shownName(item.entry.name);
   const restore = async ({ id, modified_at: modified }: Version) => {
-    const message = `A copy of the version of ${formatLocalTime(modified)} becomes the current content of "${name}".`;
+    const message = `A copy of the version of ${formatLocalTime(modified)} becomes the current content of "${name}". What it replaces is kept.`;
     if (!(await confirm({ title: 'Restore this version?', message, confirmLabel: 'Restore', danger: false }))) return;
-    await source.restoreVersion(item, id);
-    toast(`"${name}" was restored.`);
+    const details = undoSentences(await source.restoreVersion(item, id));
+    toast([`"${name}" was restored.`, ...details].join(' '), 'good', details.length > 0);
     onRestored();
   };
   const actions = (version: Version) =>

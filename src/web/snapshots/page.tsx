@@ -33,12 +33,21 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
   return [
     {
       header: 'Snapshot',
-      cell: ({ name, scheduled, held_until: held, base_of: backup, excluded = [], purges = [] }) => (
+      cell: ({
+        name,
+        scheduled,
+        held_until: held,
+        expires_at: expiry,
+        base_of: backup,
+        excluded = [],
+        purges = [],
+      }) => (
         <div class="row">
           <a class="break" href={browseLink(name)}>
             {name}
           </a>
           {scheduled && <Badge>Scheduled</Badge>}
+          {expiry !== undefined && <Badge>Undo until {formatLocalTime(expiry)}</Badge>}
           {backup !== undefined && <Badge>Base of backup {backup}</Badge>}
           {held !== null && <Badge tone="info">Held until {formatLocalTime(held)}</Badge>}
           {excluded.length > 0 && <Badge>Excludes {plural(excluded.length, 'folder')}</Badge>}

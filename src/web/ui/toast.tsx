@@ -20,11 +20,12 @@ function dismiss(id: number): void {
   toasts.set(toasts.value.filter((shown) => shown.id !== id));
 }
 
-export function toast(message: string, tone: Tone = 'good'): void {
+/** @param stays the message stays until it is dismissed */
+export function toast(message: string, tone: Tone = 'good', stays = tone === 'danger'): void {
   lastId++;
   const id = lastId;
   toasts.set([...toasts.value, { id, message, tone }].slice(-TOASTS_MAX));
-  if (tone !== 'danger') {
+  if (!stays) {
     after(TOAST_MS, () => {
       dismiss(id);
     });

@@ -66,6 +66,21 @@ t.test('the history of a pool', { skip: needsChromium.skip || (await lacking()) 
     await page.keyboard.press('Escape');
   });
 
+  await t.test('a copy replaces nothing, and a restore in place names the way back', async (t) => {
+    await visit(page, '#/files/letters');
+    await choose(page, 'notes.txt', 'History');
+    await button(rowsOf('History').last(), 'Restore').click();
+    await page.getByLabel('Restore to').selectOption('copy');
+    await page.getByLabel('Name of the copy').fill('notes.txt');
+    await button(dialog(page).last(), 'Restore').last().click();
+    await page.getByText('neither replaces nor merges').waitFor();
+    t.equal(await readFile(pool.at('letters', 'notes.txt'), 'utf8'), 'tuesday');
+    await page.getByLabel('Restore to').selectOption('place');
+    await button(dialog(page).last(), 'Restore').last().click();
+    await page.getByText(/It replaced 1 file\. To undo that .* "before-restore-/).waitFor();
+    await page.keyboard.press('Escape');
+  });
+
   await t.test('a snapshot says what was purged from it', async (t) => {
     await pool.ostraka(['snapshot', 'purge', pool.name, `/downloads/${MARKUP}`, '--yes']);
     await visit(page, '#/snapshots');
