@@ -2260,6 +2260,29 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** Only a dry run and a restore among other files have this and the next four. */
+          files?: number;
+          /** The files whose present state was replaced by another. */
+          replaced?: number;
+          /** The present files that `overwrite` has left as they are. */
+          skipped?: number;
+          /** The paths that could not be put in place, each with the reason. */
+          failures?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** The ways back to the replaced files. */
+          undo?: ReadonlyArray<{
+            /** The snapshot that keeps the replaced files. It expires after 14 days. */
+            snapshot: string;
+            /** The path in it that has them all. */
+            path: string;
+            /** The command that puts them back. */
+            command: string;
+          }>;
+          /** In a dry run: the first of the files that would be replaced. */
+          replacements?: ReadonlyArray<string>;
         };
         ran?: {
           snapshot: string;
@@ -2776,6 +2799,8 @@ export interface Operations {
       held_until: number | null;
       /** The schedule took it, and may delete it. */
       scheduled: boolean;
+      /** Only the undo snapshot of a restore or a rollback has it. */
+      expires_at?: number;
       /** In a partition: the snapshot of the cluster that it is part of. */
       cluster?: {
         /** All parts have the same one, even if their names differ. */
@@ -2803,6 +2828,8 @@ export interface Operations {
         held_until: number | null;
         /** The schedule took it, and may delete it. */
         scheduled: boolean;
+        /** Only the undo snapshot of a restore or a rollback has it. */
+        expires_at?: number;
         /** In a partition: the snapshot of the cluster that it is part of. */
         cluster?: {
           /** All parts have the same one, even if their names differ. */
@@ -2847,6 +2874,8 @@ export interface Operations {
         held_until: number | null;
         /** The schedule took it, and may delete it. */
         scheduled: boolean;
+        /** Only the undo snapshot of a restore or a rollback has it. */
+        expires_at?: number;
         /** In a partition: the snapshot of the cluster that it is part of. */
         cluster?: {
           /** All parts have the same one, even if their names differ. */
@@ -2872,6 +2901,18 @@ export interface Operations {
     };
     answer: {
       whole: boolean;
+    };
+  };
+  /** Tell whether a path of this partition is new or an empty directory, as a restore to it requires. */
+  'snapshot-vacant': {
+    request: {
+      /** The names of the path that it gets. */
+      to: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+    };
+    answer: {
+      vacant: boolean;
     };
   };
   /** Compare a snapshot with a later one, or with the present files. */
@@ -2910,6 +2951,12 @@ export interface Operations {
       oldPermissions?: boolean;
       /** The items also name what was left out on purpose. */
       omissions?: boolean;
+      /** Which present files are replaced. Without it, all are at the old path, and any other path must be new. */
+      overwrite?: "always" | "if-newer" | "never";
+      /** `to` must be new even if it is the old path. */
+      copy?: boolean;
+      /** Changes nothing, and tells what would happen. */
+      dryRun?: boolean;
     };
     answer: {
       items: ReadonlyArray<{
@@ -2919,6 +2966,9 @@ export interface Operations {
       } | {
         path: string;
         reason: string;
+      } | {
+        path: string;
+        replaced: boolean;
       }>;
       state: {
         files: number;
@@ -2927,6 +2977,19 @@ export interface Operations {
         failed: number;
         versions: number;
         omitted: number;
+        /** The files whose present state was replaced by another. */
+        replaced?: number;
+        /** The present files that `overwrite` has left as they are. */
+        skipped?: number;
+        /** The ways back to the replaced files. */
+        undo?: ReadonlyArray<{
+          /** The snapshot that keeps the replaced files. It expires after 14 days. */
+          snapshot: string;
+          /** The path in it that has them all. */
+          path: string;
+          /** The command that puts them back. */
+          command: string;
+        }>;
       };
       /** True for the last page. */
       done: boolean;
@@ -3033,6 +3096,8 @@ export interface Operations {
       held_until: number | null;
       /** The schedule took it, and may delete it. */
       scheduled: boolean;
+      /** Only the undo snapshot of a restore or a rollback has it. */
+      expires_at?: number;
       /** In a partition: the snapshot of the cluster that it is part of. */
       cluster?: {
         /** All parts have the same one, even if their names differ. */
@@ -3211,8 +3276,10 @@ export interface Operations {
       path: ReadonlyArray<string>;
       /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
       escaped?: boolean;
-      /** A part of the name, in any case. * stands for any text. */
+      /** A part of a name, or a name or a path with the wildcards of .gitignore. */
       name: string;
+      /** A path matches in any case too, as a name always does. */
+      ignoreCase?: boolean;
       /** The default is 1000. */
       limit?: number;
     };
@@ -3673,6 +3740,8 @@ export interface Operations {
       verifyEvery?: number;
       /** The default is false. */
       replace?: boolean;
+      /** Changes nothing, and tells what would happen. */
+      dryRun?: boolean;
       /** If the destination holds another pool's files, which this pool has not restored, the request fails with the subcode `not-restored`. Otherwise that is a warning. */
       refuseUnrestored?: boolean;
       /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
@@ -3836,6 +3905,8 @@ export interface Operations {
           value: string | null;
         }>;
       };
+      /** The points in time that the next run deletes. Null if the destination has not answered, and absent unless the request may make points expire. */
+      expiring_points?: number | null;
       /** What each pattern matches now. `backup-set` tells if the request has patterns or paths. */
       matches?: ReadonlyArray<{
         pattern: string;
@@ -3892,6 +3963,8 @@ export interface Operations {
       parity?: number;
       /** In seconds. 0 is never. */
       verifyEvery?: number;
+      /** Changes nothing, and tells what would happen. */
+      dryRun?: boolean;
       /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
       partitions?: "all" | "one";
     };
@@ -4045,6 +4118,8 @@ export interface Operations {
         /** False if the search has ended early, so that there may be more. */
         is_complete: boolean;
       }>;
+      /** The points in time that the next run deletes. Null if the destination has not answered, and absent unless the request may make points expire. */
+      expiring_points?: number | null;
     };
   };
   /** Return what a new machine must know to restore a backup. */
@@ -4325,6 +4400,29 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** Only a dry run and a restore among other files have this and the next four. */
+          files?: number;
+          /** The files whose present state was replaced by another. */
+          replaced?: number;
+          /** The present files that `overwrite` has left as they are. */
+          skipped?: number;
+          /** The paths that could not be put in place, each with the reason. */
+          failures?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** The ways back to the replaced files. */
+          undo?: ReadonlyArray<{
+            /** The snapshot that keeps the replaced files. It expires after 14 days. */
+            snapshot: string;
+            /** The path in it that has them all. */
+            path: string;
+            /** The command that puts them back. */
+            command: string;
+          }>;
+          /** In a dry run: the first of the files that would be replaced. */
+          replacements?: ReadonlyArray<string>;
         };
         ran?: {
           snapshot: string;
@@ -4449,6 +4547,29 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** Only a dry run and a restore among other files have this and the next four. */
+          files?: number;
+          /** The files whose present state was replaced by another. */
+          replaced?: number;
+          /** The present files that `overwrite` has left as they are. */
+          skipped?: number;
+          /** The paths that could not be put in place, each with the reason. */
+          failures?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** The ways back to the replaced files. */
+          undo?: ReadonlyArray<{
+            /** The snapshot that keeps the replaced files. It expires after 14 days. */
+            snapshot: string;
+            /** The path in it that has them all. */
+            path: string;
+            /** The command that puts them back. */
+            command: string;
+          }>;
+          /** In a dry run: the first of the files that would be replaced. */
+          replacements?: ReadonlyArray<string>;
         };
         ran?: {
           snapshot: string;
@@ -4573,6 +4694,29 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** Only a dry run and a restore among other files have this and the next four. */
+          files?: number;
+          /** The files whose present state was replaced by another. */
+          replaced?: number;
+          /** The present files that `overwrite` has left as they are. */
+          skipped?: number;
+          /** The paths that could not be put in place, each with the reason. */
+          failures?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** The ways back to the replaced files. */
+          undo?: ReadonlyArray<{
+            /** The snapshot that keeps the replaced files. It expires after 14 days. */
+            snapshot: string;
+            /** The path in it that has them all. */
+            path: string;
+            /** The command that puts them back. */
+            command: string;
+          }>;
+          /** In a dry run: the first of the files that would be replaced. */
+          replacements?: ReadonlyArray<string>;
         };
         ran?: {
           snapshot: string;
@@ -4641,7 +4785,7 @@ export interface Operations {
       } | null;
     };
   };
-  /** Restore a point in time into a new directory. */
+  /** Restore a point in time, or some of its files, into a directory. */
   'backup-restore': {
     request: {
       /** A backup of this pool, in place of `address`, `key` and `credentials`. */
@@ -4683,6 +4827,10 @@ export interface Operations {
       paths?: ReadonlyArray<string>;
       /** Brings back locks, buckets, versions and permissions as they were, wherever the files go. */
       exact?: boolean;
+      /** Which present files are replaced. Without it, none is, and only named files join those that `into` has. */
+      overwrite?: "always" | "if-newer" | "never";
+      /** Changes nothing, and tells what would happen. */
+      dryRun?: boolean;
       /** Seconds since 1970. The default is the newest point, which is refused if it is doubtful. The largest value takes it anyway. */
       at?: number;
       /** A point as `backup-points` names it. */
@@ -4737,6 +4885,29 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** Only a dry run and a restore among other files have this and the next four. */
+          files?: number;
+          /** The files whose present state was replaced by another. */
+          replaced?: number;
+          /** The present files that `overwrite` has left as they are. */
+          skipped?: number;
+          /** The paths that could not be put in place, each with the reason. */
+          failures?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** The ways back to the replaced files. */
+          undo?: ReadonlyArray<{
+            /** The snapshot that keeps the replaced files. It expires after 14 days. */
+            snapshot: string;
+            /** The path in it that has them all. */
+            path: string;
+            /** The command that puts them back. */
+            command: string;
+          }>;
+          /** In a dry run: the first of the files that would be replaced. */
+          replacements?: ReadonlyArray<string>;
         };
         ran?: {
           snapshot: string;
@@ -4858,6 +5029,29 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** Only a dry run and a restore among other files have this and the next four. */
+          files?: number;
+          /** The files whose present state was replaced by another. */
+          replaced?: number;
+          /** The present files that `overwrite` has left as they are. */
+          skipped?: number;
+          /** The paths that could not be put in place, each with the reason. */
+          failures?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** The ways back to the replaced files. */
+          undo?: ReadonlyArray<{
+            /** The snapshot that keeps the replaced files. It expires after 14 days. */
+            snapshot: string;
+            /** The path in it that has them all. */
+            path: string;
+            /** The command that puts them back. */
+            command: string;
+          }>;
+          /** In a dry run: the first of the files that would be replaced. */
+          replacements?: ReadonlyArray<string>;
         };
         ran?: {
           snapshot: string;
@@ -6508,6 +6702,10 @@ export interface Operations {
       bucket: string;
       key: string;
       id: string;
+      /** Whether a present file is replaced. The default is `always`. */
+      overwrite?: "always" | "if-newer" | "never";
+      /** Changes nothing, and tells what would happen. */
+      dryRun?: boolean;
     };
     answer: {
       key: string;
@@ -6523,6 +6721,21 @@ export interface Operations {
         until: number;
       } | null;
       legal_hold: boolean;
+      /** `overwrite` has left the present file as it is. */
+      skipped?: boolean;
+      /** The id of the version that was current, if it stays as an older one. */
+      previous?: string;
+      /** Versioning is suspended, so the copy takes the place of the null version. */
+      replaces_null?: boolean;
+      /** The way back to that null version. */
+      undo?: ReadonlyArray<{
+        /** The snapshot that keeps the replaced files. It expires after 14 days. */
+        snapshot: string;
+        /** The path in it that has them all. */
+        path: string;
+        /** The command that puts them back. */
+        command: string;
+      }>;
     };
   };
   /** Delete a version or a delete marker permanently. */
