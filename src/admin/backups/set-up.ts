@@ -159,8 +159,9 @@ function define(
     const { backups } = context;
     // The other partitions of a cluster may have no repository yet.
     const hasDestination = header === undefined && (settings.whole === undefined || context.cluster?.partition === 0);
-    if (dryRun && hasDestination)
+    if (dryRun && hasDestination) {
       await backups.withDestination(settings.target, undefined, work, (opened) => opened.points());
+    }
     const report = await (dryRun ? backups.rehearse(settings, replace) : backups.add(settings, header, replace, work));
     const warnings = [...(examined?.warnings ?? []), ...ofPoints, ...(await twinWarnings(context, settings))];
     return { ...report, warnings, recovery: describeRecovery(context, settings, examined?.slot) };

@@ -171,8 +171,9 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, 
     const sizes = async (): Promise<unknown> =>
       (await client.send(new s3.ListObjectsV2Command({ Bucket: 'gone' }))).Contents?.map(({ Size }) => Size);
     t.same(await sizes(), [1, 1]);
-    for (const [, words = ''] of stdout.matchAll(/^To undo this, run: ostraka (.*)$/gm))
+    for (const [, words = ''] of stdout.matchAll(/^To undo this, run: ostraka (.*)$/gm)) {
       await ostraka(...words.split(' '));
+    }
     t.same(await sizes(), [7, 7], 'the owner of each key has kept it');
     for (const key of keys) await put(key);
     await ostraka('quota', 'set', CLUSTER, '/gone/dir', '--bytes', '1K');

@@ -11,6 +11,7 @@ import { hasName } from '../../../src/metadata/index/schema/inode-row.js';
 import { tableRange, TABLES } from '../../../src/metadata/index/schema/tables.js';
 import { isDirectory, isRegular } from '../../../src/engine/namespace/api/modes.js';
 import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
+import { NotKept } from '../../../src/engine/history/snapshots/undo-snapshot.js';
 import type { Snapshot, SnapshotTree } from '../../../src/engine/namespace/api/snapshots.js';
 import { statAttributes } from '../../../src/engine/namespace/inodes/active-inode.js';
 import { SavedState } from '../../../src/engine/history/snapshots/saved-state.js';
@@ -174,6 +175,9 @@ export class SnapshotClient extends Session {
     this.#restored.push(file.content);
     this.#recordSnapshots();
     const { error } = await this.call(() => this.namespace.snapshots.restore(snapshot, file.path, [this.name, 'file']));
+    // No undo snapshot can keep a file in an excluded directory.
+    const mayBeExcluded = this.#marks.has(this.directory) && this.#marks.get(this.directory) !== false;
+    if (error instanceof NotKept && error.code === 'EBUSY' && mayBeExcluded) return;
     if (error !== undefined) return this.excuse(error, 'snapshot:restore');
     this.#restored = [file.content];
     this.world.count('snapshots: files restored');

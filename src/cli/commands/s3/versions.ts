@@ -183,7 +183,8 @@ async function copyOut(
   const path = existing?.isDirectory() === true ? join(to, name) : to;
   const taken = new OperatingError('EEXIST', `${path} exists`, { hint: 'Give a new name with --to.' });
   if (isDryRun) {
-    if ((await lstat(path).catch(ignoreAbsent)) !== undefined) throw taken;
+    const found = await lstat(path).catch(ignoreAbsent);
+    if (found !== undefined) throw taken;
     return path;
   }
   const target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
