@@ -435,20 +435,23 @@ export interface Operations {
         } | null;
         /** Null if the schedule has none, or if it cannot be read. */
         budget?: {
-          /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+          /** The most space that snapshots may take, or "auto" for as much as is free: a share such as "20%", a size such as "512MiB", or "none". */
           max_history: string;
-          /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+          /** The least free space: a share such as "20%", a size such as "512MiB", or "none". */
           min_free: string;
-          /** The state before a sudden rewrite of most data does not give way for 14 days. */
-          rewrite_guard: boolean;
+          /** The snapshots of this many days never give way. The default is 14. */
+          keep_days?: number;
           max_history_bytes: number | null;
           min_free_bytes: number | null;
           /** The space that counts against the limit. */
           history_bytes: number;
-          /** `near`: snapshots will soon give way, or have within a day. `exceeded`: the budget cannot be met. */
+          /** `near`: snapshots are announced to give way. `exceeded`: the pool is short of space, and none can. */
           state: "within" | "near" | "exceeded";
-          /** The snapshots that are known to stay because of a sudden rewrite. */
-          guarded: ReadonlyArray<string>;
+          /** The announced snapshots, and when they will be deleted, in seconds since 1970. */
+          giving_way?: {
+            names: ReadonlyArray<string>;
+            at: number;
+          };
         } | null;
       } | null;
       /** Absent if the pool has no quotas, and while it is closed. */
@@ -1772,12 +1775,12 @@ export interface Operations {
       };
       /** The parts of the budget to change. A new schedule gets a default for those that are not given. */
       budget?: {
-        /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+        /** The most space that snapshots may take, or "auto" for as much as is free: a share such as "20%", a size such as "512MiB", or "none". */
         max_history?: string;
-        /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+        /** The least free space: a share such as "20%", a size such as "512MiB", or "none". */
         min_free?: string;
-        /** The state before a sudden rewrite of most data does not give way for 14 days. */
-        rewrite_guard?: boolean;
+        /** The snapshots of this many days never give way. */
+        keep_days?: number;
       };
     };
     answer: {
@@ -3121,13 +3124,15 @@ export interface Operations {
       };
       /** The parts of the budget to change. A new schedule gets a default for those that are not given. */
       budget?: {
-        /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+        /** The most space that snapshots may take, or "auto" for as much as is free: a share such as "20%", a size such as "512MiB", or "none". */
         max_history?: string;
-        /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+        /** The least free space: a share such as "20%", a size such as "512MiB", or "none". */
         min_free?: string;
-        /** The state before a sudden rewrite of most data does not give way for 14 days. */
-        rewrite_guard?: boolean;
+        /** The snapshots of this many days never give way. */
+        keep_days?: number;
       };
+      /** Changes nothing, and reports what would be. */
+      dry_run?: boolean;
       /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
       partitions?: "all" | "one";
     };
@@ -3142,13 +3147,15 @@ export interface Operations {
       };
       /** Without a schedule, it is the one that a new schedule would get. It is absent if it cannot be read. */
       budget?: {
-        /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+        /** The most space that snapshots may take, or "auto" for as much as is free: a share such as "20%", a size such as "512MiB", or "none". */
         max_history: string;
-        /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+        /** The least free space: a share such as "20%", a size such as "512MiB", or "none". */
         min_free: string;
-        /** The state before a sudden rewrite of most data does not give way for 14 days. */
-        rewrite_guard: boolean;
+        /** The snapshots of this many days never give way. The default is 14. */
+        keep_days?: number;
       };
+      /** The snapshots that the new counts do not keep. */
+      expired?: ReadonlyArray<string>;
       /** Why the schedule's last round failed. */
       failure: string | null;
     };

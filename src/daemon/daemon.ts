@@ -181,7 +181,7 @@ export class Daemon {
     const { backups } = schedules;
     const monitoring = new Monitoring({ ...serverOptions, pool, s3, backups, table, control, status, mount: mounted });
     this.#monitoring = monitoring;
-    reportGivenWay(schedules, audit, monitoring.events);
+    reportGivenWay(this.#options.definition.name, schedules, audit, monitoring.events);
 
     const { operator } = monitoring.web;
     // Each request adds the mount and the S3 server to these, because those two change.

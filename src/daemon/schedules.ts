@@ -4,7 +4,7 @@ import { createSnapshotPart } from '../admin/snapshots/parts.js';
 import type { Task } from '../base/tasks/task.js';
 import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
 import type { EventService } from '../admin/monitoring/alerts/event-service.js';
-import { givenWayText } from '../admin/monitoring/api/budget-text.js';
+import { announcementText } from '../admin/monitoring/api/budget-text.js';
 import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
 import type { PartitionFront } from '../cluster/node/partition/front.js';
 import { BackupService } from '../copies/backup/backup-service.js';
@@ -84,15 +84,19 @@ export function createSchedules(
   return schedules;
 }
 
-/** Gives each snapshot that gives way to the budget a line in the audit log, and an event. */
+/** Raises the alerts about the snapshots that give way to the budget, and gives each a line in the audit log. */
 export function reportGivenWay(
+  pool: string,
   { scheduler: { keeper } }: Schedules,
   audit: Pick<AuditLog, 'recordOwn'>,
   events: Pick<EventService, 'record'>,
 ): void {
   if (keeper === undefined) return;
-  keeper.onGivenWay = (given) => {
-    audit.recordOwn('snapshot-give-way', { snapshot: given.name, cause: given.cause });
-    events.record({ kind: 'snapshot-gave-way', severity: 'info', message: givenWayText(given) });
+  keeper.onAnnounced = (coming) =>
+    events.record({ kind: 'history-near-budget', severity: 'warning', message: announcementText(pool, coming) });
+  keeper.onGivenWay = (name) => {
+    audit.recordOwn('snapshot-give-way', { snapshot: name });
+    const message = `The schedule deleted snapshot "${name}" early, as announced, because the pool is short of space.`;
+    events.record({ kind: 'snapshot-gave-way', severity: 'info', message });
   };
 }

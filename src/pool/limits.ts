@@ -1,5 +1,5 @@
 /** The limits of an open pool and its jobs, each with the reason for its size. */
-import { DAY_MS, DAY_SECONDS, MiB } from '../base/limits.js';
+import { MiB } from '../base/limits.js';
 
 /**
  * The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory.
@@ -85,58 +85,11 @@ export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
 
 /** The most snapshots that a schedule may keep. It leaves some of SNAPSHOTS_MAX for the operator's own. */
 export const SCHEDULE_COUNT_MAX = 4000;
-/** The schedule notes the sizes of this many snapshots. The hourly ones of REWRITE_GUARD_SECONDS are 336. */
-export const NOTED_SIZES_MAX = 400;
 /**
  * The number of snapshots for which the schedule notes the last skip, at about 25 bytes each in one row. An older
  * snapshot counts by its own time.
  */
 export const NOTED_SKIPS_MAX = 2000;
-
-/** History is near its budget above this share of the limit, or within this share of the pool above the floor. */
-export const BUDGET_NEAR_HISTORY_SHARE = 0.8;
-export const BUDGET_NEAR_FREE_SHARE = 0.05;
-/**
- * History also counts as near for this long after a snapshot has given way, so that a sudden shortage gives an alert.
- */
-export const BUDGET_NEAR_AFTER_MS = DAY_MS;
-/**
- * A round deletes snapshots only while those that may go hold this share of the excess. Otherwise other data is the
- * cause, and the history stays until a write needs its space.
- */
-export const BUDGET_EXCESS_SHARE_MIN = 0.5;
-/** A round leaves a longer release of deleted snapshots to a later one, so that it delays no snapshot and no stop. */
-export const BUDGET_RELEASE_WAIT_MS = 5000;
-/** A budget that cannot be met is examined this often in an idle pool, because protections end with time. */
-export const BUDGET_REVIEW_MS = 3_600_000;
-/** The coverage of a snapshot is relative to its age plus this, so that the latest minutes do not outweigh the rest. */
-export const COVERAGE_AGE_MIN_SECONDS = 3600;
-
-/**
- * A rewrite is sudden if it replaces more than this share of a snapshot's data within one of the windows. The first
- * window ends with the next snapshot. A short window finds a later state, and a long one finds a slow attack.
- */
-export const REWRITE_SHARE = 0.5;
-export const REWRITE_WINDOWS_SECONDS = [0, DAY_SECONDS, 7 * DAY_SECONDS] as const;
-/** Rewrites with a longer pause between them are separate events. */
-export const REWRITE_PAUSE_SECONDS = 3 * DAY_SECONDS;
-/** The snapshot from before a sudden rewrite stays for this long, because ransomware may be noticed only after days. */
-export const REWRITE_GUARD_SECONDS = 14 * DAY_SECONDS;
-/** The size of the excluded directories is counted this often at most, because that walks them. */
-export const EXCLUDED_SIZE_AGE_MS = 1000 * DAY_SECONDS;
-
-/** A measurement of all history follows samples back for about this many steps: 4,000 samples with 64 snapshots. */
-export const LIFETIME_STEPS = 2 ** 18;
-/**
- * A measurement of all history yields to the event loop after this many steps, each of which takes a few reads of the
- * index.
- */
-export const LIFETIME_YIELD_STEPS = 32;
-/**
- * The result of a measurement of all history is used for this many times as long as it took, and at least for a second.
- */
-export const LIFETIME_REST_FACTOR = 20;
-export const LIFETIME_REST_MS_MIN = 1000;
 
 /** The most backups of a pool. Each backup is a row of the table of settings, which may have SETTING_ROWS_MAX. */
 export const BACKUPS_MAX = 64;

@@ -38,7 +38,7 @@ import { CheckJob } from './jobs/check-job.js';
 import { markCleanStop, takeCleanStop } from './clean-stop.js';
 import { resolveLayers, type Layers, type PoolEnvironment } from './environment.js';
 import { DeadDisks } from './jobs/dead-disks.js';
-import { UnevenDisks, type UnevenDisksOptions } from './jobs/uneven-disks.js';
+import { UnevenDisks } from './jobs/uneven-disks.js';
 import { DiskContents } from './jobs/disk-contents.js';
 import { JobRunner } from './jobs/jobs.js';
 import { LastPasses } from './jobs/last-passes.js';
@@ -227,6 +227,7 @@ class PoolOpener {
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
     const deadDisks = await DeadDisks.open({ ...common, namespace, outages, contents, jobs });
+    const unevenDisks = new UnevenDisks({ ...common, namespace, jobs });
     namespace.unreadable.rebuiltDisks = () => deadDisks.absent;
     const diskErrors = await DiskErrors.open(common);
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups, deadDisks };
@@ -268,7 +269,7 @@ class PoolOpener {
       ? undefined
       : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks, deadDisks, awaitSearch }, sealing);
     if (members !== undefined && services !== undefined) {
-      this.#watchDisks({ ...common, namespace, deadDisks, jobs }, members, services);
+      this.#watchDisks({ namespace, deadDisks, unevenDisks }, members, services);
     }
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
@@ -285,6 +286,7 @@ class PoolOpener {
       check,
       settings,
       damage,
+      unevenDisks,
     };
     wiring.pool = assemblePool(
       { ...parts, backups, backupSchedule, deadDisks, diskErrors, settingsStore, traffic, outages, keySlots, sealing },
@@ -294,11 +296,11 @@ class PoolOpener {
   }
 
   #watchDisks(
-    parts: UnevenDisksOptions & Pick<Pool, 'namespace' | 'deadDisks'>,
+    parts: Pick<Pool, 'namespace' | 'deadDisks' | 'unevenDisks'>,
     members: MembershipChanger,
     services: Services,
   ): void {
-    const { namespace, deadDisks } = parts;
+    const { namespace, deadDisks, unevenDisks } = parts;
     const { environment, log } = this.#options;
     const tasks = namespace.tasks.group({ clock: environment.clock, log });
     this.#closing.push(() => tasks.stop());
@@ -307,7 +309,7 @@ class PoolOpener {
       coverIndexBackup: () => services.renewal.recount(),
       hasStaleShards: () => services.isSearching,
     });
-    new UnevenDisks(parts).start(tasks);
+    unevenDisks.start(tasks);
   }
 
   async #openKeySlots(diskSet: DiskSet, leader: QuorumLog): Promise<PoolKeySlots | undefined> {

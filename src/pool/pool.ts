@@ -14,6 +14,7 @@ import type { QuorumLog } from '../metadata/quorum/api/quorum-log.js';
 import type { Storage } from '../data/storage/api/storage.js';
 import type { CheckJob } from './jobs/check-job.js';
 import type { DeadDisks } from './jobs/dead-disks.js';
+import type { UnevenDisks } from './jobs/uneven-disks.js';
 import type { DiskContents } from './jobs/disk-contents.js';
 import type { BackupJobs } from './jobs/index-backup-job.js';
 import type { IndexBackupSchedule } from './jobs/index-backup-schedule.js';
@@ -52,6 +53,7 @@ export interface Pool {
   readonly jobs: JobRunner;
   readonly contents: DiskContents;
   readonly deadDisks: DeadDisks;
+  readonly unevenDisks: UnevenDisks;
   readonly diskErrors: DiskErrors;
   readonly backups: Pick<BackupJobs, 'take' | 'unchanged'>;
   /** Undefined while the pool is read-only. */

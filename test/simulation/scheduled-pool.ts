@@ -1,9 +1,9 @@
 /** A small simulated pool with the daemon's snapshot schedule, a calendar that the test moves, and equal files. */
-import { must } from '../../src/base/assert.js';
+import { assert, must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
 import { DAY_MS, GiB, KiB } from '../../src/base/limits.js';
 import type { PoolNamespace } from '../../src/engine/filesystem/pool-namespace.js';
-import type { GivenWay } from '../../src/pool/jobs/snapshot-budget-keeper.js';
+import type { GivingWay } from '../../src/pool/jobs/snapshot-budget-keeper.js';
 import { SnapshotScheduler } from '../../src/pool/jobs/snapshot-scheduler.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { ask } from '../admin/ask.js';
@@ -13,12 +13,13 @@ import { World } from './world/world.js';
 
 /** The data disks are too small for a log, so the first disks only vote. */
 const VOTERS = 3;
-export const DATA_DISKS = [4, 5, 6];
+const DATA_DISKS = [4, 5, 6];
 export const FILE_BYTES = 256 * KiB;
 
 export class ScheduledPool {
   readonly world: World;
-  readonly givenWay: GivenWay[] = [];
+  readonly announced: GivingWay[] = [];
+  readonly givenWay: string[] = [];
   /** The ids of the snapshots that a backup needs. */
   readonly bases = new Set<number>();
   pool!: Pool;
@@ -77,7 +78,13 @@ export class ScheduledPool {
     const context = { clock, log: () => undefined };
     const parts = { pool, index: pool.index, store, gate, bases: async () => this.bases };
     this.scheduler = new SnapshotScheduler({ ...context, ...parts, tasks: tasks.group(context) });
-    must(this.scheduler.keeper, 'it has a pool').onGivenWay = (given) => this.givenWay.push(given);
+    const keeper = must(this.scheduler.keeper, 'it has a pool');
+    keeper.onAnnounced = (coming) => this.announced.push(coming) > 0;
+    keeper.onGivenWay = (name) => {
+      const isDue = this.announced.some(({ names, at }) => names.includes(name) && at <= clock.now().seconds);
+      assert(isDue, `${name} was announced a day before`);
+      this.givenWay.push(name);
+    };
   }
 
   async round(): Promise<void> {
@@ -90,6 +97,28 @@ export class ScheduledPool {
     this.world.time.shiftSeconds += seconds;
     await this.namespace.metadataStore.clockWatch.trust();
     await this.round();
+  }
+
+  /** Lets a data disk die, and returns a function that puts a new one in its place and waits for the rebuild. */
+  async killDisk(): Promise<() => Promise<void>> {
+    const { world, pool, clock } = this;
+    const disks = pool.diskSet.members().filter(({ member }) => member.state === 'active' && member.number > VOTERS);
+    const { number } = must(disks[this.#random.below(disks.length)], 'a disk').member;
+    world.machine.vanish(world.medium(number));
+    while (pool.storage.storesInFullAs(0)) await clock.sleep(1000);
+    return async () => {
+      const request = {
+        verb: 'disk-replace',
+        disk: String(number),
+        directory: world.newDisk(1),
+        force: false,
+      } as const;
+      await ask(pool, request, { clock, checkNewDisk: async () => [] });
+      await this.round();
+      while (pool.jobs.isActive('heal')) await clock.sleep(1000);
+      await ask(pool, { verb: 'disk-remove', disk: String(number), force: false }, { clock });
+      while (pool.jobs.isActive('heal')) await clock.sleep(1000);
+    };
   }
 
   /** Returns the names of the files from one share of the pool to another. */

@@ -2,187 +2,127 @@
 import t from 'tap';
 import { reportBudget } from '../../src/admin/monitoring/status/budget-status.js';
 import { must } from '../../src/base/assert.js';
+import { ignoreCodes } from '../../src/base/expected-errors.js';
 import { DAY_SECONDS as DAY } from '../../src/base/limits.js';
 import { encodeSetting } from '../../src/metadata/index/schema/pool-rows.js';
 import { NO_BUDGET } from '../../src/pool/jobs/snapshot-budget.js';
 import { budgetKey, scheduleKey } from '../../src/pool/jobs/snapshot-scheduler.js';
-import { DATA_DISKS, FILE_BYTES, ScheduledPool } from './scheduled-pool.js';
+import { ScheduledPool } from './scheduled-pool.js';
 
 const HOUR = 3600;
+const FIRST_DAYS = ['01-01T00', '01-02T00', '01-03T00', '01-04T00', '01-05T00'];
 
 const stateOf = async ({ scheduler }: ScheduledPool): Promise<unknown> => (await reportBudget(scheduler))?.state;
-const causesOf = ({ givenWay }: ScheduledPool): string[] => [...new Set(givenWay.map(({ cause }) => cause))];
 
-/** Fills 30 % of the pool, and gives each of four daily snapshots another 10 % of its own. A fifth is the newest. */
-async function withHistory(scene: ScheduledPool): Promise<void> {
+/**
+ * Fills 30 % of the pool, and gives each of four daily snapshots another 10 % of its own. A fifth has the last state,
+ * and a sixth follows `days` later.
+ */
+async function withHistory(scene: ScheduledPool, days = 20): Promise<void> {
   await scene.write(scene.files(0, 0.3));
-  await scene.scheduler.change({ daily: 30 }, { max_history: 'none', min_free: '1%' });
+  await scene.scheduler.change({ daily: 60 }, { max_history: 'none', min_free: '1%' });
   for (let day = 0; day < 4; day++) {
     await scene.write(scene.files(0, 0.1));
     await scene.later(DAY);
   }
+  await scene.drive.mkdir('last');
+  await scene.later(days * DAY);
 }
 
-t.test('a round thins out history to its limit, after a warning', (t) =>
+t.test('old snapshots give way a day after their announcement, also to the next daemon', (t) =>
   ScheduledPool.run(async (scene) => {
     await withHistory(scene);
     t.equal(await stateOf(scene), 'within');
-    await scene.scheduler.change({}, { max_history: '45%' });
-    t.same([await stateOf(scene), scene.givenWay], ['near', []]);
     await scene.scheduler.change({}, { max_history: '25%' });
-    t.same([scene.snapshots, causesOf(scene)], [['01-03T00', '01-04T00', '01-05T00'], ['max-history']]);
+    t.same([await stateOf(scene), scene.announced.map(({ names }) => names.length)], ['near', [2]]);
+    await scene.later(DAY - HOUR);
+    t.same(scene.givenWay, []);
+    await scene.scheduler.stop();
+    scene.startScheduler();
+    await scene.later(HOUR);
+    t.same([scene.givenWay, scene.announced.length], [scene.announced[0]?.names, 1]);
+    t.equal(await stateOf(scene), 'within');
   }),
 );
 
-t.test('a round keeps the floor free, unless other data is the cause', (t) =>
+t.test('the day begins again when the shortage ends, and when a disk is replaced', (t) =>
   ScheduledPool.run(async (scene) => {
     await withHistory(scene);
-    await scene.scheduler.change({}, { min_free: '30%' });
-    t.same([scene.snapshots.length, causesOf(scene)], [4, ['min-free']]);
-    await scene.write(scene.files(0.3, 0.55));
-    await scene.scheduler.change({}, { min_free: '90%' });
-    t.same([scene.snapshots.length, await stateOf(scene)], [4, 'exceeded']);
+    await scene.scheduler.change({}, { min_free: '40%' });
+    await scene.later(20 * HOUR);
+    await scene.scheduler.change({}, { min_free: '1%' });
+    await scene.scheduler.change({}, { min_free: '40%' });
+    await scene.later(20 * HOUR);
+    const replace = await scene.killDisk();
+    await scene.later(2 * DAY);
+    await replace();
+    await scene.later(HOUR);
+    await scene.later(20 * HOUR);
+    t.same([scene.givenWay, scene.announced.length], [[], 3]);
+    await scene.later(4 * HOUR);
+    t.ok(scene.givenWay.length > 0);
   }),
 );
 
-t.test('snapshots give way to a write, except for the protected ones', (t) =>
+t.test('no write deletes a snapshot, and recent ones stay however short the pool is', (t) =>
   ScheduledPool.run(async (scene) => {
-    await withHistory(scene);
-    const { snapshots, space } = scene.namespace;
-    const [held, , base] = snapshots.all();
-    await snapshots.hold(must(held, 'one').name, scene.clock.now().seconds + DAY);
-    scene.bases.add(must(base, 'one').id);
-    await snapshots.create('mine');
-    const tooMuch = { bytes: scene.filesMax * FILE_BYTES, storageClass: 0 };
-    while (await space.reclaimForWrite(tooMuch));
-    t.same(scene.givenWay, [], 'a request that cannot fit');
-
-    // Without rounds, only the writes can make room.
-    await scene.scheduler.task.stop();
-    scene.scheduler.task.start(10 * DAY * 1000);
-    await Promise.all(scene.files(0.3, 0.6).map((name) => scene.write([name])));
-    t.same([scene.givenWay.length, causesOf(scene)], [1, ['write']], 'concurrent writes share what one frees');
-    await t.rejects(scene.write(scene.files(0.6, 1)), { code: 'ENOSPC' });
-    t.same(scene.snapshots, ['01-01T00', '01-03T00', '01-05T00', 'mine']);
+    await withHistory(scene, 5);
+    await scene.scheduler.change({}, { max_history: '1%' });
+    await t.rejects(scene.write(scene.files(0.3, 1)), { code: 'ENOSPC' });
+    await scene.later(3 * DAY).catch(ignoreCodes('ENOSPC'));
+    await scene.later(2 * DAY).catch(ignoreCodes('ENOSPC'));
+    t.same([scene.snapshots.slice(0, 5), scene.announced, await stateOf(scene)], [FIRST_DAYS, [], 'exceeded']);
+    await scene.scheduler.change({}, { keep_days: 2 });
+    await scene.later(DAY).catch(ignoreCodes('ENOSPC'));
+    t.equal(scene.givenWay.length, 4, 'the days are a setting, and a full pool is no obstacle');
   }),
 );
 
-t.test('a snapshot does not give way while it is being restored', (t) =>
+t.test('a snapshot that is protected after its announcement stays', (t) =>
   ScheduledPool.run(async (scene) => {
     await withHistory(scene);
     const { snapshots } = scene.namespace;
-    const source = must(snapshots.all()[1], 'one');
-    const onProgress = () => scene.scheduler.change({}, { max_history: '1%' });
-    await snapshots.restore(source, [], ['copy'], { onProgress });
-    t.same(scene.snapshots, ['01-02T00', '01-05T00']);
-  }),
-);
-
-t.test('an excluded directory does not hide that all other files were rewritten', (t) =>
-  ScheduledPool.run(async (scene) => {
-    const files = scene.files(0, 0.1);
-    await scene.drive.mkdir('downloads');
-    await scene.write([...files, ...scene.files(0.1, 0.4).map((name) => `downloads/${name}`)]);
-    await scene.namespace.snapshots.exclusions.set(['downloads'], true);
-    await scene.scheduler.change({ hourly: 24 });
-    await scene.write(files);
-    await scene.later(HOUR);
     await scene.scheduler.change({}, { max_history: '1%' });
-    t.same([scene.snapshots.length, scene.givenWay], [2, []]);
+    const [held, restored, base] = snapshots.all();
+    await snapshots.hold(must(held, 'one').name, scene.clock.now().seconds + 9 * DAY);
+    scene.bases.add(must(base, 'one').id);
+    await snapshots.restore(must(restored, 'one'), [], ['copy'], { onProgress: () => scene.later(DAY) });
+    t.same(scene.snapshots.slice(0, 4), ['01-01T00', '01-02T00', '01-03T00', '01-05T00']);
   }),
 );
 
-t.test('data that several snapshots share is freed, and a snapshot that frees nothing stays', (t) =>
-  ScheduledPool.run(async (scene) => {
-    const { drive } = scene;
-    const kept = scene.files(0, 0.2);
-    const passing = scene.files(0.2, 0.35);
-    await scene.write(kept);
-    await scene.namespace.snapshots.create('mine');
-    await scene.scheduler.change({ daily: 30 }, { max_history: 'none', rewrite_guard: false });
-    await scene.write(passing);
-    await scene.later(DAY);
-    await drive.mkdir('second');
-    await scene.later(DAY);
-    for (const name of passing) await drive.unlink(name);
-    await scene.later(DAY);
-    for (const name of kept) await drive.unlink(name);
-    await scene.later(DAY);
-    await scene.scheduler.change({}, { max_history: '15%' });
-    t.same(scene.snapshots, ['mine', '01-01T00', '01-04T00', '01-05T00']);
-    t.equal(await stateOf(scene), 'exceeded');
-  }),
-);
-
-t.test('ransomware that rewrites everything and fills the pool leaves the last good state', (t) =>
-  ScheduledPool.run(async (scene) => {
-    const files = scene.files(0, 0.15);
-    await scene.write(files);
-    await scene.scheduler.change({ hourly: 24, daily: 30, monthly: 12 });
-    await scene.later(31 * DAY - 2 * HOUR);
-    const good = await scene.write(files.slice(0, 1));
-    await scene.later(HOUR);
-    const { name } = must(scene.namespace.snapshots.all().at(-1), 'one');
-    // The new month makes a snapshot of the damage the newest of every kind.
-    for (let hour = 0; hour < 3; hour++) {
-      await scene.write(files);
-      await scene.later(HOUR);
-    }
-    await t.rejects(scene.write(scene.files(0.15, 1)), { code: 'ENOSPC' });
-    await scene.scheduler.stop();
-    scene.startScheduler();
-    await scene.round();
-    t.same([await scene.drive.read('f0', name)], good);
-    const budget = await reportBudget(scene.scheduler);
-    t.same([budget?.state, budget?.guarded.at(-1)], ['exceeded', name]);
-    await scene.scheduler.change({}, { rewrite_guard: false });
-    t.equal(scene.namespace.snapshots.get(name), undefined, 'it gives way without the guard');
-  }),
-);
-
-t.test('a rewrite is judged without the data that a purge has removed', (t) =>
-  ScheduledPool.run(async (scene) => {
-    const { snapshots, purges } = scene.namespace;
-    const photos = scene.files(0, 0.06);
-    const downloads = scene.files(0.06, 0.2);
-    const [good] = await scene.write([...photos, ...downloads]);
-    await scene.scheduler.change({ hourly: 24 });
-    const { name } = must(snapshots.all().at(-1), 'one');
-    for (const download of downloads) {
-      await scene.drive.unlink(download);
-      await purges.ended(await purges.begin([download], snapshots.all()));
-    }
-    await scene.write(photos);
-    await scene.later(HOUR);
-    await scene.scheduler.change({}, { max_history: '1%' });
-    t.same(await scene.drive.read('f0', name), good);
-  }),
-);
-
-t.test('nothing gives way during an undecided recovery or an outage, or to a schedule without a budget', (t) =>
+t.test('nothing gives way during an undecided recovery, after a leap of the clock, or without a budget', (t) =>
   ScheduledPool.run(async (scene) => {
     await withHistory(scene);
     const { world, pool, namespace } = scene;
-    const need = async (): Promise<boolean> => {
-      await namespace.space.refresh(true);
-      return namespace.space.historyReclaimer({ bytes: namespace.space.blobRoomOf(0) + FILE_BYTES, storageClass: 0 });
-    };
-    namespace.gate.undecided = true;
     await scene.scheduler.change({}, { max_history: '5%' });
-    t.same([await need(), scene.givenWay], [false, []], 'undecided');
+    namespace.gate.undecided = true;
+    await scene.later(2 * DAY);
+    t.same(scene.givenWay, [], 'undecided');
+    namespace.gate.undecided = false;
+    await scene.round();
+    world.time.shiftSeconds += 400 * DAY;
+    await scene.round();
+    t.same(scene.givenWay, [], 'a wrong year');
 
     await pool.index.transact(async (tx) => {
       tx.delete(budgetKey());
-      tx.put(scheduleKey(), encodeSetting('daily=30'));
+      tx.put(scheduleKey(), encodeSetting('daily=60'));
     });
-    namespace.gate.undecided = false;
-    await scene.scheduler.change({ hourly: 0, daily: 31, weekly: 0, monthly: 0, yearly: 0 });
-    t.same([await need(), scene.givenWay, await scene.scheduler.budget()], [false, [], NO_BUDGET], 'an earlier one');
+    await scene.later(DAY);
+    await scene.later(DAY);
+    t.same([scene.givenWay, await scene.scheduler.budget()], [[], NO_BUDGET], 'a schedule from before 0.6.0');
+  }),
+);
 
-    world.machine.vanish(world.medium(must(DATA_DISKS[0], 'one')));
-    while (pool.storage.storesInFullAs(0)) await scene.clock.sleep(1000);
-    await scene.scheduler.change({}, { max_history: '5%' });
-    t.same([await need(), scene.givenWay], [false, []], 'a disk is away');
+t.test('a lower count says what it deletes', (t) =>
+  ScheduledPool.run(async (scene) => {
+    await withHistory(scene, 1);
+    const expiring = (await scene.scheduler.expiringBy({ daily: 2 })).map(({ name }) => name.slice(5, 13));
+    t.same([expiring, scene.snapshots.length], [FIRST_DAYS.slice(0, 4), 6]);
+    t.same(await scene.scheduler.expiringBy({ daily: 0 }), [], 'a schedule that is off deletes nothing');
+    await scene.scheduler.change({ daily: 2 });
+    t.same(scene.snapshots, ['01-05T00', '01-06T00']);
   }),
 );
 

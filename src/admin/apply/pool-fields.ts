@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { integer, text } from '../../base/data/schemas.js';
 import { plural } from '../../base/plural.js';
 import { effectiveSettings, findSetting, settingsSchema } from '../../pool/config/settings.js';
-import { DEFAULT_BUDGET, type BudgetChange } from '../../pool/jobs/snapshot-budget.js';
+import { DEFAULT_BUDGET, KEEP_DAYS_MAX, type BudgetChange } from '../../pool/jobs/snapshot-budget.js';
 import { NO_SCHEDULE, PERIODS, type Period, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import { amountText } from '../monitoring/api/budget-text.js';
@@ -60,8 +60,9 @@ function countField(period: Period): EntryField {
         return { action: 'take none', requests: changeSchedule(NO_SCHEDULE, undefined, view), covers, grants: true };
       }
       const isTooMany = total({ ...before, [period]: count }) > SCHEDULE_COUNT_MAX;
+      const expired = view.pool.countExpired({ ...before, [period]: count }) - view.pool.countExpired(before);
       return {
-        action: `keep ${count} ${period}`,
+        action: `keep ${count} ${period}${expired > 0 ? `, and delete ${plural(expired, 'snapshot')} for good` : ''}`,
         requests: changeSchedule({ [period]: count }, undefined, view),
         grants: count < before[period],
         refusal: isTooMany && `the counts of a schedule may add up to at most ${SCHEDULE_COUNT_MAX}`,
@@ -76,25 +77,24 @@ function countField(period: Period): EntryField {
   });
 }
 
-function budgetField(part: keyof BudgetChange): EntryField {
-  return defineField<string | boolean>({
-    schema: part === 'rewrite_guard' ? v.boolean() : text,
+function budgetField(part: keyof BudgetChange, schema: v.GenericSchema<string | number>): EntryField {
+  return defineField<string | number>({
+    schema,
     initial: () => DEFAULT_BUDGET[part],
     // The budget comes before the counts, so that no new snapshot meets limits that the file does not state.
-    rank: (_, value) => -SCHEDULE_COUNT_MAX - (value === true ? 2 : 1),
+    rank: () => -SCHEDULE_COUNT_MAX - 1,
     change: (_, value, view) => ({
       action: `set ${part.replace('_', '-')} ${amountText(String(value))}`,
       requests: changeSchedule({}, { [part]: value }, view),
-      grants: value !== 'none' && value !== true,
+      grants: value !== 'none',
     }),
-    keeps: (_, { pool }) =>
-      part !== 'rewrite_guard' && pool.scheduledSnapshots > 1 && 'Another limit could delete snapshots.',
+    keeps: (_, { pool }) => pool.scheduledSnapshots > 1 && 'Another limit could delete snapshots.',
   });
 }
 
 export const snapshotFields = {
   ...Object.fromEntries(PERIODS.map((period) => [period, countField(period)])),
-  max_history: budgetField('max_history'),
-  min_free: budgetField('min_free'),
-  rewrite_guard: budgetField('rewrite_guard'),
+  max_history: budgetField('max_history', text),
+  min_free: budgetField('min_free', text),
+  keep_days: budgetField('keep_days', integer(0, KEEP_DAYS_MAX)),
 };

@@ -215,7 +215,7 @@ async function readPartition(send: ApplySender, partition: number): Promise<[Con
   });
   const schedule = { kind: 'snapshots', name: '' } as const;
   for (const period of PERIODS) found.push([sibling(schedule, period), answer?.schedule[period] ?? MIXED]);
-  for (const part of ['max_history', 'min_free', 'rewrite_guard'] as const) {
+  for (const part of ['max_history', 'min_free', 'keep_days'] as const) {
     found.push([sibling(schedule, part), answer?.budget?.[part] ?? MIXED]);
   }
   return found;

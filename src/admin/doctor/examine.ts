@@ -11,7 +11,7 @@ import type { BackupReport } from '../../copies/backup/common/backup-report.js';
 import { massChangeText } from '../../copies/backup/common/damage-text.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
-import { budgetWarning } from '../monitoring/api/budget-text.js';
+import { announcementText, budgetWarning } from '../monitoring/api/budget-text.js';
 import { backupWarnings, overdueText, formatTimeSpan, copiedText, runsText } from '../monitoring/api/copies-text.js';
 import type { DeliveryReport, ReceiverReport } from '../monitoring/api/event-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
@@ -272,7 +272,9 @@ function budget({ status }: DoctorEvidence): Verdict | undefined {
     const options = `--max-history ${DEFAULT_BUDGET.max_history} --min-free ${DEFAULT_BUDGET.min_free}`;
     return open('none', message, `snapshot schedule ${pool} ${options}`, 'snapshot-schedule');
   }
-  const warning = state.budget.state === 'exceeded' ? budgetWarning(status) : undefined;
+  const coming = state.budget.giving_way;
+  if (coming !== undefined) return open('near', announcementText(pool, coming), `snapshot list ${pool}`);
+  const warning = budgetWarning(status);
   return warning === undefined ? undefined : open('exceeded', warning, `du ${pool}`);
 }
 

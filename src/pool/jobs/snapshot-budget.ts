@@ -3,28 +3,29 @@ import { DecodeError } from '../../base/data/bytes.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { isUnlimited, plainText } from '../../base/values/number.js';
 import { formatExactBytes, parseSize } from '../../base/values/size.js';
-import { BUDGET_NEAR_FREE_SHARE, BUDGET_NEAR_HISTORY_SHARE } from '../limits.js';
 
 /** An amount is a share of the usable space ("15%"), a size ("512MiB"), or "none". The field names are stable. */
 export interface SnapshotBudget {
-  /** The most space that snapshots may take. */
+  /** The most space that snapshots may take. With "auto" that is as much as is free. */
   readonly max_history: string;
-  /** The free space below which snapshots give way. */
+  /** The least free space. */
   readonly min_free: string;
-  /** The state before a sudden rewrite of most data stays for a while. */
-  readonly rewrite_guard: boolean;
+  /** The snapshots of this many days never give way. */
+  readonly keep_days: number;
 }
 
 export type BudgetChange = { readonly [Field in keyof SnapshotBudget]?: SnapshotBudget[Field] | undefined };
 
 const NONE = 'none';
+const AUTO = 'auto';
+export const KEEP_DAYS_MAX = 36_500;
 
 /**
- * The budget of a new schedule. The floor is where the alert about low space ends, so history alone does not raise that
- * alert.
+ * The budget of a new schedule. While more is free than history takes, the files can be rewritten as much again. The
+ * floor is where the alert about low space ends.
  */
-export const DEFAULT_BUDGET: SnapshotBudget = { max_history: '50%', min_free: '15%', rewrite_guard: true };
-export const NO_BUDGET: SnapshotBudget = { max_history: NONE, min_free: NONE, rewrite_guard: true };
+export const DEFAULT_BUDGET: SnapshotBudget = { max_history: AUTO, min_free: '15%', keep_days: 14 };
+export const NO_BUDGET: SnapshotBudget = { ...DEFAULT_BUDGET, max_history: NONE, min_free: NONE };
 
 export const isBudgetEnabled = (budget: SnapshotBudget): boolean =>
   budget.max_history !== NONE || budget.min_free !== NONE;
@@ -48,27 +49,35 @@ export function parseAmount(text: string, name: string): string {
   );
 }
 
+/** Works like `parseAmount`, and also accepts "auto". */
+export function parseHistoryLimit(text: string, name: string): string {
+  return plainText(text).toLowerCase() === AUTO ? AUTO : parseAmount(text, name);
+}
+
 /** Returns a budget with the given fields validated and replaced. @throws OperatingError EINVAL */
 export function changedBudget(present: SnapshotBudget, change: BudgetChange): SnapshotBudget {
   return {
-    max_history: parseAmount(change.max_history ?? present.max_history, 'the limit on history'),
+    max_history: parseHistoryLimit(change.max_history ?? present.max_history, 'the limit on history'),
     min_free: parseAmount(change.min_free ?? present.min_free, 'the floor of free space'),
-    rewrite_guard: change.rewrite_guard ?? present.rewrite_guard,
+    keep_days: change.keep_days ?? present.keep_days,
   };
 }
 
-/** Returns the stored form: "max-history=50% min-free=15% rewrite-guard=on". */
+/** Returns the stored form: "max-history=auto min-free=15% keep-days=14". */
 export function formatBudget(budget: SnapshotBudget): string {
-  const guard = budget.rewrite_guard ? 'on' : 'off';
-  return `max-history=${budget.max_history} min-free=${budget.min_free} rewrite-guard=${guard}`;
+  return `max-history=${budget.max_history} min-free=${budget.min_free} keep-days=${budget.keep_days}`;
 }
 
-/** A word that this release does not know may protect snapshots, so it is refused. @throws DecodeError */
+/**
+ * Release 0.6.0 has stored "rewrite-guard" in place of the days. Any other word may protect snapshots, so it is
+ * refused.
+ * @throws DecodeError
+ */
 export function parseBudget(text: string): SnapshotBudget {
-  const [, history, free, guard] = /^max-history=(\S+) min-free=(\S+) rewrite-guard=(on|off)$/.exec(text) ?? [];
-  const stored = { max_history: history ?? '', min_free: free ?? '', rewrite_guard: guard === 'on' };
+  const stored = /^max-history=(\S+) min-free=(\S+) (?:keep-days=(\d{1,5})|rewrite-guard=(?:on|off))$/.exec(text);
+  const [, history = '', free = '', days = DEFAULT_BUDGET.keep_days] = stored ?? [];
   try {
-    return changedBudget(NO_BUDGET, stored);
+    return changedBudget(NO_BUDGET, { max_history: history, min_free: free, keep_days: Number(days) });
   } catch (thrown) {
     if (!(thrown instanceof OperatingError)) throw thrown;
     throw new DecodeError("the schedule's stored budget is damaged, or a newer release wrote it");
@@ -83,28 +92,17 @@ export interface SpaceUse {
   readonly historyBytes: number;
 }
 
-/** Converts a size, or a share of the usable space, to bytes. Returns undefined for "none". */
-export function bytesOfAmount(amount: string, usableBytes: number): number | undefined {
+/** Converts an amount to bytes. Returns undefined for "none". */
+export function bytesOfAmount(amount: string, { usableBytes, freeBytes, historyBytes }: SpaceUse): number | undefined {
   if (amount === NONE) return undefined;
+  // Deleted history becomes free space, so the two are equal at half of their sum.
+  if (amount === AUTO) return Math.floor((freeBytes + historyBytes) / 2);
   return amount.endsWith('%') ? Math.floor((usableBytes * parseFloat(amount)) / 100) : parseSize(amount);
 }
 
-/** How much history must go for each part of the budget. A negative figure is the room that is left. */
-export interface Excess {
-  readonly overLimitBytes: number;
-  readonly underFloorBytes: number;
-}
-
-export function budgetExcess(budget: SnapshotBudget, { usableBytes, freeBytes, historyBytes }: SpaceUse): Excess {
-  const limitBytes = bytesOfAmount(budget.max_history, usableBytes) ?? Infinity;
-  const floorBytes = bytesOfAmount(budget.min_free, usableBytes) ?? -Infinity;
-  return { overLimitBytes: historyBytes - limitBytes, underFloorBytes: floorBytes - freeBytes };
-}
-
-/** Returns true if the budget is exceeded, or a little more history would exceed it. */
-export function isNearBudget(budget: SnapshotBudget, use: SpaceUse): boolean {
-  const limitBytes = bytesOfAmount(budget.max_history, use.usableBytes) ?? Infinity;
-  const aboveFloorBytes = -budgetExcess(budget, use).underFloorBytes;
-  const isNearLimit = use.historyBytes > BUDGET_NEAR_HISTORY_SHARE * limitBytes;
-  return isNearLimit || aboveFloorBytes < BUDGET_NEAR_FREE_SHARE * use.usableBytes;
+/** Returns how much history must go to meet the budget. The pool is short of space if that is more than 0. */
+export function excessBytes(budget: SnapshotBudget, use: SpaceUse): number {
+  const overLimitBytes = use.historyBytes - (bytesOfAmount(budget.max_history, use) ?? Infinity);
+  const underFloorBytes = (bytesOfAmount(budget.min_free, use) ?? 0) - use.freeBytes;
+  return use.historyBytes > 0 ? Math.max(0, overLimitBytes, underFloorBytes) : 0;
 }

@@ -16,73 +16,48 @@ import { pages } from '../../metadata/index/kv/pages.js';
 import type { Extent } from '../../metadata/index/schema/extent-row.js';
 import { changeKey, parseChangeKey, parseContentKey } from '../../metadata/index/schema/snapshot-rows.js';
 import { extentRange, TABLES } from '../../metadata/index/schema/tables.js';
-import { LIFETIME_REST_FACTOR, LIFETIME_REST_MS_MIN, LIFETIME_STEPS, LIFETIME_YIELD_STEPS } from '../limits.js';
 import type { Lifetime } from './snapshot-thinning.js';
+
+/** A measurement follows samples back for about this many steps: 4,000 samples with 64 snapshots. */
+const LIFETIME_STEPS = 2 ** 18;
+/** It yields to the event loop after this many steps, each of which takes a few reads of the index. */
+const LIFETIME_YIELD_STEPS = 32;
 
 interface SavedExtent {
   readonly content: ContentId;
   readonly extent: Extent;
 }
 
-interface Measurement {
-  readonly lifetimes: readonly Lifetime[];
-  /** The snapshot that followed. When that is deleted, this one inherits some of its data. */
-  readonly nextId: number | undefined;
-  readonly endedMs: number;
-  readonly tookMs: number;
-}
-
 export class SnapshotLifetimes {
-  /** By the id of each snapshot. */
-  #measurements = new Map<number, Measurement>();
   #steps = 0;
 
   constructor(
     private readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'snapshots' | 'meter'>,
-    private readonly clock: Pick<Clock, 'yield' | 'monotonicMs'>,
+    private readonly clock: Pick<Clock, 'yield'>,
     private readonly stopped: () => boolean,
   ) {}
 
   /**
-   * Returns the lifetimes of all saved data, or undefined if the pool is closing or a snapshot was deleted meanwhile.
-   * Calls must not overlap, and no deleted snapshot may wait for its release.
+   * Returns the lifetimes of the data that these snapshots are the last to show, or undefined if the pool is closing or
+   * a snapshot was deleted meanwhile. No deleted snapshot may wait for its release.
    */
-  async measure(): Promise<Lifetime[] | undefined> {
-    const { clock } = this;
+  async measure(lastIds: ReadonlySet<number>): Promise<Lifetime[] | undefined> {
     const { snapshots } = this.namespace;
     const all = snapshots.all();
-    const totalMs = [...this.#measurements.values()].reduce((sum, { tookMs }) => sum + tookMs, 0);
-    const oldestMs = clock.monotonicMs() - Math.max(LIFETIME_REST_MS_MIN, LIFETIME_REST_FACTOR * totalMs);
     const sampleBytes = (snapshots.savedBytes * all.length) / LIFETIME_STEPS;
-
-    const measurements = new Map<number, Measurement>();
-    for (const [at, { id }] of all.entries()) {
-      const nextId = all[at + 1]?.id;
-      const known = this.#measurements.get(id);
-      if (known !== undefined && known.nextId === nextId && known.endedMs > oldestMs) {
-        measurements.set(id, known);
-        continue;
-      }
-      const startMs = clock.monotonicMs();
-      const lifetimes = await this.#endingWith(id, sampleBytes);
-      const endedMs = clock.monotonicMs();
-      measurements.set(id, { lifetimes, nextId, endedMs, tookMs: endedMs - startMs });
-    }
-
+    const lifetimes: Lifetime[] = [];
+    for (const { id } of all.filter((each) => lastIds.has(each.id)))
+      lifetimes.push(...(await this.#endingWith(id, sampleBytes)));
     const left = new Set(snapshots.all().map(({ id }) => id));
-    if (this.stopped() || all.some(({ id }) => !left.has(id))) return undefined;
-    this.#measurements = measurements;
-    return [...measurements.values()].flatMap(({ lifetimes }) => lifetimes);
+    return this.stopped() || all.some(({ id }) => !left.has(id)) ? undefined : lifetimes;
   }
 
   async #endingWith(lastId: number, sampleBytes: number): Promise<Lifetime[]> {
-    const found = new Map<string, Lifetime>();
+    const found = new Map<number, Lifetime>();
     const add = async (sample: SavedExtent, bytes: number): Promise<void> => {
       const firstId = await this.#firstShowing(sample, lastId);
-      const { share, storageClass } = await this.#spaceOf(sample.extent);
-      const key = `${firstId} ${storageClass}`;
-      const sum = found.get(key) ?? { firstId, lastId, storageClass, bytes: 0, freedBytes: 0 };
-      found.set(key, { ...sum, bytes: sum.bytes + bytes, freedBytes: sum.freedBytes + Math.ceil(share * bytes) });
+      const freedBytes = Math.ceil(bytes * (await this.#freedShareOf(sample.extent)));
+      found.set(firstId, { firstId, lastId, freedBytes: freedBytes + (found.get(firstId)?.freedBytes ?? 0) });
     };
 
     let last: SavedExtent | undefined;
@@ -133,14 +108,14 @@ export class SnapshotLifetimes {
   }
 
   /** Returns the share of an extent's size that its release frees. Compression and live copies lower it. */
-  async #spaceOf(extent: Extent): Promise<{ share: number; storageClass: number | undefined }> {
-    if (extent.kind === 'inline') return { share: 1, storageClass: undefined };
+  async #freedShareOf(extent: Extent): Promise<number> {
+    if (extent.kind === 'inline') return 1;
     const { metadataStore, meter } = this.namespace;
     await meter.measureIfOutdated(extent.blob);
     const usage = await readBlobUsage(metadataStore.index, extent.blob);
-    if (usage === undefined) return { share: 0, storageClass: undefined };
+    if (usage === undefined) return 0;
     const ownBytes = Math.min(extent.bytes, usage.historyBytes);
-    return { share: estimateStoredBytes(usage, ownBytes) / extent.bytes, storageClass: usage.storageClass };
+    return estimateStoredBytes(usage, ownBytes) / extent.bytes;
   }
 
   async #pace(): Promise<void> {

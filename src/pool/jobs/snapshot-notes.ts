@@ -1,7 +1,8 @@
 /**
- * What the schedule knows of its snapshots besides their rows: how large each was, and until when it stood for skipped
- * ones. A skip must not wake a disk, so it changes only the memory. The scheduler saves the notes once the pool writes
- * again, and when it stops. After a crash, the next round finds the pool unchanged and notes the skip again.
+ * What the schedule knows of its snapshots besides their rows: until when each stood for skipped ones, and which it has
+ * announced to give way. A skip must not wake a disk, so it changes only the memory. The scheduler saves the notes once
+ * the pool writes again, and when it stops. After a crash, the next round finds the pool unchanged and notes the skip
+ * again.
  */
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -10,16 +11,24 @@ import { count, text } from '../../base/data/schemas.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, settingRowKey } from '../../metadata/index/schema/pool-rows.js';
-import { NOTED_SIZES_MAX, NOTED_SKIPS_MAX } from '../limits.js';
+import { NOTED_SKIPS_MAX } from '../limits.js';
 
 const notesKey = (): Buffer => settingRowKey('.schedule-notes');
 
 const byIdSchema = v.array(v.tuple([count, count]));
-const rowSchema = v.pipe(text, v.parseJson(), v.object({ sizes: byIdSchema, skips: byIdSchema }));
+/** The ids of the snapshots, and the time of the alert in seconds since 1970. */
+const announcementSchema = v.object({ ids: v.array(count), at: count });
+const rowSchema = v.pipe(
+  text,
+  v.parseJson(),
+  v.object({ skips: byIdSchema, announcement: v.optional(announcementSchema) }),
+);
+
+type Announcement = v.InferOutput<typeof announcementSchema>;
 
 export class SnapshotNotes {
-  /** Both are by the id of a snapshot, oldest first. */
-  #sizes = new Map<number, number>();
+  #announcement: Announcement | undefined;
+  /** By the id of a snapshot, oldest first. */
   #skips = new Map<number, number>();
   #isLoaded = false;
   #isSaved = true;
@@ -33,7 +42,7 @@ export class SnapshotNotes {
     this.#isLoaded = true;
     const parsed = v.safeParse(rowSchema, value && tryDecode(() => decodeSetting(value)));
     if (!parsed.success) return;
-    this.#sizes = new Map(parsed.output.sizes);
+    this.#announcement = parsed.output.announcement;
     this.#skips = new Map(parsed.output.skips);
   }
 
@@ -41,9 +50,8 @@ export class SnapshotNotes {
     return this.#isSaved;
   }
 
-  /** Returns the size of all files when a snapshot was taken. */
-  sizeOf(id: number): number | undefined {
-    return this.#sizes.get(id);
+  get announcement(): Announcement | undefined {
+    return this.#announcement;
   }
 
   /** Returns when the schedule last skipped a snapshot that would have equalled this one. */
@@ -59,9 +67,12 @@ export class SnapshotNotes {
     });
   }
 
-  noteSize(id: number, bytes: number): void {
-    this.#sizes.set(id, bytes);
+  /** Stores an announcement durably, or withdraws it. */
+  async announce(announcement: Announcement | undefined): Promise<void> {
+    if (announcement === this.#announcement) return;
+    this.#announcement = announcement;
     this.#isSaved = false;
+    await this.#store([...this.#skips]);
   }
 
   noteSkip(id: number, seconds: number): void {
@@ -72,13 +83,15 @@ export class SnapshotNotes {
   /** Stores the notes on these snapshots durably, and forgets the others. Calls must not overlap with a note. */
   async save(snapshots: readonly Snapshot[]): Promise<void> {
     const ids = new Set(snapshots.map(({ id }) => id));
-    const sizes = [...this.#sizes].filter(([id]) => ids.has(id)).slice(-NOTED_SIZES_MAX);
-    const skips = [...this.#skips].filter(([id]) => ids.has(id)).slice(-NOTED_SKIPS_MAX);
+    await this.#store([...this.#skips].filter(([id]) => ids.has(id)));
+  }
+
+  async #store(allSkips: readonly [number, number][]): Promise<void> {
+    const skips = allSkips.slice(-NOTED_SKIPS_MAX);
     await this.index.transact(async (tx) => {
-      tx.put(notesKey(), encodeSetting(JSON.stringify({ sizes, skips })));
+      tx.put(notesKey(), encodeSetting(JSON.stringify({ skips, announcement: this.#announcement })));
     });
     await this.index.durable();
-    this.#sizes = new Map(sizes);
     this.#skips = new Map(skips);
     this.#isSaved = true;
   }

@@ -6,7 +6,7 @@ import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { tryDecode } from '../../base/data/bytes.js';
-import { asOperatingError, isErrno, orElse } from '../../base/errors.js';
+import { asOperatingError, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task, TaskGate } from '../../base/tasks/task.js';
@@ -30,7 +30,6 @@ import {
   timeName,
 } from './snapshot-schedule.js';
 import type { Schedule, ScheduleChange } from './snapshot-schedule.js';
-import { SnapshotSize } from './snapshot-size.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /**
@@ -76,7 +75,6 @@ export interface SnapshotSchedulerOptions {
 export class SnapshotScheduler {
   readonly #options: SnapshotSchedulerOptions;
   readonly #rounds = new Mutex();
-  readonly #size: SnapshotSize | undefined;
   readonly task: Task;
   readonly notes: SnapshotNotes;
   readonly keeper: BudgetKeeper | undefined;
@@ -93,16 +91,7 @@ export class SnapshotScheduler {
       retry: { firstMs: POLL_MS, maxMs: POLL_MS },
       step: () => this.#rounds.enqueue(() => this.#round()),
     });
-    if (pool === undefined) return;
-    this.#size = new SnapshotSize(pool.namespace, clock, () => this.stopped());
-    const keeper = new BudgetKeeper(pool, this, clock, log);
-    this.keeper = keeper;
-    // The write reports a full pool, and the next round reports why no snapshot could give way.
-    pool.namespace.space.historyReclaimer = (need) => keeper.makeRoom(need).catch(orElse(false));
-  }
-
-  async presentSize(): Promise<number> {
-    return (await this.#size?.measure()) ?? 0;
+    this.keeper = pool && new BudgetKeeper(pool, this, clock, log);
   }
 
   /** @throws DecodeError */
@@ -121,6 +110,19 @@ export class SnapshotScheduler {
     if (stored !== undefined) return tryDecode(() => decodeSetting(stored)) === '' ? DEFAULT_BUDGET : NO_BUDGET;
     const adopted = inherited?.();
     return adopted === undefined ? DEFAULT_BUDGET : budgetOfInherited(adopted);
+  }
+
+  /** Returns the snapshots that a change of the counts would delete, besides those that are due anyway. */
+  async expiringBy(counts: ScheduleChange): Promise<Snapshot[]> {
+    const { store, clock } = this.#options;
+    await this.notes.load();
+    const present = (await tryDecode(() => this.schedule())) ?? NO_SCHEDULE;
+    const dated = this.notes.dated(store.all());
+    const expiredBy = (schedule: Schedule): Snapshot[] => findExpiredSnapshots(schedule, dated, clock.now().seconds);
+    const due = expiredBy(present);
+    const bases = await this.bases();
+    const expired = expiredBy(changedSchedule(present, counts));
+    return expired.filter((snapshot) => !due.includes(snapshot) && !bases.has(snapshot.id));
   }
 
   /**
@@ -205,9 +207,8 @@ export class SnapshotScheduler {
       return this.notes.noteSkip(newest.id, seconds);
     }
     const name = timeName(seconds, (each) => store.get(each) !== undefined);
-    const { id } = await (createPart?.(name, scheduledIdentity(seconds)) ?? store.create(name, { scheduled: true }));
+    await (createPart?.(name, scheduledIdentity(seconds)) ?? store.create(name, { scheduled: true }));
     log('info', 'the schedule took a snapshot', { name });
-    if (this.#size !== undefined) this.notes.noteSize(id, await this.#size.measure());
   }
 
   /** The notes of a pool that is still idle stay in memory, so that its disks can sleep. */
@@ -229,7 +230,7 @@ export class SnapshotScheduler {
     }
   }
 
-  /** A restore on a full pool must not make its own snapshot give way. */
+  /** A snapshot must not go while a restore reads it. */
   async bases(): Promise<ReadonlySet<number>> {
     const { bases, pool } = this.#options;
     const ofTransfers = (await bases?.()) ?? [];

@@ -6,15 +6,13 @@
  * and choose a sequence of adjacent snapshots.
  */
 import { partitionPoint } from '../../base/data/sorted.js';
+import { DAY_SECONDS } from '../../base/limits.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import {
-  COVERAGE_AGE_MIN_SECONDS,
-  REWRITE_GUARD_SECONDS,
-  REWRITE_PAUSE_SECONDS,
-  REWRITE_SHARE,
-  REWRITE_WINDOWS_SECONDS,
-} from '../limits.js';
-import { activePeriods, findExpiredSnapshots, NO_SCHEDULE, type Schedule } from './snapshot-schedule.js';
+
+/** The coverage of a snapshot is relative to its age plus this, so that the latest minutes do not outweigh the rest. */
+const COVERAGE_AGE_MIN_SECONDS = 3600;
+/** Unless the snapshots that may go hold this share of the excess, other data is the cause, and they stay. */
+const EXCESS_SHARE_MIN = 0.5;
 
 type Dated = Pick<Snapshot, 'id' | 'created' | 'scheduled' | 'heldUntilSeconds'>;
 
@@ -22,21 +20,20 @@ type Dated = Pick<Snapshot, 'id' | 'created' | 'scheduled' | 'heldUntilSeconds'>
 export interface Lifetime {
   readonly firstId: number;
   readonly lastId: number;
-  /** The size of the data as users see it. */
-  readonly bytes: number;
   /** The space that is freed once all those snapshots are gone. */
   readonly freedBytes: number;
-  /** Undefined for data that lies in the index. */
-  readonly storageClass: number | undefined;
 }
 
-/** Returns the ids of the scheduled snapshots that are neither held nor the newest of a kind of period. */
-export function dispensable(schedule: Schedule, snapshots: readonly Dated[], nowSeconds: number): Set<number> {
-  const newestOfEach = { ...NO_SCHEDULE };
-  for (const period of activePeriods(schedule)) newestOfEach[period] = 1;
-  const ids = new Set(findExpiredSnapshots(newestOfEach, snapshots, nowSeconds).map(({ id }) => id));
-  ids.delete(snapshots.findLast(({ scheduled }) => scheduled)?.id ?? 0);
-  return ids;
+/**
+ * Returns the ids of the scheduled snapshots that are not held, and older than `days` without being the newest such.
+ */
+export function dispensable(snapshots: readonly Dated[], days: number, nowSeconds: number): Set<number> {
+  const own = snapshots.filter(({ scheduled }) => scheduled);
+  // A snapshot that follows a recent one is recent too, whatever a wrong clock has shown.
+  const firstRecent = own.findIndex(({ created }) => created.seconds >= nowSeconds - days * DAY_SECONDS);
+  const older = firstRecent < 0 ? own : own.slice(0, firstRecent);
+  const unheld = older.slice(0, -1).filter(({ heldUntilSeconds }) => heldUntilSeconds <= nowSeconds);
+  return new Set(unheld.map(({ id }) => id));
 }
 
 interface Placed extends Lifetime {
@@ -56,47 +53,6 @@ function placed(snapshots: readonly Dated[], lifetimes: readonly Lifetime[]): Pl
 }
 
 /**
- * Returns the ids of the snapshots that show the state before a sudden rewrite: a large share of their data was
- * replaced or deleted within a short time. Of a close series of such snapshots it is the oldest recent one, because the
- * later ones may show the damage. A later one counts too if it is twice as large, because the earlier then lacks most
- * of its files.
- * @param sizeOf returns the size of all files in a snapshot
- */
-export function beforeRewrites(
-  snapshots: readonly Dated[],
-  lifetimes: readonly Lifetime[],
-  sizeOf: (id: number) => number,
-  nowSeconds: number,
-): Set<number> {
-  const data = placed(snapshots, lifetimes);
-  // A snapshot is the latest one until the next is taken, and its data was replaced by then.
-  const endOf = (at: number): number => snapshots[at + 1]?.created.seconds ?? nowSeconds;
-  const isRewritten = ({ id }: Dated, at: number, windowSeconds: number): boolean => {
-    let replacedBytes = 0;
-    for (const { first, last, bytes } of data) {
-      if (first <= at && at <= last && endOf(last) - endOf(at) <= windowSeconds) replacedBytes += bytes;
-    }
-    return replacedBytes > REWRITE_SHARE * sizeOf(id);
-  };
-  const isRecent = (at: number): boolean => nowSeconds - endOf(at) < REWRITE_GUARD_SECONDS;
-
-  const guarded = new Set<number>();
-  for (const windowSeconds of REWRITE_WINDOWS_SECONDS) {
-    let guardedBytes = 0;
-    let previousSeconds = -Infinity;
-    for (const [at, snapshot] of snapshots.entries()) {
-      if (!isRecent(at) || !isRewritten(snapshot, at, windowSeconds)) continue;
-      const isSeparate = snapshot.created.seconds - previousSeconds > Math.max(windowSeconds, REWRITE_PAUSE_SECONDS);
-      previousSeconds = snapshot.created.seconds;
-      if (!isSeparate && sizeOf(snapshot.id) < 2 * guardedBytes) continue;
-      guarded.add(snapshot.id);
-      guardedBytes = Math.max(1, sizeOf(snapshot.id));
-    }
-  }
-  return guarded;
-}
-
-/**
  * Returns the coverage of each snapshot: the time until the next one, relative to its age. An hour of today thus counts
  * about as much as a day of the last month.
  */
@@ -111,7 +67,7 @@ function coverages(snapshots: readonly Dated[], nowSeconds: number): number[] {
 }
 
 /** A plan of which snapshots to delete next, and of what that frees. */
-export interface Thinning<T> {
+interface Thinning<T> {
   /** The adjacent snapshots that free the most for their coverage. It is empty if no snapshots free anything. */
   readonly next: readonly T[];
   readonly nextBytes: number;
@@ -119,11 +75,8 @@ export interface Thinning<T> {
   readonly totalBytes: number;
 }
 
-/**
- * Chooses the snapshots to delete next.
- * @param mayGo the ids of the snapshots that nothing protects
- */
-export function planThinning<T extends Dated>(
+/** Chooses the snapshots to delete next. */
+function planThinning<T extends Dated>(
   snapshots: readonly T[],
   mayGo: ReadonlySet<number>,
   lifetimes: readonly Lifetime[],
@@ -155,4 +108,27 @@ export function planThinning<T extends Dated>(
     }
   }
   return { next: snapshots.slice(best.first, best.last + 1), nextBytes: best.bytes, totalBytes };
+}
+
+/**
+ * Returns the snapshots that free `excessBytes` with the least loss, in the order in which to delete them.
+ * @param mayGo the ids of the snapshots that nothing protects
+ */
+export function chooseThinning<T extends Dated>(
+  snapshots: readonly T[],
+  mayGo: ReadonlySet<number>,
+  lifetimes: readonly Lifetime[],
+  excessBytes: number,
+  nowSeconds: number,
+): T[] {
+  const chosen = new Set<T>();
+  let freedBytes = 0;
+  while (freedBytes < excessBytes) {
+    const left = snapshots.filter((snapshot) => !chosen.has(snapshot));
+    const { next, nextBytes, totalBytes } = planThinning(left, mayGo, lifetimes, nowSeconds);
+    if (next.length === 0 || freedBytes + totalBytes < EXCESS_SHARE_MIN * excessBytes) break;
+    for (const snapshot of next) chosen.add(snapshot);
+    freedBytes += nextBytes;
+  }
+  return [...chosen];
 }

@@ -18,7 +18,7 @@ import { SPREAD_REST_FACTOR, UNEVEN_POLL_MS, UNEVEN_SHARE_MIN } from '../limits.
 import { disksOfClass } from '../members/class-disks.js';
 import type { JobRunner } from './jobs.js';
 
-export interface UnevenDisksOptions extends Pick<ServiceDependencies, 'storage' | 'diskSet' | 'clock' | 'log'> {
+interface UnevenDisksOptions extends Pick<ServiceDependencies, 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: PoolNamespace;
   readonly jobs: Pick<JobRunner, 'start' | 'isActive'>;
 }
@@ -47,7 +47,7 @@ export class UnevenDisks {
       what,
       effect: 'writes',
       everyMs: UNEVEN_POLL_MS,
-      step: () => this.#round(),
+      step: () => this.rebalanceIfDue(FREE_SHARE_OF_POOL),
     });
     task.start();
     diskSet.onChange(() => this.#restUntilMs.clear());
@@ -58,7 +58,8 @@ export class UnevenDisks {
     };
   }
 
-  async #round(): Promise<void> {
+  /** Starts a rebalance if that would make room, and less than this share of the pool is free. */
+  async rebalanceIfDue(freeShare = 1): Promise<void> {
     const { namespace, jobs, log } = this.options;
     const repairs = ['rebalance', 'heal', 'drain'] as const;
     if (repairs.some((kind) => jobs.isActive(kind))) return;
@@ -68,9 +69,9 @@ export class UnevenDisks {
       const leftBytes = Math.min(unusableBytes, this.#leftBytes.get(row.number) ?? 0);
       this.#leftBytes.set(row.number, leftBytes);
       const gainBytes = unusableBytes - leftBytes;
-      const isShort = availableBytes < usableBytes * FREE_SHARE_OF_POOL;
+      const isShort = availableBytes < usableBytes * freeShare;
       if (!isShort || gainBytes < usableBytes * UNEVEN_SHARE_MIN) continue;
-      log('info', 'the pool is nearly full, so data is being moved to the disks that have room');
+      log('info', 'the pool is short of space, so data is being moved to the disks that have room');
       await jobs.start('rebalance');
       this.#leftBytes.set(row.number, unusableBytes);
       return;

@@ -1,6 +1,7 @@
 /** Shows and changes the snapshot schedule. `#/snapshots?schedule` opens the dialog. */
 import { useState } from 'preact/hooks';
 import { amountText, budgetSentence } from '../../admin/monitoring/api/budget-text.js';
+import { plural } from '../../base/plural.js';
 import type { SnapshotBudget } from '../../pool/jobs/snapshot-budget.js';
 import type { Period, Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { control } from '../api/client.js';
@@ -43,6 +44,19 @@ interface DialogProps {
   readonly onClose: () => void;
 }
 
+function ExpiryNotice({ counts }: { readonly counts: Schedule }) {
+  const load = useLoad(() => controlAll({ verb: 'snapshot-schedule', counts, dry_run: true }), Object.values(counts));
+  return (
+    <Loaded load={load}>
+      {({ expired = [] }) =>
+        expired.length > 0 && (
+          <Notice tone="warning">Saving deletes {plural(expired.length, 'snapshot')} for good.</Notice>
+        )
+      }
+    </Loaded>
+  );
+}
+
 function ScheduleDialog({ schedule, budget, onClose }: DialogProps) {
   const first = summaryOf(schedule) === undefined ? SUGGESTED : schedule;
   const { form, field } = useForm(eachPeriod((period) => String(first[period])));
@@ -50,12 +64,14 @@ function ScheduleDialog({ schedule, budget, onClose }: DialogProps) {
   const [shown] = useState({
     max_history: amountText(budget?.max_history ?? 'none'),
     min_free: amountText(budget?.min_free ?? 'none'),
+    keep_days: String(budget?.keep_days ?? 14),
   });
   const { form: amounts, field: amountField } = useForm(shown);
   const save = async () => {
     // Each partition of a cluster keeps its own budget unless the operator has changed a field.
-    const isEdited = amounts.max_history !== shown.max_history || amounts.min_free !== shown.min_free;
-    await controlAll({ verb: 'snapshot-schedule', counts, ...(isEdited && { budget: amounts }) });
+    const isEdited = JSON.stringify(amounts) !== JSON.stringify(shown);
+    const edited = { ...amounts, keep_days: Number(amounts.keep_days) };
+    await controlAll({ verb: 'snapshot-schedule', counts, ...(isEdited && { budget: edited }) });
     toast('The snapshot schedule is saved.');
   };
   return (
@@ -68,21 +84,18 @@ function ScheduleDialog({ schedule, budget, onClose }: DialogProps) {
       </div>
       <TextField
         label="Most space for history"
-        hint="A share of the pool such as 50%, a size such as 500G, or none. Above it, snapshots give way."
+        hint="A share of the pool such as 50%, a size such as 500G, none, or auto for as much as is free."
         required
         {...amountField('max_history')}
       />
       <TextField
         label="Space to keep free"
-        hint="Below it, snapshots give way too. Held ones and the newest of each kind stay."
+        hint="A day after either limit is passed and an alert has named them, old snapshots give way."
         required
         {...amountField('min_free')}
       />
-      {summaryOf(counts) !== undefined && PERIODS.some((period) => counts[period] < schedule[period]) && (
-        <Notice tone="warning">
-          The schedule deletes those of its snapshots that the lower numbers no longer keep.
-        </Notice>
-      )}
+      <TextField label="Days that never give way" type="number" min={0} required {...amountField('keep_days')} />
+      {PERIODS.some((period) => counts[period] < schedule[period]) && <ExpiryNotice counts={counts} />}
     </FormDialog>
   );
 }

@@ -123,8 +123,8 @@ t.test('skipped snapshots and the budget', async (t) => {
   t.equal(open({}, { scheduled, skippedAt: NOW - 60 }), '', 'an idle pool needs no snapshot');
   t.equal(open({}, { scheduled, skippedAt: NOW - DAY }), 'snapshots');
   const proposal = findings({ snapshots: { schedule, budget: null } }).find(({ id }) => id === 'snapshot-budget');
-  t.match(proposal, { state: 'open', command: 'ostraka snapshot schedule nas --max-history 50% --min-free 15%' });
-  const budget = { max_history: '50%', min_free: '15%', history_bytes: 1, guarded: [] };
+  t.match(proposal, { state: 'open', command: 'ostraka snapshot schedule nas --max-history auto --min-free 15%' });
+  const budget = { max_history: '50%', min_free: '15%', history_bytes: 1 };
   const inState = (state: string): object => ({ free_bytes: 1, snapshots: { schedule, budget: { ...budget, state } } });
   t.same([open(inState('near')), open(inState('exceeded'))], ['', 'snapshot-budget']);
 });

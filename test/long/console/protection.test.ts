@@ -46,7 +46,9 @@ async function schedule(t: Test, page: Page): Promise<void> {
   await look(t, page, 'snapshot-schedule');
   await button(dialog(page), 'Save').click();
   await page.getByText('The pool keeps 24 hourly, 30 daily and 12 monthly snapshots.').waitFor();
-  await page.getByText('They give way when history takes more than 50% or less than 1% is free.').waitFor();
+  await page
+    .getByText('Those older than 14 days give way when history takes more than is free or less than 1% is free')
+    .waitFor();
   await page.getByRole('table', { name: 'Snapshots' }).getByText('Scheduled').waitFor();
   await look(t, page, 'snapshots');
 }

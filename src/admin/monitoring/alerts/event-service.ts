@@ -195,12 +195,13 @@ export class EventService {
   }
 
   /** Records an event that no status shows. It is delivered with the next status, within seconds. */
-  record(event: NewEvent): void {
-    if (this.#parts === undefined || this.#stopped !== undefined) return;
+  record(event: NewEvent): boolean {
+    if (this.#parts === undefined || this.#stopped !== undefined) return false;
     const { store } = this.#parts;
     addEvent(store.state, systemClock.now().seconds, event);
     void store.save();
     this.#statusAtMs = Math.min(this.#statusAtMs, systemClock.monotonicMs() + SETTLE_MS);
+    return true;
   }
 
   /** Adds the disks' devices to a status, and notes on what the operator may otherwise miss. */

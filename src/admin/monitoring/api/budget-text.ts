@@ -1,6 +1,7 @@
 /** Words the budget of the snapshot schedule for the command, the console and the alerts. */
+import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/readable.js';
-import type { GivenWay } from '../../../pool/jobs/snapshot-budget-keeper.js';
+import type { GivingWay } from '../../../pool/jobs/snapshot-budget-keeper.js';
 import type { SnapshotBudget } from '../../../pool/jobs/snapshot-budget.js';
 import type { StatusReport } from './status-report.js';
 
@@ -14,7 +15,7 @@ export function amountText(amount: string): string {
 /** Returns "history takes more than 50% or less than 15% is free", or nothing for a budget that is off. */
 export function budgetConditionText({ max_history: limit, min_free: floor }: SnapshotBudget): string {
   const conditions: string[] = [];
-  if (limit !== 'none') conditions.push(`history takes more than ${amountText(limit)}`);
+  if (limit !== 'none') conditions.push(`history takes more than ${limit === 'auto' ? 'is free' : amountText(limit)}`);
   if (floor !== 'none') conditions.push(`less than ${amountText(floor)} is free`);
   return conditions.join(' or ');
 }
@@ -23,36 +24,25 @@ export function budgetConditionText({ max_history: limit, min_free: floor }: Sna
 export function budgetSentence(budget: SnapshotBudget): string {
   const condition = budgetConditionText(budget);
   if (condition === '') return 'The schedule has no budget, so its snapshots can fill the pool.';
-  const unguarded = budget.rewrite_guard ? '' : ', even after a sudden rewrite';
-  return `They give way when ${condition}${unguarded}.`;
+  return `Those older than ${plural(budget.keep_days, 'day')} give way when ${condition}, a day after an alert.`;
 }
 
-/** Returns what the operator should know about a budget that is nearly used up, or cannot be met. */
-export function budgetWarning({ pool, snapshots, free_bytes: freeBytes }: StatusReport): string | undefined {
-  const budget = snapshots?.budget;
-  if (!budget || budget.state === 'within') return undefined;
-  const figures = `Snapshots take ${formatBytes(budget.history_bytes)}, and ${formatBytes(freeBytes)} is free.`;
-  if (budget.state === 'near') {
-    return (
-      `History is near its budget. ${figures} When ${budgetConditionText(budget)}, the schedule deletes snapshots ` +
-      `that its counts would keep. Hold those that you need, add a disk, or see "ostraka snapshot schedule ${pool}".`
-    );
-  }
-  const names = budget.guarded.map((name) => `"${name}"`).join(', ');
-  const guard = names === '' ? '' : ` Most data was rewritten or deleted after ${names}, so check your files first.`;
+/** Returns the alert about the snapshots that will give way. */
+export function announcementText(pool: string, { names, at }: GivingWay): string {
+  const time = `${new Date(1000 * at).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
   return (
-    `The budget of the snapshot schedule cannot be met, because files and protected snapshots take the space. ` +
-    `${figures}${guard} Delete files or snapshots, or add a disk. See "ostraka du ${pool}".`
+    `The pool is short of space, so the schedule will delete ${plural(names.length, 'old snapshot')} from ${time}: ` +
+    `${names.join(', ')}. To keep them, hold them, delete files, add a disk, or see "ostraka snapshot schedule ${pool}".`
   );
 }
 
-const CAUSES: Readonly<Record<GivenWay['cause'], string>> = {
-  'max-history': 'history took more than its limit',
-  'min-free': 'too little space was free',
-  write: 'a write needed the space',
-};
-
-/** Returns the sentence about a snapshot that the schedule has deleted early to meet its budget. */
-export function givenWayText({ name, cause }: GivenWay): string {
-  return `The schedule deleted snapshot "${name}" early, because ${CAUSES[cause]}.`;
+/** Returns what the operator should know about a pool that is short of space, if no snapshot can give way. */
+export function budgetWarning({ pool, snapshots, free_bytes: freeBytes }: StatusReport): string | undefined {
+  const budget = snapshots?.budget;
+  if (budget?.state !== 'exceeded') return undefined;
+  return (
+    `Snapshots take ${formatBytes(budget.history_bytes)}, and ${formatBytes(freeBytes)} is free, but none can give way ` +
+    `now, so writes may fail. If many files have changed, check them first. "ostraka snapshot list ${pool}" shows what ` +
+    `deleting each snapshot frees, and "ostraka du ${pool}" what takes the space. You can also add a disk.`
+  );
 }

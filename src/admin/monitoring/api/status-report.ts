@@ -3,13 +3,14 @@
  * it for a closed one. The field names are stable, because scripts depend on them.
  */
 import * as v from 'valibot';
-import { type Infer, about, text, count, flag, decimal, texts } from '../../../base/data/schemas.js';
+import { type Infer, about, text, count, flag, decimal, integer, texts } from '../../../base/data/schemas.js';
 import { plural } from '../../../base/plural.js';
 import type { DiskState } from '../../../data/disk/disk-set.js';
 import type { MemberState } from '../../../data/disk/identity/membership.js';
 import { PRIORITIES } from '../../../engine/durability/jobs/priority.js';
 import type { JobStatus } from '../../../engine/durability/jobs/progress.js';
 import { backupReportSchema, fillingSchema, mirrorReportSchema } from '../../../copies/backup/common/backup-report.js';
+import { DEFAULT_BUDGET, KEEP_DAYS_MAX } from '../../../pool/jobs/snapshot-budget.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { type PlannedOutages, TAKEN_OFFLINE } from '../../../pool/members/planned-outages.js';
 import { targetReportSchema } from '../../../copies/targets/target-report.js';
@@ -288,16 +289,18 @@ export const scheduleReportSchema = about(
 const amount = (meaning: string) =>
   about(`${meaning}: a share such as "20%", a size such as "512MiB", or "none".`, text);
 
-/** The limits on the space that a pool's snapshots may take. */
-export const budgetSchema = v.object({
-  max_history: amount('The most space that snapshots may take'),
-  min_free: amount('The free space below which scheduled snapshots give way'),
-  rewrite_guard: about('The state before a sudden rewrite of most data does not give way for 14 days.', flag),
-});
+const budgetAmounts = {
+  max_history: amount('The most space that snapshots may take, or "auto" for as much as is free'),
+  min_free: amount('The least free space'),
+};
+const keepDays = about('The snapshots of this many days never give way.', integer(0, KEEP_DAYS_MAX));
+
+/** The limits on the space that a pool's snapshots may take. Release 0.6.0 has stored no days. */
+export const budgetSchema = v.object({ ...budgetAmounts, keep_days: v.optional(keepDays, DEFAULT_BUDGET.keep_days) });
 
 export const budgetChangeSchema = about(
   'The parts of the budget to change. A new schedule gets a default for those that are not given.',
-  v.optional(v.partial(v.strictObject(budgetSchema.entries))),
+  v.optional(v.partial(v.strictObject({ ...budgetAmounts, keep_days: keepDays }))),
 );
 
 const budgetStatusSchema = v.object({
@@ -306,10 +309,13 @@ const budgetStatusSchema = v.object({
   min_free_bytes: v.nullable(count),
   history_bytes: about('The space that counts against the limit.', count),
   state: about(
-    '`near`: snapshots will soon give way, or have within a day. `exceeded`: the budget cannot be met.',
+    '`near`: snapshots are announced to give way. `exceeded`: the pool is short of space, and none can.',
     v.picklist(['within', 'near', 'exceeded']),
   ),
-  guarded: about('The snapshots that are known to stay because of a sudden rewrite.', v.array(text)),
+  giving_way: about(
+    'The announced snapshots, and when they will be deleted, in seconds since 1970.',
+    v.optional(v.object({ names: v.array(text), at: count })),
+  ),
 });
 export type BudgetStatus = Infer<typeof budgetStatusSchema>;
 

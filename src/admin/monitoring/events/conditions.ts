@@ -190,8 +190,9 @@ function addBudget(found: Conditions, status: StatusReport): void {
   if (status.work !== null || !status.snapshots || hasOutage(status)) {
     found.set('budget', 'unknown');
   } else if (message !== undefined) {
-    const kind = status.snapshots.budget?.state === 'exceeded' ? 'history-over-budget' : 'history-near-budget';
-    found.set('budget', { kind, severity: 'warning', message, settleMs: SETTLE_MS });
+    found.set('budget', { kind: 'history-over-budget', severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+  } else if (status.snapshots.budget?.state === 'near') {
+    found.set('budget', 'unknown');
   }
 }
 
@@ -354,7 +355,7 @@ export function describeTroubleEnd(
     return { kind: 'damage-repaired', message: `No shard is known to be damaged or missing any more. ${health}` };
   }
   if (topic === 'space') return { kind: 'resolved', message: `There is enough space again: ${spaceText(status)}.` };
-  if (topic === 'budget') return { kind: 'resolved', message: 'History is no longer near a budget.' };
+  if (topic === 'budget') return { kind: 'resolved', message: 'History is within its budget again.' };
   if (topic === 'scrub') return { kind: 'resolved', message: 'No scrub is overdue any more.' };
   return { kind: 'resolved', message: `${health} This problem is over: ${trouble.message}` };
 }

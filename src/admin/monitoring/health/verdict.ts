@@ -351,7 +351,8 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
     exhausted.add(disk);
   }
   const held = open?.snapshotBytes ?? 0;
-  const snapshots = held === 0 ? '' : `. Snapshots hold ${formatBytes(held)}: see "ostraka du"`;
+  const snapshots =
+    held === 0 ? '' : `. Snapshots hold ${formatBytes(held)}: see "ostraka snapshot list" and "ostraka du"`;
   const withheldBytes = open?.withheldBytes ?? 0;
   const withheld =
     withheldBytes < POOL_FREE_BYTES_MIN

@@ -18,7 +18,7 @@ import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { validConfiguration, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { parsePolicy } from '../../../frontend/s3/policy/document.js';
 import { findSetting } from '../../../pool/config/settings.js';
-import { parseAmount } from '../../../pool/jobs/snapshot-budget.js';
+import { parseAmount, parseHistoryLimit } from '../../../pool/jobs/snapshot-budget.js';
 import { changedSchedule, NO_SCHEDULE, PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Output } from '../../shared/output.js';
 import { refuseValue, parseLast, parseUidOrGid, parseSwitch } from '../../shared/parameters.js';
@@ -278,10 +278,15 @@ class ConfigReader {
       weekly: countOf,
       monthly: countOf,
       yearly: countOf,
-      'max-history': amountOf,
+      'max-history': (amount: Value, name: string) => parseHistoryLimit(readYamlText(amount), name),
       'min-free': amountOf,
+      'keep-days': countOf,
+      // Release 0.6.0 has written it into each export.
       'rewrite-guard': flagOf,
     });
+    const guard = fields['rewrite-guard'];
+    if (guard !== undefined)
+      this.warnings.push({ line: guard.line, message: 'rewrite-guard has no effect. See keep-days.' });
     const counts = Object.fromEntries(PERIODS.map((period) => [period, fields[period]?.value]));
     changedSchedule(NO_SCHEDULE, counts);
     return fields;

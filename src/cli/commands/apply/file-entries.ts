@@ -95,7 +95,7 @@ class EntryList {
 
   addSchedule(schedule: Sections['snapshots'], partition: string | undefined): void {
     const subject = { kind: 'snapshots', name: '' } as const;
-    for (const field of [...PERIODS, 'max-history', 'min-free', 'rewrite-guard'] as const) {
+    for (const field of [...PERIODS, 'max-history', 'min-free', 'keep-days'] as const) {
       this.add(subject, field.replace('-', '_'), schedule?.value[field], partition);
     }
   }

@@ -317,7 +317,7 @@ function quotasText({ quotas, pool }: StatusReport): string | undefined {
   return `${quotas.nearly_full} of ${quotas.count} full or nearly full; see "ostraka quota list ${pool}"`;
 }
 
-const BUDGET_STATES = { within: '', near: '; history is near that', exceeded: '; this cannot be met' } as const;
+const BUDGET_STATES = { within: '', near: '; some will within a day', exceeded: '; none can now' } as const;
 
 function snapshotFields({ snapshots }: StatusReport): Labelled {
   const { count = 0, bytes = 0, deleting = 0, schedule, budget } = snapshots ?? {};
@@ -325,7 +325,7 @@ function snapshotFields({ snapshots }: StatusReport): Labelled {
   return {
     snapshots: count + deleting > 0 && `${count}, holding ${formatBytes(bytes)} of changed and deleted data${deleted}`,
     schedule: schedule && `${scheduleText(schedule)} snapshots`,
-    budget: budget && `snapshots give way when ${budgetConditionText(budget)}${BUDGET_STATES[budget.state]}`,
+    budget: budget && `old snapshots give way when ${budgetConditionText(budget)}${BUDGET_STATES[budget.state]}`,
   };
 }
 

@@ -143,7 +143,7 @@ export class BlobWriter {
         if (!isErrno(thrown, 'ENOSPC')) throw thrown;
         // The disks have refused the blob, whatever the last measurement says.
         const bytes = Math.max(data.length, this.#space.blobRoomOf(storageClass) + 1);
-        const hasGained = await this.#space.reclaimForWrite({ bytes, storageClass }, 2 * this.#storage.blobBytesMax);
+        const hasGained = await this.#space.reclaim({ bytes, storageClass });
         // Other work, or a new measurement, may have shown that much room. Nothing was reclaimed then, so the disks are
         // asked again.
         const fitsNow = this.#space.blobRoomOf(storageClass) >= bytes;

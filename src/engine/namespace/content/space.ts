@@ -124,8 +124,6 @@ export class PoolSpace {
   spreader: (need: Need) => Promise<boolean> = async () => false;
   /** Asks the other partitions of a cluster to reclaim their space, which lies on the same stores. */
   othersReclaimer: Reclaimer = async () => false;
-  /** Deletes scheduled snapshots, as far as the schedule's budget allows. The schedule sets it. */
-  historyReclaimer: (need: Need) => Promise<boolean> = async () => false;
   /** By class, the sparse space on the disks that lies in unreadable blobs. It counts as live. The repacker sets it. */
   unreadableDiskBytes: ReadonlyMap<number, number> = new Map();
   readonly #index: IndexStore;
@@ -295,17 +293,6 @@ export class PoolSpace {
     return false;
   }
 
-  /**
-   * Works like `reclaim`, for a write that fails otherwise. Scheduled snapshots may give way to it, but not to work
-   * that can wait, such as a conversion (I21).
-   * @param fullBelowBytes with more room than this, the write does not fail because the pool is full
-   */
-  async reclaimForWrite(need: Need, fullBelowBytes = need.bytes): Promise<boolean> {
-    if (await this.reclaim(need)) return true;
-    const least = { ...need, bytes: Math.min(need.bytes, fullBelowBytes) };
-    return this.#lacks(least) && this.historyReclaimer(least);
-  }
-
   /** Returns why kept blobs on the disks of a class cannot be released, if that is not a lack of space. */
   async findReleaseFault(storageClass: number | undefined): Promise<OperatingError | undefined> {
     const failure = this.releaseFailure();
@@ -423,7 +410,7 @@ export class PoolSpace {
   async makeIndexRoom(): Promise<boolean> {
     let hasGained = true;
     const need = { bytes: 1, storageClass: undefined };
-    while (hasGained && !this.indexHasRoom) hasGained = await this.reclaimForWrite(need);
+    while (hasGained && !this.indexHasRoom) hasGained = await this.reclaim(need);
     return this.indexHasRoom;
   }
 

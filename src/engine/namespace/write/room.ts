@@ -108,7 +108,7 @@ export class PoolRoom {
       const { bytes, storageClass, use } = outcome;
       if ((await space.settleIndex(outcome, use)) && this.has(bytes, storageClass, use)) continue;
       const successCount = this.#successCount;
-      hasGained = await space.reclaimForWrite({ bytes, storageClass });
+      hasGained = await space.reclaim({ bytes, storageClass });
       if (this.stalled.size > 0) await this.commitAll();
       const freeBytes = space.blobRoomOf(storageClass);
       const isHopeless =

@@ -231,16 +231,16 @@ t.test('history near its budget raises an alert, and so does a budget that canno
   const limits = {
     max_history: '50%',
     min_free: 'none',
-    rewrite_guard: true,
+    keep_days: 14,
     max_history_bytes: 9,
     min_free_bytes: null,
   };
   const show = (state: 'within' | 'near' | 'exceeded'): string[] => {
-    const budget = { ...limits, history_bytes: 8, state, guarded: ['monday'] };
-    return pool.show({ snapshots: { count: 3, bytes: 8, deleting: 0, schedule: null, budget } }, 30);
+    const budget = { ...limits, history_bytes: 8, state };
+    return pool.show({ snapshots: { count: 3, bytes: 8, deleting: 0, schedule: null, budget } }, 90);
   };
-  t.same([show('within'), show('near'), show('exceeded')], [[], ['history-near-budget'], ['history-over-budget']]);
-  t.match(pool.state.events.at(-1)?.message, 'rewritten or deleted after "monday"');
+  t.same([show('within'), show('near'), show('exceeded')], [[], [], ['history-over-budget']]);
+  t.match(pool.state.events.at(-1)?.message, 'shows what deleting each snapshot frees');
   t.same(show('within'), ['resolved']);
 });
 
