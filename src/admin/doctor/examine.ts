@@ -69,6 +69,8 @@ export interface DoctorEvidence {
   readonly uncovered?: readonly string[] | undefined;
   /** A sentence for each backup whose exclusions no other makes up for. */
   readonly excluded?: readonly string[];
+  /** The present paths of the directories that snapshots leave out. */
+  readonly withoutSnapshots?: readonly string[];
 }
 
 /** The result of one check, with its cause. A dismissal lasts while the check has the same `cause`. */
@@ -316,6 +318,13 @@ function addBackup(pool: string): string {
   return `backup add ${pool} NAME --to ADDRESS --backup-key-file FILE --every 1d --keep daily=30,monthly=12`;
 }
 
+function snapshotExclusions({ status: { pool }, withoutSnapshots: paths = [] }: DoctorEvidence): Verdict | undefined {
+  if (paths.length === 0) return undefined;
+  const names = paths.map((path) => `"${path}"`).join(', ');
+  const message = `Snapshots leave out ${names}, so files that are deleted there are gone. Dismiss this if you can do without them.`;
+  return open(paths.join('\0'), message, `snapshot include ${pool} DIR`);
+}
+
 function exclusions({ status: { pool }, excluded = [] }: DoctorEvidence): Verdict | undefined {
   if (excluded.length === 0) return undefined;
   const message = `${excluded.join(' ')} Dismiss this if you can do without those files, or if another backup has them.`;
@@ -504,6 +513,7 @@ export function examinePool(evidence: DoctorEvidence): DoctorFinding[] {
   add('disk', 'scrub', scrub(evidence));
 
   add('deletion', 'snapshots', snapshots(evidence));
+  add('deletion', 'snapshot-exclusions', snapshotExclusions(evidence));
   add('deletion', 'snapshot-budget', budget(evidence));
   add('ransomware', 'history', history(evidence));
   add('ransomware', 'intruder', intruder(evidence));

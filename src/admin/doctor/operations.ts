@@ -24,6 +24,7 @@ import { keyFileFlaw } from './key-files.js';
 import { isOnOtherMachine } from './machines.js';
 import { findNeighbours } from './neighbours.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type DoctorCheck } from './report.js';
+import { formatSnapshotPath } from '../snapshots/tasks.js';
 import { excludedEverywhere, uncoveredPaths } from './uncovered.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
@@ -112,6 +113,8 @@ async function findings(context: OperationContext): Promise<DoctorFinding[]> {
   const { poolId, members } = pool.diskSet.membership;
   const neighbours = await findNeighbours(context.folders, poolId, members);
 
+  const leftOut = await pool.namespace.snapshots.exclusions.list();
+
   const { examinePool } = await import('./examine.js');
   return examinePool({
     status,
@@ -134,6 +137,9 @@ async function findings(context: OperationContext): Promise<DoctorFinding[]> {
     boot: context.isServer || context.cluster !== undefined ? undefined : await readBootState(status.pool),
     fleeting: await fleetingPlaces(context, status, addresses),
     excluded: excludedEverywhere(definitions),
+    withoutSnapshots: leftOut
+      .filter(({ obstacle }) => obstacle === undefined)
+      .map(({ path }) => formatSnapshotPath(path)),
     ...(await backupEvidence(context, definitions)),
     ...(await mountEvidence(context, status)),
   });

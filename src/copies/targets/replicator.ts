@@ -72,9 +72,7 @@ export class Replicator implements EventSender {
 
   async test(): Promise<string[]> {
     if (await this.#options.destination.isVersioned()) return [];
-    return [
-      'versioning is not enabled at the target, so it keeps only the current versions, and a delete marker deletes the copy there.',
-    ];
+    return ['versioning is not enabled at the target, so it keeps only the current versions, and gets no deletions.'];
   }
 
   close(): void {
@@ -181,12 +179,11 @@ export class Replicator implements EventSender {
 
   async #transfer({ bucket, key, version }: VersionName, id: string | undefined): Promise<Sent> {
     const { store, destination, target } = this.#options;
-    if (version === REMOVAL) return (await store.head(bucket, key)) === undefined ? this.#sendRemoval(key) : { id };
+    if (version === REMOVAL) return (await store.head(bucket, key)) === undefined ? this.#sendDeletion(key) : { id };
     const reader = await store.open(bucket, key, version);
     if (reader === undefined) {
-      return {
-        id: id ?? ((await store.versions.marker(bucket, key, version)) && (await destination.markDeleted(key))),
-      };
+      const isNewMarker = id === undefined && (await store.versions.marker(bucket, key, version)) !== undefined;
+      return isNewMarker ? this.#sendDeletion(key) : { id };
     }
     try {
       const { info } = reader;
@@ -215,8 +212,8 @@ export class Replicator implements EventSender {
     }
   }
 
-  /** The pool keeps nothing of a version that is removed permanently, so the target must not lose its copy as well. */
-  async #sendRemoval(key: string): Promise<Sent> {
+  /** A target without versioning would lose its only copy (I23). */
+  async #sendDeletion(key: string): Promise<Sent> {
     const { destination } = this.#options;
     const isVersioned = await destination.isVersioned().catch((thrown: unknown) => {
       if (errorHttpStatus(asOperatingError(thrown)) !== 403 && !isFinal(asOperatingError(thrown))) throw thrown;

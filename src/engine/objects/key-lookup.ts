@@ -103,7 +103,16 @@ function ageOf(row: InodeRow): ObjectAge {
   if (!isNewInode) sinceMs = toMs(ctime);
   else if (isDirectory(row.mode)) sinceMs = toMs(btime);
   else sinceMs = Math.max(toMs(btime), Math.min(toMs(mtime), toMs(ctime)));
+  sinceMs = Math.max(sinceMs, 1000 * row.movedSeconds);
   return { isCurrent, sinceMs, lockedUntilMs: hasOpenLock ? Infinity : row.lockedUntilMs, changed: ctime };
+}
+
+/** Returns the age of a current version, which also starts again when a directory above it moves. */
+export async function ageAtKey(tree: TreeReader, bucket: Ino, key: string, age: ObjectAge): Promise<ObjectAge> {
+  const { parents } = await walk(tree, bucket, keyToPath(bucket, key) ?? ['']);
+  let { sinceMs } = age;
+  for (const ino of parents.slice(1)) sinceMs = Math.max(sinceMs, 1000 * ((await tree.inode(ino))?.movedSeconds ?? 0));
+  return { ...age, sinceMs };
 }
 
 export function summariseObject(key: string, row: InodeRow): ObjectSummary {

@@ -29,7 +29,8 @@ import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
 import { VersionHistory } from './history.js';
-import { classOfKey, ownerOfKey, quotaOfKey, summariseObject, isPrivate } from './key-lookup.js';
+import { LIFECYCLE_SETTING } from '../namespace/api/lifecycle.js';
+import { ageAtKey, classOfKey, ownerOfKey, quotaOfKey, summariseObject, isPrivate } from './key-lookup.js';
 import { KeyMover } from './key-mover.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
@@ -221,6 +222,9 @@ export class PoolObjects implements api.ObjectStore {
       // A spread that gains properties would take a tenth of the call's time.
       const details = { version: shown, checksum, upload, metadata, lock: { retention, legalHold }, customerKey };
       const info = Object.assign(summariseObject(key, row), details);
+      if (info.age.isCurrent && bucket.settings.has(LIFECYCLE_SETTING)) {
+        Object.assign(info, { age: await ageAtKey(metadataStore, bucket.directory, key, info.age) });
+      }
       const isSite = bucket.settings.has(WEBSITE_SETTING) || bucket.settings.has(PRIVATE_FILES_SETTING);
       return use(
         row,

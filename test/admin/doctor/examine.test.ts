@@ -111,6 +111,10 @@ t.test('the kernel and the mount point', async (t) => {
 t.test('snapshots', async (t) => {
   t.equal(open({ snapshots: { schedule: null } }), 'snapshots history');
   t.equal(open({}, { scheduled: [] }), 'snapshots history');
+  t.match(
+    findings({}, { withoutSnapshots: ['/office/clients'] }).find(({ id }) => id === 'snapshot-exclusions'),
+    { state: 'open', message: /"\/office\/clients"/ },
+  );
   t.equal(open({}, { scheduled: [NOW - 3 * 3600] }), 'snapshots');
   t.equal(open({}, { scheduleFailure: 'the pool is full' }), 'snapshots');
   t.equal(open({ snapshots: { schedule: { ...schedule, daily: 7 } } }), 'history');

@@ -95,6 +95,26 @@ t.test('the runs of one period read each pack once, and an overwritten pack at o
   t.match(await nas.copy(), { repaired_objects: 1 });
 });
 
+t.test('a damaged pack that no point needs is not reused', async (t) => {
+  const keep = parseKeep('last=1');
+  const { world, nas, bucket } = await withStore(t, { keep, verifySeconds: 86_400 });
+  // A backup of this size is swept only once a day.
+  await nas.pool.namespace.setattr(await nas.write('image'), { size: 6 * 2 ** 30 }, root);
+  await nas.copy();
+  const digest = await writeNoise(nas, 'film', 300 * KiB);
+  await nas.copy();
+  await nas.pool.namespace.unlink(ROOT, 'film', root);
+  await nas.copy();
+  bucket.rot(largestOf(bucket), 70_000);
+  await nas.define({ keep, verifySeconds: 1 }, STORE);
+  await world.pass(2000).then(() => nas.copy());
+  await nas.define({ keep, verifySeconds: 86_400 }, STORE);
+  await nas.copy();
+  await writeNoise(nas, 'film', 300 * KiB);
+  await nas.copy();
+  t.equal(await (await restored(world)).digest('/film'), digest);
+});
+
 for (const address of [STORE, 'ssh://vault/tank/copy']) {
   void t.test(`an unreadable file stops no other, and is sent once it is back: ${address}`, async (t) => {
     const settings = { everySeconds: 3600, keep: parseKeep('hourly=1') };

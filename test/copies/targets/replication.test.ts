@@ -406,6 +406,8 @@ t.test('a denied version fails only if the target accepts other requests', async
   t.same([await near.status('a'), await near.status('b'), await near.status('c')], ['FAILED', 'COMPLETED', 'FAILED']);
 });
 
+const VERSIONED = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+
 async function aimAtMock(t: Test, near: Awaited<ReturnType<typeof openSite>>, answer: RequestListener): Promise<void> {
   const server = createServer((request, response) => request.resume().on('end', () => answer(request, response)));
   await once(server.listen(0, '127.0.0.1'), 'listening');
@@ -424,11 +426,11 @@ for (const [what, headers, body] of [
   t.test(`${what} is no proof of a copy or a deletion`, async (t) => {
     const near = await openSite(t);
     const methods: unknown[] = [];
-    await aimAtMock(
-      t,
-      near,
-      ({ method }, response) => methods.push(method) && response.writeHead(200, headers).end(body),
-    );
+    await aimAtMock(t, near, ({ method, url }, response) => {
+      methods.push(method);
+      if (!url?.includes('?versioning')) return response.writeHead(200, headers).end(body);
+      return response.end(VERSIONED);
+    });
     await near.objects.put('a');
     const { marker = 0 } = await near.store.delete(near.bucket(), 'b');
     await near.service.start();
@@ -462,16 +464,18 @@ t.test(
   },
 );
 
-t.test('a permanent deletion never takes the only copy from a target without versioning', async (t) => {
+t.test('a deletion never takes the only copy from a target without versioning', async (t) => {
   const near = await openSite(t);
   const server = await ServerRig.open(t);
   await near.aim({ server });
   await near.rule();
   await near.objects.put('a');
+  await near.objects.put('b');
   await near.drain();
   await near.store.delete(near.bucket(), 'a', { version: (await near.store.head(near.bucket(), 'a'))?.version });
+  await near.store.delete(near.bucket(), 'b');
   await near.drain();
-  t.same([await server.objects.list(), (await near.service.reports())[0]?.lacks], [['a'], ['deletions']]);
+  t.same([await server.objects.list(), (await near.service.reports())[0]?.lacks], [['a', 'b'], ['deletions']]);
 });
 
 t.test(
@@ -481,6 +485,7 @@ t.test(
     const changed: string[] = [];
     await aimAtMock(t, near, ({ url = '', method = '' }, response) => {
       const key = url.replace(/^\/photos\/|\?.*/g, '');
+      if (url.includes('?versioning')) return void response.end(VERSIONED);
       if (url.includes('uploads')) {
         return void response.end(`<Result><Key>${key.replace(/\/+/g, '/')}</Key><UploadId>1</UploadId></Result>`);
       }

@@ -118,6 +118,21 @@ t.test('expiry by prefix, tag, size and date, at the first midnight after the pe
   });
 });
 
+t.test('the age starts again under another key, also below a directory that moves', async (t) => {
+  const rig = await Rig.open(t);
+  const { namespace } = rig.objects.pool;
+  for (const key of ['file', 'linked', 'folder/inner/file', 'trash/old']) await rig.objects.put(key);
+  await rig.day(10);
+  const trash = await rig.objects.existing('trash');
+  const plain = { noReplace: false, exchange: false };
+  for (const name of ['file', 'folder']) await namespace.rename(rig.bucket.directory, name, trash, name, plain, root);
+  await namespace.link(await rig.objects.existing('linked'), trash, 'linked', root);
+  await rig.rule({ prefix: 'trash/', expire: '7d' });
+  t.strictSame([await rig.day(10), await rig.day(16)], [['expire trash/old'], []]);
+  await rig.objects.put('trash/folder/inner/new');
+  t.strictSame(await rig.day(18), ['expire trash/file', 'expire trash/folder/inner/file', 'expire trash/linked']);
+});
+
 t.test('a file ages from its arrival, whatever time it was given', async (t) => {
   const rig = await Rig.open(t, { state: 'enabled' });
   const { namespace } = rig.objects.pool;

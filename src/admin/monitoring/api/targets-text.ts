@@ -35,7 +35,7 @@ export function lacksText({ name, lacks = [] }: TargetReport): string | undefine
   if (lacks.length === 0) return undefined;
   const clauses = lacks.map((lack) =>
     lack === 'deletions'
-      ? 'shows no versioning, so it keeps keys that were removed permanently'
+      ? 'shows no versioning, so it keeps keys that were deleted'
       : `has copies without their ${lack}`,
   );
   return `Target "${name}" ${clauses.join(', and ')}. Once its bucket and its key allow more, run: ostraka target resync`;

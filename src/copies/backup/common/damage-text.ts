@@ -33,7 +33,7 @@ export function allChanges(change: MassChange | undefined): Omit<MassChange, 'fu
   return [first, ...further];
 }
 
-/** Returns a sentence for each change. It names no file, but may name a top folder. */
+/** Returns a sentence for each change. It names no file, but may name a folder. */
 export function changeSentences(name: string, all: MassChange | undefined): string[] {
   return allChanges(all).map(({ percent, is_of_bytes: isOfBytes, files, folder, since }) => {
     const share = `${percent} % of the ${isOfBytes === true ? 'bytes of the ' : ''}${plural(files, 'file')}`;

@@ -346,7 +346,10 @@ export class Check {
           if (needed !== undefined && (await this.#isSound(pack, needed, marks.copiesOf(pack.id)))) {
             unsound.delete(pack.id);
           }
-          if (marks.isInPass(pack.id)) this.#advance(bytesOf(pack));
+          if (!marks.isInPass(pack.id)) return;
+          // A later point may reuse a pack that none needs now.
+          if (needed === undefined && this.#suspects.has(pack.id)) this.#remainingSuspects.add(pack.id);
+          this.#advance(bytesOf(pack));
         });
       }
       this.#hasGaps ||= marks.hasLostRanges;

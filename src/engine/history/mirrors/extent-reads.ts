@@ -15,6 +15,7 @@ import type { Storage } from '../../../data/storage/api/storage.js';
 import type { ContentId } from '../../namespace/content/content.js';
 import type { OffsetSpan } from '../../namespace/content/saved-ranges.js';
 import type { SavedState } from '../snapshots/saved-state.js';
+import { CACHE_SIGNATURE } from '../../namespace/api/exclusions.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
 export interface ReadDependencies {
@@ -140,4 +141,13 @@ export async function readExtents(
       return must(result, 'the reads have ended');
     }),
   );
+}
+
+export async function hasCacheSignature(
+  dependencies: ReadDependencies,
+  state: SavedState,
+  file: ContentId,
+): Promise<boolean> {
+  const start = await readExtents(dependencies, state, file, { start: 0, end: CACHE_SIGNATURE.length });
+  return start.toString('latin1') === CACHE_SIGNATURE;
 }

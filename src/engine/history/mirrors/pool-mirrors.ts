@@ -24,6 +24,9 @@ import { MirrorPublication } from './publication.js';
 import { asReceiver, putMirror, type ReceiverDependencies } from './receipts.js';
 import { MirrorReceiver } from './receiver.js';
 import { SavedTree } from './saved-tree.js';
+import { hasCacheSignature } from './extent-reads.js';
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { MirrorSender } from './sender.js';
 import { keptStates, pathText, findPathRow } from './tree-states.js';
 
@@ -75,6 +78,15 @@ export class PoolMirrors implements api.MirrorStore {
     const { snapshot, since = snapshot } = options;
     await this.#dependencies.snapshots.afterPurge([snapshot.id, since.id]);
     return MirrorSender.open(this.#dependencies, options);
+  }
+
+  hasCacheSignature(snapshot: Pick<Snapshot, 'id' | 'full'>, file: InodeRow): Promise<boolean> {
+    const { metadataStore, clock } = this.#dependencies;
+    return hasCacheSignature(
+      this.#dependencies,
+      new SavedState(metadataStore.index, snapshot, clock, snapshot.full),
+      file,
+    );
   }
 
   async knownMissing(path: readonly string[], snapshot = { id: Infinity, full: true }): Promise<MissingFiles> {

@@ -7,7 +7,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, isErrno, refuse } from '../../../base/errors.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
-import { CACHE_SIGNATURE, CACHE_TAG } from '../../namespace/api/exclusions.js';
+import { CACHE_TAG } from '../../namespace/api/exclusions.js';
 import { chosenPaths, includedState } from '../../namespace/api/included-paths.js';
 import {
   FILE_RANGE_BYTES_MAX,
@@ -26,7 +26,7 @@ import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive, watchSnapshot } from '../snapshots/snapshot-watch.js';
 import { ancestry } from './admission.js';
 import { readContentPieces, type SentFile } from './content-pieces.js';
-import { isDataError, readExtents, type ReadDependencies } from './extent-reads.js';
+import { hasCacheSignature, isDataError, readExtents, type ReadDependencies } from './extent-reads.js';
 import type { FilterOptions } from './link-filter.js';
 import { describeMissingRange, rangesByInode } from './missing-ranges.js';
 import { ChangeReadAhead } from './read-ahead.js';
@@ -104,8 +104,7 @@ export class MirrorSender implements PoolOutgoing {
   /** A tag that cannot be read excludes nothing. In the base, it leaves unknown what the receiver has. */
   readonly #hasSignature: FilterOptions['hasSignature'] = async (state, file) => {
     try {
-      const start = await readExtents(this.dependencies, state, file, { start: 0, end: CACHE_SIGNATURE.length });
-      return start.toString('latin1') === CACHE_SIGNATURE;
+      return await hasCacheSignature(this.dependencies, state, file);
     } catch (thrown) {
       if (!isDataError(asOperatingError(thrown))) throw thrown;
       if (state.id === this.options.since?.id) refuseUnknownTag();

@@ -5,6 +5,7 @@
  *
  * Paths are lists of names from the pool's root, with one character for each byte.
  */
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { Uuid } from '../../../base/data/ids.js';
 import type { MirrorRow, TreeTransfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
 import type { BackupExclusions } from './exclusions.js';
@@ -153,6 +154,8 @@ export interface KeptState {
  */
 export interface MirrorStore {
   outgoing(options: SendOptions): Promise<PoolOutgoing>;
+  /** Returns true if a file of a snapshot begins with the signature of a cache's tag. @throws OperatingError EIO */
+  hasCacheSignature(snapshot: Pick<Snapshot, 'id' | 'full'>, file: InodeRow): Promise<boolean>;
   /** Returns the files below a directory whose data was given up or is known to be lost, now or in a snapshot. */
   knownMissing(path: readonly string[], snapshot?: Snapshot): Promise<MissingFiles>;
   incoming(options: ReceiveOptions): Promise<IncomingTransfer<Received>>;

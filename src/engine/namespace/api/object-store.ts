@@ -113,6 +113,7 @@ export interface ObjectAge {
   readonly isCurrent: boolean;
   /**
    * When the version arrived, or when it became noncurrent. Unlike the modification time, no program can set it back.
+   * Only `head` and `open` take the moves of the directories above it into account.
    */
   readonly sinceMs: number;
   /** The end of its last lock: 0 if it has none, and Infinity for one without an end. */

@@ -30,6 +30,7 @@ export function emptyInode(ino: Ino, mode: number, now: Time): InodeDraft {
     uid: 0,
     gid: 0,
     rdev: 0,
+    movedSeconds: 0,
     size: 0,
     allocatedBytes: 0,
     generation: 0,

@@ -334,7 +334,8 @@ export class Directories {
     }
     const flags = row.links > 0 ? row.flags | INODE_HAD_NAMES : row.flags;
     const first = row.links === 0 ? { parent: parentRow.ino, cookie: parentRow.nextCookie } : {};
-    const linked = changedInode(row, { links: row.links + 1, ctime: now, quota, flags, ...first });
+    const movedSeconds = this.#metadataStore.buckets.size > 0 ? now.seconds : undefined;
+    const linked = changedInode(row, { links: row.links + 1, ctime: now, movedSeconds, quota, flags, ...first });
     change.putInode(linked);
     if (row.links === 0) change.delete(orphanKey(ino));
     change.putDirent(parentRow.ino, name, { ino, type: fileType(row.mode), cookie: parentRow.nextCookie });

@@ -242,7 +242,8 @@ export class Renames {
   ): Awaitable<void> {
     return when(change.inode(ino), (row) => {
       if (row === undefined) return;
-      change.putInode(changedInode(row, { parent, cookie, ctime: now }));
+      const movedSeconds = this.#metadataStore.buckets.size > 0 ? now.seconds : undefined;
+      change.putInode(changedInode(row, { parent, cookie, ctime: now, movedSeconds }));
       if (!change.usesQuotas || !change.quotas.any) return;
       return when(quotaOf(change, parent), (quota) =>
         // A file with several names counts in the quota of one of them, which may be another name.

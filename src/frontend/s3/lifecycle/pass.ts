@@ -99,7 +99,7 @@ function checkRules({ store, bucket }: LifecyclePass): void {
 function unchanged(pass: LifecyclePass, judged: ObjectSummary): Precondition {
   // A bucket without versioning lists the null version, also for a file that has an id from another bucket.
   const state = ({ etag, version, age }: ObjectSummary): string =>
-    JSON.stringify([etag, pass.bucket.versioning && version, age]);
+    JSON.stringify([etag, pass.bucket.versioning && version, age.isCurrent, age.lockedUntilMs, age.changed]);
   return (now) => {
     checkRules(pass);
     if (now === undefined || state(now) !== state(judged)) {
@@ -150,7 +150,7 @@ async function visitVersion(pass: LifecyclePass, listed: ObjectSummary, newer: n
   const { store, bucket, nowMs } = pass;
   const { key, version } = listed;
   const rules = new KeyRules(pass.configuration, key, pass.startMs);
-  // Reading the tags costs a lookup, which most versions are too young to need.
+  // The tags and the exact age cost a lookup, which most versions are too young to need.
   if (
     !isDue(pass, rules.expiry(listed, undefined, newer)) &&
     rules.transition(listed, undefined, newer, nowMs) === undefined
@@ -158,10 +158,11 @@ async function visitVersion(pass: LifecyclePass, listed: ObjectSummary, newer: n
     return [];
   }
   if (await store.isInMirror(bucket, key)) return [];
-  const info = rules.needTags ? await store.head(bucket, key, version).catch(asOperatingError) : undefined;
+  const needsLookup = rules.needTags || (listed.age.isCurrent && key.includes('/'));
+  const info = needsLookup ? await store.head(bucket, key, version).catch(asOperatingError) : undefined;
   // One damaged object must not keep the rules from the keys that follow it.
   if (info instanceof OperatingError) return isKeyAway(info) ? [] : [unjudged(pass, rules, listed, newer, info)];
-  if (rules.needTags && info?.age.isCurrent !== listed.age.isCurrent) return [];
+  if (needsLookup && info?.age.isCurrent !== listed.age.isCurrent) return [];
   const object = info ?? listed;
   const tags = info === undefined ? [] : objectTags(info.metadata);
   const subject = { key, id: version, size: object.size };

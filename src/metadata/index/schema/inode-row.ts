@@ -1,6 +1,7 @@
 /**
  * Inode rows. They are immutable: a change creates a new object, so that caches can share one object among all callers.
  */
+import { constants } from 'node:fs';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
 import type { Time } from '../../../base/async/clock.js';
 
@@ -78,6 +79,11 @@ export interface InodeRow {
   readonly uid: number;
   readonly gid: number;
   readonly rdev: number;
+  /**
+   * When a file or a directory last got a new name in a pool with buckets, in seconds since 1970, or 0. Lifecycle rules
+   * count from then. The row stores it in the place of `rdev`.
+   */
+  readonly movedSeconds: number;
   readonly size: number;
   /** The number of content bytes that extents cover. */
   readonly allocatedBytes: number;
@@ -141,6 +147,7 @@ export function draftInode(row: InodeRow): InodeDraft {
     uid: row.uid,
     gid: row.gid,
     rdev: row.rdev,
+    movedSeconds: row.movedSeconds,
     size: row.size,
     allocatedBytes: row.allocatedBytes,
     generation: row.generation,
@@ -185,6 +192,11 @@ function getTime(reader: ByteReader): Time {
   return { seconds: zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2, nanoseconds };
 }
 
+function storesMove(mode: number): boolean {
+  const type = mode & constants.S_IFMT;
+  return type === constants.S_IFREG || type === constants.S_IFDIR;
+}
+
 function groupsOf({ quota, changes, etag, cookie, version, lockedUntilMs, writer: user }: InodeRow): number {
   if (user !== '') return WRITER;
   if (cookie !== 0 || version !== 0 || lockedUntilMs !== 0) return HISTORY;
@@ -198,7 +210,8 @@ export function encodeInode(row: InodeRow): Buffer {
   let version: number;
   if (groups === 0) version = btime === undefined ? 1 : 2;
   else version = 2 * groups + (btime === undefined ? 2 : 1);
-  writer.reset().u8(version).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid).varint(row.rdev);
+  writer.reset().u8(version).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid);
+  writer.varint(storesMove(row.mode) ? row.movedSeconds : row.rdev);
   writer
     .varint(row.size)
     .varint(row.allocatedBytes)
@@ -223,13 +236,16 @@ export function decodeInode(ino: number, value: Uint8Array): InodeRow {
   const version = reader.u8();
   const parts = VERSIONS.get(version);
   if (parts === undefined) throw new DecodeError(`inode row of unknown version ${version}`);
+  const mode = reader.varint();
+  const hasMove = storesMove(mode);
   const row: InodeRow = {
     ino,
-    mode: reader.varint(),
+    mode,
     links: reader.varint(),
     uid: reader.varint(),
     gid: reader.varint(),
-    rdev: reader.varint(),
+    rdev: hasMove ? 0 : reader.varint(),
+    movedSeconds: hasMove ? reader.varint() : 0,
     size: reader.varint(),
     allocatedBytes: reader.varint(),
     generation: reader.varint(),

@@ -7,7 +7,7 @@ import { choosePoint } from '../../../../src/copies/backup/restore/points/choose
 import { StoreError } from '../../../../src/data/disk/s3/failures.js';
 import { ROOT, root, type Test } from '../../../engine/namespace/fixture.js';
 import { check, largestOf, pointsOf, restored, withStore, writeNoise } from '../damage-support.js';
-import { DAY_MS, type Machine, pair } from '../machines.js';
+import { DAY_MS, type Machine, pair, STORE } from '../machines.js';
 import { Family, type FileName } from './family.js';
 
 const PLAIN = { noReplace: false, exchange: false };
@@ -79,6 +79,77 @@ t.test('files that were just imported are no rotation, whatever names take their
   t.equal(await alert(), undefined);
   for (const file of small.files) await family.replace(file, family.newName());
   t.has(await alert(), { folder: '/small' });
+});
+
+/** Adds the folder `name` with 60 files to the large one. */
+async function withHome({ nas, family, large }: Awaited<ReturnType<typeof withFolders>>, name: string) {
+  const { ino: parent } = await nas.pool.namespace.mkdir(large.parent, name, 0o755, root);
+  const files = Array.from({ length: 60 }, (_, at) => ({ parent, name: `f${at}` }));
+  for (const file of files) await family.write(file);
+  return files;
+}
+
+t.test('a folder at any depth is watched, also over several runs, and is reported once', async (t) => {
+  const scene = await withFolders(t);
+  const { nas, family, alert } = scene;
+  const [anna, ben] = [await withHome(scene, 'anna'), await withHome(scene, 'ben')];
+  await dateBack(nas, ben);
+  t.equal(await alert(), undefined);
+  for (const file of anna.slice(0, 30)) await family.replace(file, `${file.name}.locked`);
+  t.equal(await alert(), undefined);
+  for (const file of anna.slice(30)) await family.replace(file, `${file.name}.locked`);
+  t.has(await alert(), { folder: '/large/anna', files: 60, percent: 100 });
+  await confirm(nas);
+  for (const file of ben) await family.replace(file, family.newName());
+  t.has(await alert(), { folder: '/large/ben', further: undefined });
+});
+
+t.test('below the top, a build and a folder that goes as a whole are ordinary work', async (t) => {
+  const scene = await withFolders(t);
+  const { nas, family, large, alert } = scene;
+  const [build, generation] = [await withHome(scene, 'build'), await withHome(scene, 'generation')];
+  await dateBack(nas, generation);
+  t.equal(await alert(), undefined);
+  for (const file of build) await family.overwrite(file, false);
+  for (const file of generation) await family.remove(file);
+  await nas.pool.namespace.rmdir(large.parent, 'generation', root);
+  await withHome(scene, 'next');
+  t.equal(await alert(), undefined);
+});
+
+t.test('an exclusion hides nothing that the last point had', async (t) => {
+  const { nas, family, small, alert } = await withFolders(t);
+  await nas.define({ exclude: ['/large'] }, STORE);
+  t.equal(await alert(), undefined);
+  for (const file of small.files) await family.overwrite(file, false);
+  await nas.define({ exclude: ['/small'] }, STORE);
+  t.has(await alert(), { files: 130, percent: 100 });
+});
+
+t.test('files that get an excluded name are lost, and a tag without the signature hides nothing', async (t) => {
+  const { nas, family, small, large, alert } = await withFolders(t);
+  await nas.define({ exclude: ['*.tmp'], excludesCaches: true }, STORE);
+  await family.write({ parent: large.parent, name: 'CACHEDIR.TAG' }, 100);
+  t.equal(await alert(), undefined);
+  for (const { parent, name } of small.files) {
+    await nas.pool.namespace.rename(parent, name, parent, `${name}.tmp`, PLAIN, root);
+  }
+  t.has(await alert(), { folder: '/small' });
+  await confirm(nas);
+  for (const file of large.files) await family.overwrite(file, false);
+  t.has(await alert(), { percent: 100 });
+});
+
+t.test('a purge hides no loss, and is none', async (t) => {
+  const { nas, family, small, alert } = await withFolders(t);
+  const { purges, snapshots } = nas.pool.namespace;
+  const purge = async (name: string) => purges.ended(await purges.begin([name], snapshots.all()));
+  await purge('large');
+  t.equal(await alert(), undefined);
+  for (const file of small.files) await family.overwrite(file, false);
+  await purge('small');
+  t.has(await alert(), { folder: '/small', files: 130, percent: 100 });
+  t.has(await nas.definitions.get('b'), { guard: { last: { files: 520 } } });
 });
 
 t.test('the loss of old files counts in any folder once the backup shrinks by a tenth', async (t) => {

@@ -57,6 +57,7 @@ const file: InodeRow = {
   uid: 1000,
   gid: 4_294_967_294,
   rdev: 0,
+  movedSeconds: 0,
   size: 2 ** 40 + 5,
   allocatedBytes: 12_345,
   generation: 7,

@@ -14,7 +14,7 @@ export function noLoss(folder: Ino): FolderLoss {
 
 export function addLosses(a: FolderLoss, b: FolderLoss): FolderLoss {
   return {
-    folder: a.folder,
+    ...a,
     gone: plus(a.gone, b.gone),
     moved: plus(a.moved, b.moved),
     old: plus(a.old, b.old),
@@ -23,11 +23,33 @@ export function addLosses(a: FolderLoss, b: FolderLoss): FolderLoss {
   };
 }
 
-export const countLostFiles = ({ old, rewritten, deleted }: FolderLoss): number => old[0] + rewritten + deleted[0];
+const countLostFiles = ({ old, rewritten, deleted }: FolderLoss): number => old[0] + rewritten + deleted[0];
+
+const hasRoom = (losses: ReadonlyMap<Ino, FolderLoss>, folder: Ino): boolean =>
+  losses.has(folder) || losses.size < limits.COMPARED_FOLDERS_MAX;
+
+function addTo(losses: Map<Ino, FolderLoss>, empty: FolderLoss, counts: Partial<FolderLoss>): void {
+  losses.set(empty.folder, addLosses(losses.get(empty.folder) ?? empty, { ...empty, ...counts }));
+}
+
+/** Below the top folders, recent files come and go with ordinary work, unless they are replaced as by ransomware. */
+function deepCountsOf({ fate }: GuardedFileLoss, counts: Partial<FolderLoss>): Partial<FolderLoss> | undefined {
+  const isOld = counts.old !== undefined;
+  const looksEncrypted = isOld
+    ? fate === 'extended' || fate === 'changed'
+    : fate === 'extended' && counts.rewritten === 1;
+  if (looksEncrypted) return { ...counts, old: [0, 0], rewritten: 1 };
+  return isOld ? counts : undefined;
+}
+
+const largestFirst = (losses: Iterable<FolderLoss>): FolderLoss[] =>
+  [...losses].sort((a, b) => countLostFiles(b) + b.moved[0] - countLostFiles(a) - a.moved[0]);
 
 /** The losses since one baseline, to which a run adds. */
 export class LossLedger {
+  /** By top folder. */
   readonly losses: Map<Ino, FolderLoss>;
+  readonly deepLosses: Map<Ino, FolderLoss>;
 
   /**
    * @param top the backup's directory, which also stands for the folders that are too many to name
@@ -38,15 +60,24 @@ export class LossLedger {
     private readonly top: Ino,
     readonly isLast: boolean,
   ) {
-    this.losses = new Map(baseline.losses.map((loss) => [loss.folder, loss]));
+    const { top: ofTop = [], deep = [] } = Object.groupBy(baseline.losses, ({ isDeep }) =>
+      isDeep === true ? 'deep' : 'top',
+    );
+    this.losses = new Map(ofTop.map((loss) => [loss.folder, loss]));
+    this.deepLosses = new Map(deep.map((loss) => [loss.folder, loss]));
   }
 
   add(file: GuardedFileLoss, nowMs: number): void {
     if (file.ino > this.baseline.snapshot) return;
-    const hasRoom = this.losses.has(file.folder) || this.losses.size < limits.COMPARED_FOLDERS_MAX;
-    const folder = hasRoom ? file.folder : this.top;
-    const before = this.losses.get(folder) ?? noLoss(folder);
-    this.losses.set(folder, addLosses(before, { ...noLoss(folder), ...this.#countsOf(file, nowMs) }));
+    const [topFolder, ...deeper] = file.folders;
+    const counts = this.#countsOf(file, nowMs);
+    addTo(this.losses, noLoss(hasRoom(this.losses, topFolder) ? topFolder : this.top), counts);
+
+    const deepCounts = deepCountsOf(file, counts);
+    if (deepCounts === undefined) return;
+    for (const folder of deeper) {
+      if (hasRoom(this.deepLosses, folder)) addTo(this.deepLosses, { ...noLoss(folder), isDeep: true }, deepCounts);
+    }
   }
 
   #countsOf({ fate, bytes, writtenMs, agedFromMs }: GuardedFileLoss, nowMs: number): Partial<FolderLoss> {
@@ -61,11 +92,14 @@ export class LossLedger {
 
   /** Returns the baseline to store. The smallest losses count only for the whole backup from then on. */
   toBaseline(): Baseline {
-    const named = [...this.losses.values()].filter(({ folder }) => folder !== this.top);
-    named.sort((a, b) => countLostFiles(b) + b.moved[0] - countLostFiles(a) - a.moved[0]);
+    const named = largestFirst(this.losses.values()).filter(({ folder }) => folder !== this.top);
+    const deep = largestFirst(this.deepLosses.values()).slice(0, limits.FOLDERS_MAX);
     const others = named.slice(limits.FOLDERS_MAX).reduce(addLosses, this.losses.get(this.top) ?? noLoss(this.top));
     const hasOthers = countLostFiles(others) + others.gone[0] > 0;
-    return { ...this.baseline, losses: [...named.slice(0, limits.FOLDERS_MAX), ...(hasOthers ? [others] : [])] };
+    return {
+      ...this.baseline,
+      losses: [...named.slice(0, limits.FOLDERS_MAX), ...(hasOthers ? [others] : []), ...deep],
+    };
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Notices that most files of a backup or of a top folder have vanished or changed, as after ransomware or a careless
+ * Notices that most files of a backup or of a folder have vanished or changed, as after ransomware or a careless
  * `rm`. It compares before the transfer, because a mirror lets points expire as soon as that has ended.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -7,8 +7,11 @@ import { must } from '../../../../base/assert.js';
 import { IdSet } from '../../../../base/data/id-set.js';
 import { ignoreCodes } from '../../../../base/expected-errors.js';
 import { nameFromStored } from '../../../../base/printable.js';
+import type { FilterOptions } from '../../../../engine/history/mirrors/link-filter.js';
 import { SavedTree } from '../../../../engine/history/mirrors/saved-tree.js';
 import { findPathRow } from '../../../../engine/history/mirrors/tree-states.js';
+import { hasPathPrefix } from '../../../../engine/history/snapshots/restore-run.js';
+import type { BackupExclusions } from '../../../../engine/namespace/api/exclusions.js';
 import type { Ino } from '../../../../engine/namespace/api/namespace.js';
 import type { Snapshot } from '../../../../engine/namespace/api/snapshots.js';
 import type { MassChange } from '../../common/backup-report.js';
@@ -55,7 +58,7 @@ export class ChangeGuard {
     if (guardsChanges === false) return undefined;
     if (guard !== undefined && guard.last.snapshot >= snapshot.id) return guard;
 
-    const tree = await this.#treeOf(snapshot);
+    const tree = await this.#treeOf(snapshot, backupExclusions(this.record.backup));
     const all = this.backupContext.pool.namespace.snapshots.all();
     const last = guard === undefined ? base : all.find(({ id }) => id === guard.last.snapshot);
     // A damaged row must not stop the backup.
@@ -68,7 +71,7 @@ export class ChangeGuard {
   /** Returns the record that begins with a snapshot, whatever came before it. */
   async restart(snapshot: Snapshot): Promise<GuardRecord | undefined> {
     if (this.record.backup.guardsChanges === false) return undefined;
-    const files = await this.#countFiles(await this.#treeOf(snapshot));
+    const files = await this.#countFiles(await this.#treeOf(snapshot, backupExclusions(this.record.backup)));
     return this.#firstRecord(snapshot, files);
   }
 
@@ -78,12 +81,15 @@ export class ChangeGuard {
   }
 
   /** Returns undefined if the backup's directory, or one above its paths, was replaced. */
-  async #compareTrees(last: Snapshot, snapshot: Snapshot, after: SavedTree): Promise<Comparison | undefined> {
+  async #compareTrees(last: Snapshot, snapshot: Snapshot, present: SavedTree): Promise<Comparison | undefined> {
     const { backupContext, signal } = this;
-    const before = await this.#treeOf(last);
+    const { guard, snapshots } = this.record.backup;
+    // What the last point had is watched, even if it is excluded from now on.
+    const { exclusions } = snapshots.find(({ id }) => id === last.id) ?? {};
+    const before = await this.#treeOf(last, exclusions);
+    const after = await this.#treeOf(snapshot, exclusions);
     if (before.top !== after.top || !isDeepStrictEqual(before.limited, after.limited)) return undefined;
 
-    const { guard } = this.record.backup;
     const nowMs = timeToMs(snapshot.created);
     const baselines = guard?.baselines ?? [];
     const ledgers = baselines.map((baseline) => new LossLedger(baseline, after.top, baseline.snapshot === last.id));
@@ -95,29 +101,39 @@ export class ChangeGuard {
     const { index, classes } = backupContext.pool.namespace.metadataStore;
     await lost.list({ index, classes, clock: backupContext.clock }, signal);
 
+    const known = guard?.last.files;
+    const purged = await this.#comparePurged(last, before, after);
+    const isCounted = purged === undefined && isDeepStrictEqual(exclusions, backupExclusions(this.record.backup));
+    const files = known !== undefined && isCounted ? Math.max(0, known + lost.growth) : await this.#countFiles(present);
+
     const stillBusy = guard?.busyFolders.filter(({ atMs }) => nowMs - atMs < limits.OLD_AFTER_MS) ?? [];
     const busy = new Set(stillBusy.map(({ folder }) => folder));
-    const touched = new Set(compared.at(-1)?.losses.keys());
-    const losses = await new Judgement(after, compared, busy, signal).find(touched);
-    const isReported = (folder: Ino): boolean => losses.some((loss) => (loss.folder ?? folder) === folder);
-    const rewritten = rewrittenFolders(compared).filter((folder) => isReported(folder) || busy.has(folder));
+    const judgement = new Judgement(after, files, compared, busy, signal);
+    const losses = await judgement.find(compared.at(-1) ?? sinceLast);
+    const summed = ledgers.map((ledger) => ledger.toBaseline());
+    const candidates = rewrittenFolders(compared);
+    const reported = new Set<Ino>();
+    for (const folder of new Set([
+      ...candidates,
+      ...summed.flatMap((each) => each.losses.map((loss) => loss.folder)),
+    ])) {
+      if (await judgement.isReported(folder)) reported.add(folder);
+    }
+    const rewritten = candidates.filter((folder) => reported.has(folder) || busy.has(folder));
     const busyFolders = [
       ...rewritten.map((folder) => ({ folder, atMs: nowMs })),
       ...stillBusy.filter(({ folder }) => !rewritten.includes(folder)),
     ].slice(0, limits.FOLDERS_MAX);
 
-    const known = guard?.last.files;
-    const files = known === undefined ? await this.#countFiles(after) : Math.max(0, known + lost.growth);
     const first = { ...this.#firstRecord(snapshot, files), busyFolders };
     // The reported losses would raise the alert again after its confirmation. The others still count.
-    const summed = ledgers.map((ledger) => ledger.toBaseline());
-    const open = summed.map((each) => ({ ...each, losses: each.losses.filter(({ folder }) => !isReported(folder)) }));
-    const changes: Change[] = [];
+    const open = summed.map((each) => ({ ...each, losses: each.losses.filter(({ folder }) => !reported.has(folder)) }));
+    const changes = purged ?? [];
     for (const loss of losses.slice(0, limits.FURTHER_CHANGES_MAX)) {
-      changes.push(await this.#describe(loss, [before, after]));
+      changes.push(await this.#describe(loss, [after, before]));
     }
     // The files that replace the lost ones need a baseline of their own.
-    const next = nextBaselines(open, first.last, losses.length > 0);
+    const next = nextBaselines(open, first.last, changes.length > 0);
     return { next: { ...first, baselines: next }, changes };
   }
 
@@ -127,9 +143,31 @@ export class ChangeGuard {
     for (const tree of trees) {
       const place = folder !== undefined && (await tree.contains(folder)) && (await tree.placeOfDirectory(folder));
       if (place === false || place.kind !== 'name') continue;
-      return { ...change, folder: shown([...this.record.backup.path, nameFromStored(place.name)]) };
+      const { path } = await tree.pathOf(place);
+      return { ...change, folder: shown([...this.record.backup.path, ...path.map(nameFromStored)]) };
     }
     return change;
+  }
+
+  /**
+   * A purge takes files out of the last snapshot, and thus out of the comparison, so only their number is known.
+   * Returns undefined if nothing was purged.
+   */
+  async #comparePurged(last: Snapshot, before: SavedTree, after: SavedTree): Promise<Change[] | undefined> {
+    const { guard, path: top } = this.record.backup;
+    const purges = this.backupContext.pool.namespace.purges.of(last);
+    const paths = purges.map(({ path }) => path).filter((path) => hasPathPrefix(path, stored(top)));
+    const [path] = paths;
+    if (path === undefined || guard?.last.files === undefined) return undefined;
+    const files = guard.last.files - (await this.#countFiles(before));
+    let lostFiles = files;
+    await this.#countFiles(after, async (ino, isFile) => {
+      if (!isFile || ino > last.id || (await before.member(ino)) !== undefined) return;
+      if (lastWrittenMs(await after.row(ino)) < guard.last.atMs) lostFiles--;
+    });
+    if (!areMostLost(lostFiles, files)) return [];
+    const change = { since: last.created.seconds, files, percent: Math.round((100 * lostFiles) / files) };
+    return [{ ...change, ...(paths.length === 1 && { folder: shown(path.map(nameFromStored)) }) }];
   }
 
   /** Counts the files that are older than the last state. */
@@ -146,7 +184,7 @@ export class ChangeGuard {
     if (before === undefined) return { next, changes: [] };
 
     const lostFiles = before.files - left - otherNodes;
-    const isRewritten = lostFiles > limits.LOST_FILES_SHARE * before.files && lostFiles >= limits.LOST_FILES_MIN;
+    const isRewritten = areMostLost(lostFiles, before.files);
     if (!isRewritten && !hasShrunk(before.files, files + otherNodes, before.bytes)) return { next, changes: [] };
     const percent = Math.round((100 * lostFiles) / before.files);
     return { next, changes: [{ since: Math.floor(before.atMs / 1000), files: before.files, percent }] };
@@ -200,14 +238,14 @@ export class ChangeGuard {
     await this.record.update({ guard, massChange: { report, snapshot: holdsEnough ? earlier.snapshot : snapshot.id } });
   }
 
-  /** Every tree gets the present paths and exclusions, so a change of those loses no file. */
-  async #treeOf(snapshot: Snapshot): Promise<SavedTree> {
+  /** Two trees get the same paths and exclusions, so a change of those loses no file. */
+  async #treeOf(snapshot: Snapshot, exclusions: BackupExclusions | undefined): Promise<SavedTree> {
     const { backupContext } = this;
     const { path, included } = this.record.backup;
     const top = await findPathRow(openSavedState(backupContext, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
-    const exclusions = backupExclusions(this.record.backup);
-    // A tag counts by its name, so that the guard reads no data.
-    const filter = exclusions && { exclusions, hasSignature: async () => true };
+    const hasSignature: FilterOptions['hasSignature'] = async (_, file) =>
+      (await backupContext.pool.namespace.mirrors.hasCacheSignature(snapshot, file).catch(ignoreCodes('EIO'))) === true;
+    const filter = exclusions && { exclusions, hasSignature };
     return SavedTree.open(backupContext.pool.index, backupContext.clock, snapshot, top?.ino ?? 0, {
       included: included?.map(stored),
       filter,
@@ -215,9 +253,12 @@ export class ChangeGuard {
   }
 }
 
+const areMostLost = (lostFiles: number, files: number): boolean =>
+  lostFiles > limits.LOST_FILES_SHARE * files && lostFiles >= limits.LOST_FILES_MIN;
+
 /** Returns the folders in which many recent files were rewritten since some baseline. */
 function rewrittenFolders(ledgers: readonly LossLedger[]): Ino[] {
-  const losses = ledgers.flatMap((ledger) => [...ledger.losses.values()]);
+  const losses = ledgers.flatMap((ledger) => [...ledger.losses.values(), ...ledger.deepLosses.values()]);
   const many = losses.filter(({ rewritten }) => rewritten >= limits.LOST_FILES_MIN);
   return [...new Set(many.map(({ folder }) => folder))];
 }

@@ -11,6 +11,8 @@ export const LOST_FILES_SHARE = 0.5;
 export const LOST_BYTES_SHARE = 0.75;
 /** A whole backup seldom shrinks by this share through the loss of old files, wherever those lie. */
 export const SHRUNK_BYTES_SHARE = 0.1;
+/** Upgrades and builds replace the files of small directories all the time, so one below the top needs this share. */
+export const DEEP_FILES_SHARE = 0.01;
 /**
  * The fewest lost files that count as a mass change. A few files that all change, such as the dumps of databases, are
  * no cause for alarm.
@@ -31,14 +33,14 @@ export const BASELINE_AGE_MS = 14 * DAY_MS;
 export const BASELINE_INTERVAL_MS = DAY_MS - 3_600_000;
 export const BASELINE_GROWTH_SHARE = 0.1;
 /**
- * The most baselines and, below, the most folders in the guard's record. With these bounds the record takes at most
- * about 50 KiB, and usually a tenth of that.
+ * The most baselines and, below, the most top folders and deeper ones in each. With these bounds the record takes at
+ * most about 100 KiB, and usually a tenth of that.
  */
 export const BASELINES_MAX = 20;
 export const FOLDERS_MAX = 24;
-/** The top folders whose losses one run sums up separately. */
+/** The top folders whose losses one run sums up separately, and as many below them. */
 export const COMPARED_FOLDERS_MAX = 4096;
-/** The directories whose top folder a comparison remembers. */
+/** The directories whose ancestors a comparison remembers. */
 export const CACHED_DIRECTORIES_MAX = 16_384;
 
 /** Each further change that is not confirmed keeps another snapshot of the backup, up to this number. */

@@ -18,11 +18,15 @@ import { hasName, type InodeRow } from '../../../../metadata/index/schema/inode-
 import { direntKey } from '../../../../metadata/index/schema/tables.js';
 import { CACHED_DIRECTORIES_MAX } from './limits.js';
 
-/** One file that a top folder has lost between two snapshots, and how. */
+/** One file that a folder has lost between two snapshots, and how. */
 export interface GuardedFileLoss {
-  /** A file that is `moved` keeps its content, but leaves its top folder. One that is `changed` keeps its inode. */
-  readonly fate: 'deleted' | 'replaced' | 'changed' | 'moved';
-  readonly folder: Ino;
+  /**
+   * A file that is `moved` keeps its content, but leaves its top folder. One that is `changed` keeps its inode, and one
+   * that is `extended` is replaced by a file with a further extension.
+   */
+  readonly fate: 'deleted' | 'replaced' | 'extended' | 'changed' | 'moved';
+  /** The directories above the file, from its top folder down. For a file in the tree's own directory, it is that. */
+  readonly folders: FolderChain;
   readonly ino: Ino;
   readonly bytes: number;
   /** When the file got the lost content. */
@@ -42,21 +46,23 @@ export const timeToMs = ({ seconds, nanoseconds }: Time): number => 1000 * secon
  */
 export const lastWrittenMs = ({ mtime, ctime }: InodeRow): number => Math.min(timeToMs(mtime), timeToMs(ctime));
 
-/** Finds the top folder in which a directory of a tree lies. That of the tree's own directory is itself. */
-class TopFolders {
-  readonly #known = new LRUCache<Ino, Ino>({ max: CACHED_DIRECTORIES_MAX });
+type FolderChain = readonly [top: Ino, ...deeper: Ino[]];
+
+/** Finds the directories from a top folder down to a directory of a tree. */
+export class FolderChains {
+  readonly #known = new LRUCache<Ino, FolderChain>({ max: CACHED_DIRECTORIES_MAX });
 
   constructor(private readonly tree: SavedTree) {}
 
-  async of(directory: Ino): Promise<Ino> {
+  async of(directory: Ino): Promise<FolderChain> {
     const { tree } = this;
-    if (directory === tree.top) return directory;
+    if (directory === tree.top) return [directory];
     const known = this.#known.get(directory);
     if (known !== undefined) return known;
     const { parent } = await tree.row(directory);
-    const folder = parent === tree.top ? directory : await this.of(parent);
-    this.#known.set(directory, folder);
-    return folder;
+    const chain: FolderChain = parent === tree.top ? [directory] : [...(await this.of(parent)), directory];
+    this.#known.set(directory, chain);
+    return chain;
   }
 }
 
@@ -64,16 +70,16 @@ export class LostFiles {
   /** By how many files the tree has grown. */
   growth = 0;
   readonly #counted = new IdSet();
-  readonly #foldersBefore: TopFolders;
-  readonly #foldersAfter: TopFolders;
+  readonly #foldersBefore: FolderChains;
+  readonly #foldersAfter: FolderChains;
 
   constructor(
     private readonly before: SavedTree,
     private readonly after: SavedTree,
     private readonly onLost: (file: GuardedFileLoss) => void,
   ) {
-    this.#foldersBefore = new TopFolders(before);
-    this.#foldersAfter = new TopFolders(after);
+    this.#foldersBefore = new FolderChains(before);
+    this.#foldersAfter = new FolderChains(after);
   }
 
   async list(dependencies: DiffDependencies, signal: AbortSignal): Promise<void> {
@@ -90,13 +96,13 @@ export class LostFiles {
 
   #report(
     fate: GuardedFileLoss['fate'],
-    folder: Ino,
+    folders: FolderChain,
     row: InodeRow,
     writtenMs = lastWrittenMs(row),
     createdMs = 0,
   ): void {
     const agedFromMs = Math.max(createdMs, writtenMs);
-    this.onLost({ fate, folder, ino: row.ino, bytes: row.allocatedBytes, writtenMs, agedFromMs });
+    this.onLost({ fate, folders, ino: row.ino, bytes: row.allocatedBytes, writtenMs, agedFromMs });
   }
 
   async #written(ino: Ino, place: NodeLink): Promise<void> {
@@ -119,24 +125,25 @@ export class LostFiles {
     if (!isRegular(row.mode) || place.kind !== 'name' || this.#counted.has(row.ino)) return;
     if (row.links > 1) this.#counted.add(row.ino);
     this.growth--;
-    const fate = (await this.#hasSuccessor(place)) ? 'replaced' : 'deleted';
-    const folder = await this.#foldersBefore.of(place.parent);
+    const fate = await this.#fateOf(place);
+    const folders = await this.#foldersBefore.of(place.parent);
     const hasDirectory = await this.after.contains(place.parent);
     const createdMs = !hasDirectory && row.btime !== undefined ? timeToMs(row.btime) : 0;
-    this.#report(fate, folder, row, lastWrittenMs(row), createdMs);
+    this.#report(fate, folders, row, lastWrittenMs(row), createdMs);
   }
 
-  /** Returns true if a new file has the name, or the same with a further or another extension. */
-  async #hasSuccessor({ parent, name }: NamePlace): Promise<boolean> {
-    const { before, after } = this;
-    if ((await after.state.dirent(parent, name)) !== undefined) return true;
+  /** A file is replaced if a new one has its name, or the same with another extension. */
+  async #fateOf({ parent, name }: NamePlace): Promise<GuardedFileLoss['fate']> {
+    if ((await this.after.state.dirent(parent, name)) !== undefined) return 'replaced';
+    if (await this.#hasNewExtension(parent, name)) return 'extended';
     const stem = name.replace(/\.[^.]*$/, '');
-    for (const prefix of new Set([name, stem])) {
-      const range = { start: direntKey(parent, `${prefix}.`), end: direntKey(parent, `${prefix}/`), limit: 1 };
-      const [first] = await after.state.scan(range);
-      if (first !== undefined && linkOfRow(first).ino > before.state.id) return true;
-    }
-    return false;
+    return stem !== name && (await this.#hasNewExtension(parent, stem)) ? 'replaced' : 'deleted';
+  }
+
+  async #hasNewExtension(parent: Ino, stem: string): Promise<boolean> {
+    const range = { start: direntKey(parent, `${stem}.`), end: direntKey(parent, `${stem}/`), limit: 1 };
+    const [first] = await this.after.state.scan(range);
+    return first !== undefined && linkOfRow(first).ino > this.before.state.id;
   }
 
   /** Follows the loss of a name by an inode that stays in the tree. */
@@ -148,11 +155,12 @@ export class LostFiles {
     if (isRegular(row.mode) && !hasName(row)) return this.#gone(old, oldPlace);
     const place = isDirectory(row.mode) ? await after.placeOfDirectory(row.ino) : await after.placeOf(row);
     if (place === undefined || place.kind === 'top') return;
-    const folder = await this.#foldersBefore.of(oldPlace.parent);
-    if (folder === before.top || folder === (await this.#foldersAfter.of(linkDirectory(place)))) return;
-    if (!isDirectory(old.mode)) return this.#report('moved', folder, old);
+    const [folder] = await this.#foldersBefore.of(oldPlace.parent);
+    const [newFolder] = await this.#foldersAfter.of(linkDirectory(place));
+    if (folder === before.top || folder === newFolder) return;
+    if (!isDirectory(old.mode)) return this.#report('moved', [folder], old);
     await before.walk(async (link) => {
-      if (isNamedFile(link)) this.#report('moved', folder, await before.row(link.ino));
+      if (isNamedFile(link)) this.#report('moved', [folder], await before.row(link.ino));
     }, old.ino);
   }
 }
