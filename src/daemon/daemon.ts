@@ -12,6 +12,7 @@
  * For `ostraka serve` there is no mount, and all else is the same. For any other command, such as `ostraka check`, the
  * daemon serves only the control socket, and closes when that command has ended and no other is connected.
  */
+import { collectConfiguration } from '../admin/backups/configuration.js';
 import { rm } from 'node:fs/promises';
 import { ControlAudit } from '../admin/api/control-audit.js';
 import type { OperationContext, ControlService } from '../admin/api/operation-context.js';
@@ -182,6 +183,9 @@ export class Daemon {
     const monitoring = new Monitoring({ ...serverOptions, pool, s3, backups, table, control, status, mount: mounted });
     this.#monitoring = monitoring;
     reportGivenWay(this.#options.definition.name, schedules, audit, monitoring.events);
+
+    const server = { ...schedules, pool, events: monitoring.events, folders, name: definition.name, cluster: front };
+    backups.backupContext.configuration = (withSecrets) => collectConfiguration(server, withSecrets);
 
     const { operator } = monitoring.web;
     // Each request adds the mount and the S3 server to these, because those two change.

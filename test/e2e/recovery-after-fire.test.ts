@@ -45,7 +45,18 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
   await mkdir(lost.at('2024'));
   for (const name of ['a.jpg', 'b.jpg']) await randomFile(lost.at('2024', name), 100_000);
   await writeFile(key, 'a passphrase of some length', { mode: 0o600 });
-  await lost.ostraka(['backup', 'add', 'photos', 'usb', '--to', usb, '--backup-key-file', key, '--accounts']);
+  await mkdir(lost.at('2024', 'downloads'));
+  for (const line of [
+    `backup add photos usb --to ${usb} --backup-key-file ${key} --exclude *.tmp --keep daily=9`,
+    'key create photos scanner',
+    'settings photos compression=zstd read-cache=96M',
+    'snapshot exclude photos 2024/downloads',
+    'snapshot schedule photos --daily 17 --keep-days 3',
+    'alert add photos --webhook http://127.0.0.1:9/secret --level critical',
+    'token create photos robot',
+  ]) {
+    await lost.ostraka(line.split(' '));
+  }
   await lost.ostraka(['backup', 'run', 'photos', 'usb']);
   const original = await digests(lost.mountpoint);
 
@@ -59,6 +70,18 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
     const type = (line: string) => machine.shell(line, { mayFail: true });
     const points = async () => JSON.parse((await machine.shell(`${LIST} --json`)).stdout) as unknown[];
     const hasFiles = async () => t.same(await digests(pool.mountpoint), original, 'the files are back');
+    const hasConfiguration = async () => {
+      for (const [words, wanted] of Object.entries({
+        'key list': /scanner/,
+        settings: /^(?![^]*96)[^]*zstd/,
+        'snapshot exclude': /2024\/downloads/,
+        'snapshot schedule': /17 daily[^]*3 days/,
+        'alert list': /127\.0\.0\.1:9/,
+        'backup list --json': /\*\.tmp/,
+      })) {
+        t.match((await machine.shell(`ostraka ${words} photos`)).stdout, wanted, words);
+      }
+    };
     /** Runs a command on a terminal, and answers its questions in their order. */
     const converse = async (line: string, answers: Record<string, string>) => {
       const real = machine
@@ -76,21 +99,31 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
       await ended;
       return { code: child.exitCode, shown };
     };
-    return { pool, address, machine, type, points, hasFiles, converse };
+    return { pool, address, machine, type, points, hasFiles, hasConfiguration, converse };
   }
 
   await t.test('in the order of the guide', async (t) => {
-    const { machine, hasFiles } = await newMachine(t);
-    await machine.shell([LIST, INIT, RESTORE, MOUNT].join('\n'));
+    const { machine, hasFiles, hasConfiguration } = await newMachine(t);
+    const { stdout } = await machine.shell([LIST, INIT, RESTORE, MOUNT].join('\n'));
+    t.match(stdout, /Not restored:\n.*"\*\.tmp"\n.*backup "usb"[^]*tokens of the admin API/);
     await hasFiles();
     t.notMatch((await machine.shell(ADD)).stdout, /another pool/);
+    await hasConfiguration();
+  });
+
+  await t.test('a pool with files of its own keeps its configuration', async (t) => {
+    const { machine } = await newMachine(t);
+    await machine.shell([INIT, MOUNT, 'touch /srv/photos/own', RESTORE.replace(/\/$/, 'old --exact')].join('\n'));
+    t.notMatch((await machine.shell('ostraka key list photos\nostraka snapshot schedule photos')).stdout, /scanner|17/);
   });
 
   await t.test('setup offers the restore', async (t) => {
-    const { converse, hasFiles } = await newMachine(t);
+    const { machine, converse, hasFiles, hasConfiguration } = await newMachine(t);
     const answers = { 'Encrypt it?': '', 'Restore them': '', 'Run these commands': 'yes' };
     t.match(await converse(`${PLAIN_SETUP} --snapshots off --console none`, answers), { code: 0 });
     await hasFiles();
+    await hasConfiguration();
+    t.match((await machine.shell('ostraka backup list photos --json')).stdout, /"daily": 9/);
   });
 
   await t.test('setup comes before the restore', async (t) => {
@@ -119,7 +152,7 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
   });
 
   await t.test('the backup is added and run before the restore', async (t) => {
-    const { machine, type, hasFiles, converse } = await newMachine(t);
+    const { machine, type, hasFiles, hasConfiguration, converse } = await newMachine(t);
     await machine.shell([INIT, MOUNT].join('\n'));
     const declined = await converse(ADD, { 'without restoring first?': 'no' });
     t.match(declined, { code: exitCodes.failed.code, shown: /restore first: ostraka backup restore photos --from/ });
@@ -134,6 +167,7 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
     t.match(await type(`${byName} --into /srv/photos/none --at latest`), { code: 0, stdout: /is empty/ });
     await machine.shell(`rmdir /srv/photos/none\n${byName} --into / ${choice.replace(/\s/, ' ')}`);
     await hasFiles();
+    await hasConfiguration();
   });
 
   await t.test('a repeated setup does not take an incomplete restore for done', async (t) => {

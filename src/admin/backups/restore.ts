@@ -15,6 +15,7 @@ import { refuseForeignBucket } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
 import { dryRunField, overwriteField, undoReport } from '../api/undo.js';
 import { SECONDS_MAX } from '../limits.js';
+import { ServerConfigurer } from './configurer.js';
 import { createDefiner } from './definer.js';
 import { knownDamage, ownBackup } from './own-backup.js';
 import { TransferTask } from './transfer-task.js';
@@ -25,7 +26,6 @@ import {
   key,
   limit,
   splitBackupPath,
-  off,
   path,
   transfer,
   paths,
@@ -47,7 +47,10 @@ export const restoreOperations = [
       credentials,
       limit,
       into: path,
-      accounts: off,
+      accounts: about(
+        'Restores the S3 users, keys and policies. A full restore from a repository into an empty pool does so by default, unless a token asks for it.',
+        v.optional(flag),
+      ),
       path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
       paths,
       exact: about(
@@ -75,7 +78,8 @@ export const restoreOperations = [
       fields: ['name', 'address', 'into', 'path', 'paths', 'at', 'point', 'accounts', 'exact', 'overwrite', 'dryRun'],
       answer: ['outcome'],
     },
-    async run(context, request, { connection }) {
+    async run(context, request, origin) {
+      const { connection } = origin;
       const { backups } = context;
       const { name, address: from } = request;
       if ((name === undefined) === (from === undefined)) {
@@ -95,6 +99,8 @@ export const restoreOperations = [
         named,
         exact: request.exact === true,
         definer: createDefiner(context),
+        isRepository: destinationKind(access.address).needsKey,
+        configurer: new ServerConfigurer(context, origin),
         describeUndo: (undo: Undo) => undoReport(context, undo),
       };
       await refuseForeignBucket(context, options.into);

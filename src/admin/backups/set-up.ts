@@ -7,7 +7,12 @@ import { afterChange } from '../../base/values/change.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { backupReportSchema } from '../../copies/backup/common/backup-report.js';
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
-import { type DestinationAccess, keepSchema, type Backup } from '../../copies/backup/common/definitions.js';
+import {
+  type DestinationAccess,
+  isEncrypted,
+  keepSchema,
+  type Backup,
+} from '../../copies/backup/common/definitions.js';
 import {
   normaliseDestination,
   destinationsOverlap,
@@ -44,6 +49,7 @@ import {
 } from './fields.js';
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
+import { inheriting } from './earlier-backups.js';
 import { expiringPointsField, forecastExpiry, mayExpireMore } from './expiring-points.js';
 import { patternMatches, patternMatchesSchema } from './pattern-matches.js';
 import { predecessorWarnings } from './predecessor.js';
@@ -248,6 +254,14 @@ async function changed(
   };
 }
 
+const accountWarnings = (
+  settings: BackupSettings,
+  { accounts }: { readonly accounts?: boolean | undefined },
+): string[] =>
+  accounts === false && isEncrypted(settings)
+    ? ['an encrypted repository always gets the S3 users, keys and policies.']
+    : [];
+
 const AUDITED_SETTINGS = [
   'paths',
   'exclude',
@@ -318,7 +332,10 @@ export const setUpOperations = [
       changeGuard,
       keyFile,
       keep: about('Without it, nothing expires.', v.optional(keepSchema)),
-      accounts: about('Users, keys and policies are copied too.', v.optional(flag)),
+      accounts: about(
+        'Users, keys and policies are copied too. An encrypted repository always gets them.',
+        v.optional(flag),
+      ),
       expireOthers: about('`keep` also applies to the points that other pools have written to the repository.', off),
       parity: about(
         'The parity of new packs in a repository, in percent. The default is 5, and 0 is none.',
@@ -389,7 +406,8 @@ export const setUpOperations = [
       };
       const old = replace ? await backups.definitions.get(name).catch(ignoreCodes('ENOENT')) : undefined;
       const { settings, warnings } =
-        old === undefined ? { settings: wanted, warnings: [] } : replacing(old, wanted, request);
+        old === undefined ? await inheriting(context.pool, wanted, request) : replacing(old, wanted, request);
+      warnings.push(...accountWarnings(settings, request));
       const ofPaths = await pathWarnings(backups.backupContext, settings);
       checkSettings(context, kind, settings);
       const found = await patternMatches(backups.backupContext, settings);
@@ -428,7 +446,7 @@ export const setUpOperations = [
         const dropped = droppedPaths(old, settings);
         if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
         if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.backupContext, settings)));
-        warnings.push(...expiry.warnings);
+        warnings.push(...expiry.warnings, ...accountWarnings(settings, request));
         if (settings.target === old.target) return settings;
         const examined = kind.needsKey ? await examineRepository(context, settings, undefined, work) : undefined;
         warnings.push(...(examined?.warnings ?? []));

@@ -43,8 +43,9 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'snapshot-rollback': { 'bucket-set': [] },
   'migrate-start': { 'bucket-set': [] },
   'version-delete': { 'lock-set': ['bypassGovernance'] },
-  // A backup with accounts holds their secrets.
-  'backup-add': { 'key-create': ['accounts'] },
+  // A backup with accounts holds their secrets, and so does every encrypted repository.
+  'backup-add': { 'key-create': ['accounts', 'key', 'secret'] },
+  'backup-change-key': { 'key-create': [] },
   'backup-set': { 'key-create': ['accounts', 'address'] },
   'backup-restore': { 'bucket-set': [], 'key-create': ['accounts'], 'policy-attach': ['accounts'] },
 };

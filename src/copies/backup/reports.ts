@@ -5,7 +5,7 @@ import type { Mirror } from '../../engine/namespace/api/mirrors.js';
 import { toText } from '../../engine/objects/keys.js';
 import type { BackupReport, MirrorReport, TransferProgress } from './common/backup-report.js';
 import { vanishedText } from './common/damage-text.js';
-import type { Backup } from './common/definitions.js';
+import { type Backup, carriesAccounts } from './common/definitions.js';
 import { type BackupCheckResult, describeIncomplete } from './common/results.js';
 import { formatKeep } from './common/retention.js';
 import type { VerificationVerdict } from './destinations/destination.js';
@@ -39,7 +39,7 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     verified_at: backup.verifiedSeconds ?? null,
     verify_every_seconds: (backup.verifySeconds ?? VERIFY_SECONDS) || null,
     parity_percent: backup.parityPercent ?? null,
-    accounts: backup.accounts,
+    accounts: carriesAccounts(backup),
     expire_others: backup.expiresOthers,
     change_guard: backup.guardsChanges !== false,
     ...(timeOfDay !== undefined && { time_of_day: timeOfDay, time_zone: localZoneName(nowSeconds * 1000) }),

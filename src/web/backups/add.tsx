@@ -56,7 +56,6 @@ const NEW_BACKUP = {
   directory: '',
   ssh: '',
   path: '/',
-  accounts: true,
   endpoint: '',
   bucket: '',
   region: '',
@@ -97,7 +96,6 @@ function requestOf(form: Form['form']): Request {
   const every = Number(form.every) || null;
   const away = kind === 'directory' && form.away !== '' ? Number(form.away) : undefined;
   const keep = KEEPS[form.keep];
-  const accounts = form.accounts && kind !== 'ssh';
   return {
     verb: 'backup-add',
     name: name.trim(),
@@ -108,7 +106,6 @@ function requestOf(form: Form['form']): Request {
     at: timeOfDay(form),
     away,
     keep,
-    accounts,
     expireOthers: false,
     replace: false,
   };
@@ -159,8 +156,7 @@ interface KeyProps {
 
 function NewKeyDialog({ request, add, onClose, secret: key }: KeyProps & { readonly secret: string }) {
   const { form, field } = useForm({ encrypts: true, isSaved: false });
-  // Without encryption, the destination must not get the secrets of the S3 users.
-  const submit = () => add(form.encrypts ? { ...request, secret: key } : { ...request, secret: null, accounts: false });
+  const submit = () => add({ ...request, secret: form.encrypts ? key : null });
   return (
     <FormDialog
       wide
@@ -196,7 +192,7 @@ function NewKeyDialog({ request, add, onClose, secret: key }: KeyProps & { reado
 
 function AttachDialog({ request, add, onClose, isEncrypted }: KeyProps & { readonly isEncrypted: boolean }) {
   const [key, setKey] = useState('');
-  const submit = () => add(isEncrypted ? { ...request, secret: key } : { ...request, secret: null, accounts: false });
+  const submit = () => add({ ...request, secret: isEncrypted ? key : null });
   return (
     <FormDialog
       wide
@@ -375,7 +371,6 @@ export function AddBackupDialog({ onAdded, onClose }: AddProps) {
         {form.kind === 'directory' && <Select label="The disk" options={ABSENCES} {...field('away')} />}
       </div>
       <TextField label="Folder to copy" required mono hint="A slash stands for the whole pool." {...field('path')} />
-      {form.kind !== 'ssh' && <Checkbox label="Also copy the S3 users, keys and policies" {...field('accounts')} />}
     </FormDialog>
   );
 }

@@ -41,7 +41,6 @@ export function RestoreBackupDialog({
       path,
       paths: paths && [...paths],
       into,
-      accounts: false,
       overwrite: rule === '' ? undefined : rule,
     });
     window.scrollTo(0, 0);

@@ -96,7 +96,9 @@ function restoreResult(result: ReceiveResult): TransferResult {
   return { ...own, tone: 'danger', message: `${failed} ${message}`, details: [...missing(failures), ...own.details] };
 }
 
-function arrivalResult({ into, state_at: at, incomplete, notes }: ReceiveResult): TransferResult {
+function arrivalResult(result: ReceiveResult): TransferResult {
+  const { into, state_at: at, incomplete, not_restored: leftOut = [] } = result;
+  const notes = [...result.notes, ...leftOut.map((what) => `Not restored: ${what}.`)];
   if (incomplete === undefined) {
     return {
       tone: notes.length > 0 ? 'warning' : 'good',

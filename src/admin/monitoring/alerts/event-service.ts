@@ -258,10 +258,15 @@ export class EventService {
 
   /** Returns the receivers of this machine, and then those of a cluster. @throws OperatingError */
   async receivers(): Promise<(ReceiverReport & DeliveryReport)[]> {
-    const { folders, definition, cluster } = this.#options;
     const state = await this.#state();
-    const all = [...(await readReceivers(folders, definition.name)), ...(cluster?.receivers() ?? [])];
+    const all = await this.allReceivers();
     return all.map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
+  }
+
+  /** The result has secrets. */
+  async allReceivers(): Promise<AlertReceiver[]> {
+    const { folders, definition, cluster } = this.#options;
+    return [...(await readReceivers(folders, definition.name)), ...(cluster?.receivers() ?? [])];
   }
 
   /**

@@ -65,7 +65,7 @@ export const BACKUP_OPTIONS = {
     about: 'the time in which runs read the whole backup back, or off; a new backup has 30d',
     parse: parseVerifyEvery,
   },
-  '--accounts': 'also copy the S3 users, keys and policies',
+  '--accounts': 'copy the S3 users, keys and policies, also without encryption',
   '--no-accounts': 'undo --accounts',
   '--expire-others': 'let --keep expire the points that other pools have written, except their last copies',
   '--dry-run': 'say how many points in time would expire, and change nothing',

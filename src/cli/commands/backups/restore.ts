@@ -64,7 +64,8 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
     ...restoreOptions('without it, none is'),
     ...KEY_FILE,
     ...LIMIT,
-    '--accounts': 'also restore the S3 users, keys and policies',
+    '--accounts': 'restore the S3 users, keys and policies, also into a pool that has files',
+    '--no-accounts': 'do not restore them into an empty pool',
     '--exact': 'keep locks, buckets, versions and all permissions, wherever the files go',
   },
   help: `
@@ -82,8 +83,9 @@ days, and the command prints how to undo it.
 
 A whole point that goes into / or to its original path comes back with its
 buckets, locks, quotas, classes and notifications. Its lifecycle rules wait for
-"ostraka lifecycle confirm". Any other restore makes a plain copy of the files.
-The copy gives no additional user access to them, and you can delete it.`,
+"ostraka lifecycle confirm". An empty pool also gets the accounts, settings,
+schedule and alerts. Any other restore makes a plain copy of the files. The copy
+gives no additional user access to them, and you can delete it.`,
   examples: [
     'photos --from s3://backups/nas --into /',
     'photos --from vault --into old --at "2 days ago"',
@@ -92,7 +94,7 @@ The copy gives no additional user access to them, and you can delete it.`,
   ],
 }).action(async (named, given) => {
   const { session, path: into } = await newPath(named, given.into);
-  const { from, at, point, source, path = ['/'], backupKeyFile: file, limit, accounts = false, exact } = given;
+  const { from, at, point, source, path = ['/'], backupKeyFile: file, limit, accounts, exact } = given;
   const { overwrite, dryRun } = given;
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
@@ -137,6 +139,8 @@ The copy gives no additional user access to them, and you can delete it.`,
   output.lines(result.replacements?.map((replaced) => `replace  ${replaced}`) ?? []);
   output.line(`${dryRun ? 'Would restore' : 'Restored'} ${what}.${kept}`);
   output.lines(undoLines(result, dryRun === true));
+  const { not_restored: leftOut = [] } = result;
+  if (leftOut.length > 0) output.lines(['Not restored:', ...leftOut.map((what) => `  - ${what}`)]);
   if (result.failures !== undefined) {
     output.warnings(result.failures.paths);
     output.warning(`${plural(result.failures.count, 'path')} ${dryRun ? 'cannot' : 'could not'} be restored.`);

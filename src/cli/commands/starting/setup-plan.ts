@@ -239,11 +239,14 @@ async function backupStep(session: CommandSession, answers: Answers, present: Pr
   refuseUnused(kind, { keyFile: backupKeyFile });
   const key = kind.needsKey ? resolve(backupKeyFile ?? (await usualKeyFile(session, name, present))) : undefined;
   const makeKey = key === undefined ? [] : await keyForBackup(address, key);
-  const { restore, isDeclined } = await offerRestore(session, answers, address, key);
+  const { restore, earlier, isDeclined } = await offerRestore(session, answers, address, key);
   let own = BACKUP_NAME;
   for (let number = 2; present.some((each) => each.name === own); number++) own = `${BACKUP_NAME}-${number}`;
 
-  const options = ['--to', address, '--every', '1d', '--keep', BACKUP_KEEP, ...option('--backup-key-file', key)];
+  const options = ['--to', address];
+  if (earlier?.everySeconds === undefined) options.push('--every', '1d');
+  if (earlier?.keep === undefined) options.push('--keep', BACKUP_KEEP);
+  options.push(...option('--backup-key-file', key));
   // Setup has asked already, or must ask nothing.
   const asksNothing = isDeclined || (answers.yes !== undefined && session.output.interactive);
   if (asksNothing) options.push('--no-restore');

@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import { asOperatingError, orElse, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWordForMessage } from '../../../base/printable.js';
+import { type CarriedBackup, findEarlierBackup } from '../../../copies/backup/common/carried-configuration.js';
+import { parseDefinitions } from '../../../copies/backup/common/carried-definitions.js';
 import type { PointReport } from '../../../copies/backup/common/results.js';
 import { withDestination } from '../../../copies/backup/destinations/open-destination.js';
 import { listPoints } from '../../../copies/backup/restore/points/list-points.js';
@@ -28,6 +30,8 @@ const LOOK_MS = 60_000;
 export interface RestoreOffer {
   /** The arguments of `ostraka` that restore the files, if the operator wants that. */
   readonly restore?: readonly string[];
+  /** The settings of the old pool's backup to this address, which `backup add` takes over after the restore. */
+  readonly earlier?: CarriedBackup | undefined;
   /** The operator has decided to go on without them. */
   readonly isDeclined: boolean;
 }
@@ -44,6 +48,19 @@ async function foreignPoints(
   const options = { ...directOptions(), signal: AbortSignal.timeout(LOOK_MS) };
   const { points } = await withDestination(access, options, (destination) => listPoints(destination));
   return points.filter(({ pool }) => pool !== existing?.poolId);
+}
+
+async function earlierBackup(
+  session: CommandSession,
+  address: string,
+  keyFile: string,
+  { point }: Predecessor,
+): Promise<CarriedBackup | undefined> {
+  const access = await readDestinationAccess(session, address, keyFile);
+  const options = { ...directOptions(), signal: AbortSignal.timeout(LOOK_MS) };
+  const { definitions } = await withDestination(access, options, (opened) => opened.download(point, [], false));
+  const { backups = [] } = parseDefinitions(definitions?.toString())?.configuration ?? {};
+  return findEarlierBackup(backups, { target: access, path: [] });
 }
 
 /** A restore leaves a snapshot with the name of the one that was copied, which has its time. */
@@ -107,8 +124,7 @@ export async function offerRestore(
     return { isDeclined: false };
   }
 
-  // The forced command of an ssh key may refuse the accounts, and with them the restore.
-  const repositoryWords = keyFile === undefined ? [] : ['--backup-key-file', keyFile, '--accounts'];
+  const repositoryWords = keyFile === undefined ? [] : ['--backup-key-file', keyFile];
   const restoreInto = (into?: string): string[] => {
     return ['backup', 'restore', name, '--from', address, ...restoreWords(predecessor, into), ...repositoryWords];
   };
@@ -118,7 +134,8 @@ export async function offerRestore(
     refuse('ENOTEMPTY', 'the pool has files already, so the backup cannot be restored in their place', hint);
   }
   const restore = restoreInto();
-  if (wanted === true) return { restore, isDeclined: false };
+  const earlier = keyFile === undefined ? undefined : await earlierBackup(session, address, keyFile, predecessor);
+  if (wanted === true) return { restore, earlier, isDeclined: false };
 
   output.warning(`${predecessorText(predecessor)}.`);
   if (!output.interactive || yes !== undefined) {
@@ -127,5 +144,5 @@ export async function offerRestore(
     return { isDeclined: true };
   }
   const agrees = await settler(session, true)(undefined, 'Restore them into the new pool?', 'yes', yesOrNo);
-  return agrees ? { restore, isDeclined: false } : { isDeclined: true };
+  return agrees ? { restore, earlier, isDeclined: false } : { isDeclined: true };
 }

@@ -14,6 +14,7 @@ import type { KeptState, MirrorStore } from '../../../engine/namespace/api/mirro
 import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { TransferMeter } from './meter.js';
+import type { ServerConfiguration } from './carried-configuration.js';
 
 const UNMANAGED_ACCOUNTS =
   'No file of "ostraka apply" prunes the restored accounts, because this pool has an unrelated file of the same ' +
@@ -76,6 +77,8 @@ export class BackupContext implements BackupContextOptions {
   readonly log: Log;
   readonly blocksPublicAccess: BackupContextOptions['blocksPublicAccess'];
   readonly cluster: BackupContextOptions['cluster'];
+  /** Returns what the operator has configured. The daemon sets it. */
+  configuration: ((withSecrets: boolean) => Promise<ServerConfiguration>) | undefined;
   readonly #imports = new Mutex();
 
   constructor(options: BackupContextOptions) {

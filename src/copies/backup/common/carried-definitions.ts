@@ -22,7 +22,8 @@ import { listPrivateAncestors, readSettings } from '../../../engine/history/mirr
 import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import { PRESENT, SavedState } from '../../../engine/history/snapshots/saved-state.js';
 import { INCLUDED_PATHS_MAX, isIncluded } from '../../../engine/namespace/api/included-paths.js';
-import type { Backup } from './definitions.js';
+import { configurationSchema } from './carried-configuration.js';
+import { type Backup, backupExclusions, carriesAccounts, isEncrypted } from './definitions.js';
 import { type BackupContext, stored } from './backup-context.js';
 import { type OwnedRanges, buildPartRecord, partRecordSchema, watchOwnership } from './part-record.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
@@ -56,6 +57,10 @@ const carriedSchema = v.object({
   /** The tree has only these directories. */
   included: v.optional(v.pipe(v.array(texts), v.maxLength(INCLUDED_PATHS_MAX))),
   exclusionsId: v.optional(text),
+  /** What the backup has excluded. Release 0.6.0 has stored only the id. */
+  excluded: v.optional(v.object({ patterns: texts, caches: flag })),
+  /** A configuration that a later release has written must not cost the rest. */
+  configuration: v.fallback(v.optional(configurationSchema), undefined),
   /** The number of files that the guard has counted. A mirror does not know it otherwise. */
   files: v.optional(integer(0)),
   /** The identity of the tree's directory, which a full restore keeps. */
@@ -81,6 +86,14 @@ export type Carried = Infer<typeof carriedSchema>;
 export function parseDefinitions(json: string | undefined): Carried | undefined {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), carriedSchema), json);
   return parsed.success ? parsed.output : undefined;
+}
+
+/** Names the files that the backup has left out of a point, if any. */
+export function excludedFilesText({ exclusionsId, excluded }: Carried): string | undefined {
+  if (exclusionsId === undefined) return undefined;
+  const patterns = excluded?.patterns.map((pattern) => `"${pattern}"`) ?? [];
+  if (excluded?.caches === true) patterns.push('tagged caches');
+  return `the files that the backup has excluded${patterns.length > 0 ? `: ${patterns.join(', ')}` : ''}`;
 }
 
 /** Returns a view of the index as a snapshot shows it or, without a snapshot, of the live rows. */
@@ -122,8 +135,9 @@ export async function exportDefinitions(
     included,
     massChange,
     guard,
-    exclusionsId,
-  }: Pick<Backup, 'included' | 'massChange' | 'guard'> & Pick<Carried, 'exclusionsId'> = {},
+    ...given
+  }: Pick<Backup, 'included' | 'massChange' | 'guard'> &
+    Pick<Carried, 'exclusionsId' | 'excluded' | 'configuration'> = {},
 ): Promise<string> {
   const { metadataStore, objects, outbox } = backupContext.pool.namespace;
   const state = openSavedState(backupContext, snapshot);
@@ -142,7 +156,7 @@ export async function exportDefinitions(
     pool: backupContext.id,
     path: [...path],
     included,
-    exclusionsId,
+    ...given,
     files: guard?.last.files,
     unconfirmedSince: massChange?.report.since,
     identity: inodeIdentity((await findPathRow(state, stored(path))) ?? { btime: undefined }),
@@ -176,28 +190,25 @@ export async function exportDefinitions(
  */
 export async function collectDefinitions(
   backupContext: BackupContext,
-  {
-    path,
-    included,
-    massChange,
-    guard,
-    exclusionsId,
-    accounts,
-    target,
-    snapshots,
-  }: Backup & Pick<Carried, 'exclusionsId'>,
+  backup: Backup & Pick<Carried, 'exclusionsId'>,
   snapshot: Snapshot,
   notes: Set<string>,
 ): Promise<Buffer | undefined> {
+  const { path, included, massChange, guard, exclusionsId, snapshots } = backup;
+  const { owned, exclusions = backupExclusions(backup) } = snapshots.find(({ id }) => id === snapshot.id) ?? {};
+  const excluded =
+    exclusionsId === undefined
+      ? undefined
+      : exclusions && { patterns: [...exclusions.patterns], caches: exclusions.caches };
+  const withSecrets = carriesAccounts(backup);
+  const isOfServer = withSecrets || (path.length === 0 && included === undefined);
+  const configuration = await (isOfServer ? backupContext.configuration?.(isEncrypted(backup)) : undefined)?.catch(
+    (thrown: unknown) =>
+      void notes.add(`The settings, schedules and alerts were left out, because ${asOperatingError(thrown).message}.`),
+  );
   try {
-    const withSecrets = accounts || target.key?.master !== undefined;
-    const owned = snapshots.find(({ id }) => id === snapshot.id)?.owned;
-    const json = await exportDefinitions(backupContext, snapshot, path, withSecrets, owned, {
-      included,
-      massChange,
-      guard,
-      exclusionsId,
-    });
+    const details = { included, massChange, guard, exclusionsId, excluded, configuration };
+    const json = await exportDefinitions(backupContext, snapshot, path, withSecrets, owned, details);
     return Buffer.from(json);
   } catch (thrown) {
     notes.add(leftOut(thrown));

@@ -66,7 +66,7 @@ const destinationSchema = v.object({ ...accessSchema.entries, sealed: v.optional
 export type DestinationAccess = Infer<typeof destinationSchema>;
 
 /** What the operator has chosen. */
-const settingsSchema = v.object({
+export const settingsSchema = v.object({
   name: text,
   target: destinationSchema,
   /** The address of the backup of a whole cluster, below which the target lies. */
@@ -171,6 +171,13 @@ export class BackupRecord {
     await this.save(fields);
   }
 }
+
+type Sending = Pick<Backup, 'target' | 'accounts'>;
+
+export const isEncrypted = ({ target }: Sending): boolean => target.key?.master !== undefined;
+
+/** Whether the points of a backup have the S3 users, keys and policies, and the secrets of targets. */
+export const carriesAccounts = (backup: Sending): boolean => backup.accounts || isEncrypted(backup);
 
 /** Whether a snapshot is from before a change that the operator has not confirmed. */
 export const isHeldByGuard = ({ massChange }: Backup, { id }: Pick<Snapshot, 'id'>): boolean =>

@@ -30,6 +30,10 @@ export const pointReportSchema = v.object({
 });
 export type PointReport = Infer<typeof pointReportSchema>;
 
+/** Names the paths that were purged from a point. */
+export const purgedFiles = ({ purged }: PointReport): string[] =>
+  purged === undefined ? [] : [`${purged.join(', ')}, which the mirror's pool has purged`];
+
 const notes = about('What the copy lacks, or what was left undone.', texts);
 
 /** The code of the failure of a transfer that has carried all files but some. */
@@ -76,6 +80,7 @@ export const receiveResultSchema = v.object({
   is_full: flag,
   incomplete,
   notes,
+  not_restored: about('What the old pool had, and a restore has not brought back.', v.optional(texts)),
   files: about('Only a dry run and a restore among other files have this and the next four.', v.optional(count)),
   replaced: about('The files whose present state was replaced by another.', v.optional(count)),
   skipped: about('The present files that `overwrite` has left as they are.', v.optional(count)),

@@ -24,9 +24,10 @@ import { ancestors as listAncestors } from '../../../engine/history/snapshots/an
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import { accessFingerprint, admitsEveryone, admitsOnly } from '../../../engine/namespace/tree/private-paths.js';
 import { ownUsers } from '../transfer/accounts.js';
-import { type Carried, parseDefinitions, openSavedState } from '../common/carried-definitions.js';
+import type { ServerConfiguration } from '../common/carried-configuration.js';
+import { type Carried, excludedFilesText, parseDefinitions, openSavedState } from '../common/carried-definitions.js';
 import { type Definer, RestoredDefinitions } from './restored-definitions.js';
-import { shown, type BackupContext, stored } from '../common/backup-context.js';
+import { isAmong, shown, type BackupContext, stored } from '../common/backup-context.js';
 import type { PointDownload } from '../destinations/destination.js';
 import { unconfirmedText } from '../common/damage-text.js';
 import { privateAncestorsInBackup, originalPath, type PathKind } from './points/point-paths.js';
@@ -34,6 +35,17 @@ import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A report has room for this many notes. */
 const NOTES_MAX = 200;
+
+/** Gives an empty pool the configuration of the one that it replaces. */
+export interface Configurer {
+  /** Whether the accounts may come back although the request does not name them. */
+  readonly takesAccounts: boolean;
+  /** Names what it has not brought back. */
+  readonly leftOut: readonly string[];
+  begin(configuration: ServerConfiguration): Promise<void>;
+  /** Follows the arrival of the files. */
+  finish(withoutSnapshots: readonly string[]): Promise<void>;
+}
 
 export interface PlanOptions {
   readonly into: readonly string[];
@@ -44,10 +56,12 @@ export interface PlanOptions {
   readonly isOneOfAll?: boolean;
   /** A file, or the entries of a directory, join the files that `into` has. That makes a plain copy. */
   readonly joins?: PathKind | undefined;
-  readonly accounts: boolean;
+  /** By default, they come back if the pool replaces another. */
+  readonly accounts?: boolean | undefined;
   /** Everything comes back as it was, wherever it goes. */
   readonly exact: boolean;
   readonly definer: Definer;
+  readonly configurer?: Configurer;
 }
 
 export class RestorePlanner {
@@ -57,6 +71,9 @@ export class RestorePlanner {
   /** The path that the restored directory or file had in its pool. */
   readonly #origin: readonly string[];
   readonly #isInPlace: boolean;
+  /** A full restore goes into an empty pool that has not made the point. */
+  #replacesServer = false;
+  readonly #leftOut: string[] = [];
 
   private constructor(
     private readonly backupContext: BackupContext,
@@ -79,8 +96,40 @@ export class RestorePlanner {
     options: PlanOptions,
   ): Promise<RestorePlanner> {
     const planner = new RestorePlanner(backupContext, download, options);
-    await planner.#destination();
+    const directories = await planner.#destination();
+    const above = directories.slice(0, options.into.length);
+    // Each directory on the way may have the next one, and nothing else.
+    const isEmpty = above.every(({ size }, at) => size <= Number(at + 1 < directories.length));
+    planner.#replacesServer = isEmpty && !planner.isCopy && !planner.#isOwn && planner.#isWhole;
     return planner;
+  }
+
+  get #isWhole(): boolean {
+    return this.options.path.length === 0 && this.options.included === undefined;
+  }
+
+  get #configuration(): ServerConfiguration | undefined {
+    return this.#replacesServer ? this.#carried?.configuration : undefined;
+  }
+
+  /** Comes before the files, because settings such as the compression apply to them. */
+  async configure(): Promise<void> {
+    if (this.#configuration !== undefined) await this.options.configurer?.begin(this.#configuration);
+  }
+
+  /** Completes the configuration once the files are there, and returns what has not come back. */
+  async finish(): Promise<string[]> {
+    const { configurer, into } = this.options;
+    const configuration = this.#configuration;
+    const isRestored = (path: string): boolean => this.#isInPlace && isAmong(path, [shown(into)]);
+    await configurer?.finish(configuration?.withoutSnapshots.filter(isRestored) ?? []);
+    const leftOut = [...this.#leftOut, ...(configurer?.leftOut ?? [])];
+    if (configuration === undefined && !this.isCopy && !this.#isOwn && this.#isWhole) {
+      const reason = this.#replacesServer ? 'the point does not have them' : 'this pool has other files';
+      leftOut.push(`the pool's settings, schedules and alerts, because ${reason}`);
+    }
+    const excluded = this.#carried && this.#isWhole ? excludedFilesText(this.#carried) : undefined;
+    return excluded === undefined ? leftOut : [excluded, ...leftOut];
   }
 
   get #isOwn(): boolean {
@@ -125,6 +174,10 @@ export class RestorePlanner {
     }
   }
 
+  #leaveOut = (what: string): void => {
+    if (this.#leftOut.length < NOTES_MAX) this.#leftOut.push(what);
+  };
+
   #note = (text: string): void => {
     if (this.notes.length < NOTES_MAX) this.notes.push(text);
   };
@@ -134,11 +187,9 @@ export class RestorePlanner {
    * first, here.
    */
   async plan(): Promise<RestorePlan> {
-    const { backupContext, download, options, isCopy } = this;
+    const { backupContext, options, isCopy } = this;
     const destination = await this.#destination();
-    const accounts = await download.accounts();
-    const { source } = download.outgoing.transfer;
-    this.notes.push(...(await backupContext.importAccounts(source, accounts, options.accounts, true)));
+    const accounts = await this.#importAccounts();
 
     const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
     const hasOriginals = await this.#hasOriginals();
@@ -169,6 +220,20 @@ export class RestorePlanner {
       ...exposure,
       settings,
     };
+  }
+
+  /** Returns the accounts if they are wanted, and the point has them. */
+  async #importAccounts(): Promise<Buffer | undefined> {
+    const { backupContext, download, options } = this;
+    const { accounts: isWanted = this.#replacesServer && options.configurer?.takesAccounts === true } = options;
+    const accounts = isWanted ? await download.accounts() : undefined;
+    if (accounts !== undefined) {
+      this.notes.push(...(await backupContext.importAccounts(download.outgoing.transfer.source, accounts, true, true)));
+    } else if (this.#replacesServer || isWanted) {
+      const reason = isWanted ? 'the point has no accounts' : 'they were not asked for';
+      this.#leaveOut(`the S3 users, keys and policies, because ${reason}`);
+    }
+    return accounts;
   }
 
   /** Returns true in the pool that made the point, and in one that was restored from it. */
@@ -243,19 +308,19 @@ export class RestorePlanner {
     const { into, path, definer } = this.options;
     const carried = this.#carried;
     if (carried === undefined) {
-      this.#note(
-        'This point has no readable record of quotas, storage classes and notification rules, so none are restored.',
+      this.#leaveOut(
+        'the quotas, storage classes and notification rules, because the point has no readable record of them',
       );
       return undefined;
     }
 
-    const definitions = new RestoredDefinitions(this.backupContext, definer, carried, this.#note);
+    const definitions = new RestoredDefinitions(this.backupContext, definer, carried, this.#leaveOut);
     await definitions.classes();
     await definitions.deletedUsers();
     if (into.length === 0) {
       await definitions.ownerQuotas(strangers);
     } else if (carried.ownerQuotas.length > 0 && !this.#isOwn) {
-      this.#note('The quotas of users, uids and gids concern a whole pool, so only a restore into / brings them back.');
+      this.#leaveOut('the quotas of users, uids and gids, which only a restore into / brings back');
     }
     return definitions.targets(settingsWithin(carried.settings, stored(path)), into.length === 0);
   }

@@ -13,7 +13,7 @@ import { unrestoredNotes } from './points/predecessor.js';
 import { BackupDryRun } from './dry-run.js';
 import { chooseJoining, joinFiles, type JoinOptions } from './joining.js';
 import { RestorePlanner } from './restore-planner.js';
-import { describeIncomplete, type ReceiveResult } from '../common/results.js';
+import { describeIncomplete, purgedFiles, type ReceiveResult } from '../common/results.js';
 import { shown, type BackupContext, stored, type BackupWork } from '../common/backup-context.js';
 import type { BackupDestination, PointDownload } from '../destinations/destination.js';
 import { parseDefinitions, openSavedState } from '../common/carried-definitions.js';
@@ -26,11 +26,17 @@ import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 export type BackupRestoreOptions = PointChoice &
   JoinOptions & {
     readonly dryRun?: boolean | undefined;
+    readonly isRepository?: boolean;
     /** All paths of the request. One that lies inside another must exist too. */
     readonly named?: readonly (readonly string[])[];
   };
 
 const OCCUPIED_HINT = 'Restore into a new directory, or give --overwrite with always, if-newer or never.';
+
+/** Over ssh, the accounts are those of the other pool, so only the operator can ask for them. */
+function readsAccounts({ accounts, path, isRepository = false }: BackupRestoreOptions): boolean {
+  return accounts ?? (isRepository && path.length === 0);
+}
 
 async function refuseMirror(backupContext: BackupContext, into: readonly string[]): Promise<void> {
   // A mirror would take a later state of its source in place of its files.
@@ -60,14 +66,14 @@ export async function restoreBackup(
   const spelled = await respelled(typed, (path) => destination.download(point, path, false));
   const joins = await chooseJoining(backupContext, spelled, () => findPathKind(destination, point, spelled.path));
   const options = { ...spelled, joins };
-  const download = await destination.download(point, options.path, options.accounts, options.included);
+  const download = await destination.download(point, options.path, readsAccounts(options), options.included);
   const separate = joins === undefined ? await separateDirectories(backupContext, download, options) : undefined;
   const result =
     separate === undefined
       ? await receive(backupContext, download, point.at, options, work)
       : await receiveEach(
           backupContext,
-          (path) => destination.download(point, path, options.accounts),
+          (path) => destination.download(point, path, options.accounts === true),
           separate,
           options,
           work,
@@ -76,10 +82,8 @@ export async function restoreBackup(
   if (cluster !== undefined) notes.push(...partNotes(cluster, stored([...path, ...options.path])));
   const isOwnUnasked = typed.own?.pool === point.pool && typed.source === undefined && typed.point === undefined;
   if (isOwnUnasked) notes.push(...(await unrestoredNotes(backupContext, destination).catch(orElse([]))));
-  if (point.purged !== undefined) {
-    notes.push(`The point lacks ${point.purged.join(', ')}, which the mirror's pool has purged from it.`);
-  }
-  return { ...result, notes: [...result.notes, ...notes] };
+  const lacking = [...purgedFiles(point), ...(result.not_restored ?? [])];
+  return { ...result, notes: [...result.notes, ...notes], ...(lacking.length > 0 && { not_restored: lacking }) };
 }
 
 /**
@@ -102,7 +106,7 @@ export async function restoreCluster(
   );
   const options = { ...spelled, joins };
   const notes = [...parts.notes];
-  const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
+  const download = await joinedDownload(open, parts, stored(options.path), readsAccounts(options), notes);
   const oldestAt = Math.min(...parts.newest.map(({ point }) => point.at));
   const result = await receive(backupContext, download, oldestAt, options, work);
   return { ...result, notes: [...result.notes, ...notes] };
@@ -168,6 +172,7 @@ async function receiveEach(
     ...(options.dryRun === true && { files: results.reduce((sum, { files = 0 }) => sum + files, 0) }),
     into: shown(options.into),
     notes: [...new Set(results.flatMap(({ notes }) => notes))],
+    not_restored: [...new Set(results.flatMap(({ not_restored: leftOut = [] }) => leftOut))],
   };
 }
 
@@ -217,10 +222,13 @@ async function fetchFiles(
   const incoming = await backupContext.mirrors
     .incoming({ pool: backupContext.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })
     .catch((thrown: unknown) => explainRefusal(backupContext, directory, transfer, thrown));
+  await planner.configure();
   const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
     explainFailure(backupContext, directory, thrown),
   );
+  const leftOut = await planner.finish();
   return {
+    ...(leftOut.length > 0 && { not_restored: leftOut }),
     ...describeIncomplete(
       shownAs,
       [download.outgoing.missing, await backupContext.mirrors.knownMissing(into)],

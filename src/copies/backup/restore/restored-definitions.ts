@@ -30,22 +30,23 @@ export class RestoredDefinitions {
     private readonly backupContext: BackupContext,
     private readonly definer: Definer,
     private readonly carried: Carried,
-    private readonly note: (text: string) => void,
+    /** Names something that has not come back. */
+    private readonly leaveOut: (what: string) => void,
   ) {}
 
   #leftOut(what: string, advice = ''): (thrown: unknown) => void {
-    return (thrown) => this.note(`${what} is left out, because ${asOperatingError(thrown).message}. ${advice}`.trim());
+    return (thrown) => this.leaveOut(`${what}, because ${asOperatingError(thrown).message}${advice}`);
   }
 
   async classes(): Promise<void> {
     const { classes } = this.backupContext.pool.namespace.metadataStore;
     for (const wanted of this.carried.classes) {
-      const what = `The storage class ${wanted.name} (${formatCode(wanted)})`;
+      const what = `the storage class ${wanted.name} (${formatCode(wanted)})`;
       const present = classes.all().find(({ name }) => name === wanted.name);
       if (present === undefined) {
         await this.definer.defineClass(wanted).catch(this.#leftOut(what));
       } else if (formatCode(present) !== formatCode(wanted)) {
-        this.note(`${what} keeps this pool's code, ${formatCode(present)}.`);
+        this.leaveOut(`${what}, which keeps this pool's code, ${formatCode(present)}`);
       }
     }
   }
@@ -62,7 +63,7 @@ export class RestoredDefinitions {
           const user = edit.putUser({ name, uid: 0, gid: 0, policies: [], groups: [], disabled: true });
           edit.deleteUser(user.name);
         })
-        .catch(this.#leftOut(`The reserved name "${name}"`));
+        .catch(this.#leftOut(`the reserved name "${name}"`));
     }
   }
 
@@ -71,9 +72,9 @@ export class RestoredDefinitions {
     const others = new Set(strangers.map((name) => `user:${name}`));
     for (const [owner, bytesMax, inodesMax] of this.carried.ownerQuotas) {
       if (others.has(owner)) {
-        this.note(`The quota of ${owner} is left out, because this pool has its own user of that name.`);
+        this.leaveOut(`the quota of ${owner}, because this pool has its own user of that name`);
       } else if (isOwnerId(owner) && !metadataStore.ownerQuotas.rows.has(owner)) {
-        await this.definer.setOwnerQuota(owner, { bytesMax, inodesMax }).catch(this.#leftOut(`The quota of ${owner}`));
+        await this.definer.setOwnerQuota(owner, { bytesMax, inodesMax }).catch(this.#leftOut(`the quota of ${owner}`));
       }
     }
   }
@@ -93,17 +94,14 @@ export class RestoredDefinitions {
         present.delete(name);
       } else if (found === undefined && (all || named.has(name))) {
         await this.#add(target).catch(
-          this.#leftOut(
-            `The target "${name}" at ${address}`,
-            'Its rules take effect once you add it with "ostraka target add".',
-          ),
+          this.#leftOut(`the target "${name}" at ${address}`, '; its rules take effect once you add it'),
         );
       }
     }
 
     for (const name of named) {
       if (present.has(name)) {
-        this.note(`The rules for the target "${name}" are left out, because it is another server in this pool.`);
+        this.leaveOut(`the rules for the target "${name}", because it is another server in this pool`);
       }
     }
     return {

@@ -17,7 +17,13 @@ import {
   PERIODS,
 } from '../../../pool/jobs/snapshot-schedule.js';
 import { collectDefinitions } from '../common/carried-definitions.js';
-import { type Backup, type Definitions, digestExclusions, backupExclusions } from '../common/definitions.js';
+import {
+  type Backup,
+  type Definitions,
+  digestExclusions,
+  backupExclusions,
+  carriesAccounts,
+} from '../common/definitions.js';
 import type { BackupDelivery, BackupDestination } from '../destinations/destination.js';
 import { isBackupDue } from '../common/schedule.js';
 import type { BackupContext } from '../common/backup-context.js';
@@ -178,7 +184,7 @@ export class IdleRuns {
   async #presentDigest(backup: Backup, snapshot: Snapshot): Promise<string> {
     const exclusionsId = digestExclusions(backupExclusions(backup));
     const definitions = await collectDefinitions(this.backupContext, { ...backup, exclusionsId }, snapshot, new Set());
-    const accounts = backup.accounts ? await this.backupContext.exportAccounts() : undefined;
+    const accounts = carriesAccounts(backup) ? await this.backupContext.exportAccounts() : undefined;
     return digestOf({ definitions, accounts });
   }
 }

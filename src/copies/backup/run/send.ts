@@ -9,7 +9,7 @@ import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { BackupReport } from '../common/backup-report.js';
 import { collectDefinitions } from '../common/carried-definitions.js';
 import { massChangeText } from '../common/damage-text.js';
-import { digestExclusions } from '../common/definitions.js';
+import { digestExclusions, carriesAccounts } from '../common/definitions.js';
 import { shown, stored } from '../common/backup-context.js';
 import type { BackupDelivery } from '../destinations/destination.js';
 import { pump } from '../transfer/pump.js';
@@ -146,7 +146,7 @@ async function describeDelivery(
     isReturn,
     keepsAll,
     expiresOthers: backup.expiresOthers,
-    accounts: backup.accounts ? await exportAccounts(run) : undefined,
+    accounts: carriesAccounts(backup) ? await exportAccounts(run) : undefined,
     definitions: await collectDefinitions(backupContext, { ...backup, included, guard, exclusionsId }, snapshot, notes),
     keep: keepsAll ? undefined : backup.keep,
   };

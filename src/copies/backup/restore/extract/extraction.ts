@@ -8,7 +8,8 @@ import { type Change, positionAfter, START } from '../../../../engine/namespace/
 import { isOpenMode } from '../../../../engine/namespace/tree/private-paths.js';
 import type { BackupReader, OpenPoint } from '../browse/backup-reader.js';
 import { outOfOrder } from '../browse/open-directories.js';
-import { parseDefinitions } from '../../common/carried-definitions.js';
+import { purgedFiles } from '../../common/results.js';
+import { excludedFilesText, parseDefinitions } from '../../common/carried-definitions.js';
 import type { PointChoice } from '../points/choose-point.js';
 import { reconnecting } from '../../destinations/open-destination.js';
 import { partNotes } from '../../common/part-record.js';
@@ -121,6 +122,10 @@ class Extraction {
     const carried = parseDefinitions(download.definitions?.toString());
     const notes = carried?.cluster === undefined ? [] : partNotes(carried.cluster, stored([...carried.path, ...path]));
     for (const note of notes) this.#tally.note(note);
+    const excluded = carried && path.length === 0 ? excludedFilesText(carried) : undefined;
+    for (const lacking of [...purgedFiles(point.report), ...(excluded === undefined ? [] : [excluded])]) {
+      this.#tally.note(`The point lacks ${lacking}.`);
+    }
     if (carried?.unconfirmedSince !== undefined) this.#tally.note(unconfirmedText(carried.unconfirmedSince));
     this.#privateAncestors = privateAncestorsInBackup(download, carried, path);
     this.#outgoing = download.outgoing;
