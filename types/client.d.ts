@@ -2263,6 +2263,8 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** What the old pool had, and a restore has not brought back. */
+          not_restored?: ReadonlyArray<string>;
           /** Only a dry run and a restore among other files have this and the next four. */
           files?: number;
           /** The files whose present state was replaced by another. */
@@ -3737,7 +3739,7 @@ export interface Operations {
         yearly?: number;
         last?: number;
       };
-      /** Users, keys and policies are copied too. */
+      /** Users, keys and policies are copied too. An encrypted repository always gets them. */
       accounts?: boolean;
       /** `keep` also applies to the points that other pools have written to the repository. The default is false. */
       expireOthers?: boolean;
@@ -4407,6 +4409,8 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** What the old pool had, and a restore has not brought back. */
+          not_restored?: ReadonlyArray<string>;
           /** Only a dry run and a restore among other files have this and the next four. */
           files?: number;
           /** The files whose present state was replaced by another. */
@@ -4554,6 +4558,8 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** What the old pool had, and a restore has not brought back. */
+          not_restored?: ReadonlyArray<string>;
           /** Only a dry run and a restore among other files have this and the next four. */
           files?: number;
           /** The files whose present state was replaced by another. */
@@ -4701,6 +4707,8 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** What the old pool had, and a restore has not brought back. */
+          not_restored?: ReadonlyArray<string>;
           /** Only a dry run and a restore among other files have this and the next four. */
           files?: number;
           /** The files whose present state was replaced by another. */
@@ -4826,7 +4834,7 @@ export interface Operations {
       limit?: number;
       /** A path from the root of the pool. */
       into: string;
-      /** The default is false. */
+      /** Restores the S3 users, keys and policies. A full restore from a repository into an empty pool does so by default, unless a token asks for it. */
       accounts?: boolean;
       /** A directory or a file, from the top of the tree that was copied. The default is "/". */
       path?: string;
@@ -4892,6 +4900,8 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** What the old pool had, and a restore has not brought back. */
+          not_restored?: ReadonlyArray<string>;
           /** Only a dry run and a restore among other files have this and the next four. */
           files?: number;
           /** The files whose present state was replaced by another. */
@@ -5036,6 +5046,8 @@ export interface Operations {
           };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
+          /** What the old pool had, and a restore has not brought back. */
+          not_restored?: ReadonlyArray<string>;
           /** Only a dry run and a restore among other files have this and the next four. */
           files?: number;
           /** The files whose present state was replaced by another. */

@@ -123,7 +123,7 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
     t.match(await converse(`${PLAIN_SETUP} --snapshots off --console none`, answers), { code: 0 });
     await hasFiles();
     await hasConfiguration();
-    t.match((await machine.shell('ostraka backup list photos --json')).stdout, /"daily": 9/);
+    t.match((await machine.shell('ostraka backup list photos --json')).stdout, /daily=9/);
   });
 
   await t.test('setup comes before the restore', async (t) => {

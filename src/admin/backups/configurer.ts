@@ -70,7 +70,8 @@ export class ServerConfigurer implements Configurer {
 
   async finish(withoutSnapshots: readonly string[]): Promise<void> {
     for (const path of withoutSnapshots) {
-      await this.#send(`the exclusion of ${path} from snapshots`, { verb: 'snapshot-exclude', path, excluded: true });
+      const request = { verb: 'snapshot-exclude', path: path.split('/').slice(1), excluded: true };
+      await this.#send(`the exclusion of ${path} from snapshots`, request);
     }
   }
 }
