@@ -71,20 +71,11 @@ export const FILE_CONTENTS_BYTES_MAX = 16 * 1024 * 1024;
 export const FILE_ITEMS_MAX = 50 * FILE_ENTRIES_MAX;
 /** The size of that JSON after gzip. */
 export const PACKED_CONTENTS_BYTES_MAX = 750 * 1024;
-/** The earlier secrets of a key, and the earlier forms of a rule, that the record keeps. */
-export const PAST_VALUES_MAX = 10;
 /** The subjects that the pool's health names when a start has not applied its whole file. */
 export const UNAPPLIED_NAMES_MAX = 5;
 
 /** Each of the two digests in a fact of `ostraka apply` of release 0.5 has 48 bits, in base64url. */
 export const FACT_HALF_CHARACTERS = 8;
-/** The facts of one file, which are enough for about a thousand users. */
-export const FILE_FACTS_MAX = 5000;
-/**
- * The most facts that a pool records, which fit one row of about 230 KiB. Beyond that, the pool forgets those that
- * files have named least recently.
- */
-export const RECORDED_FACTS_MAX = 10_000;
 
 /**
  * The scheduled snapshots of two partitions are up to 15 s apart. The source keeps the moved keys for this long after

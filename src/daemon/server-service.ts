@@ -171,7 +171,7 @@ class Server implements ServerControl {
   }
 
   reportUnusableFile(): void {
-    const message = 'The last reload could not use the configuration file. The log of the server says why';
+    const message = 'The server could not use its configuration file. Its log says why';
     this.dependencies.pool.managed.problem = { message };
   }
 

@@ -9,20 +9,22 @@ import * as v from 'valibot';
 import { Mutex } from '../base/async/mutex.js';
 import { sha256Of } from '../base/crypto/sha256.js';
 import type { StoredSecrets } from '../base/crypto/stored-secrets.js';
-import { text, texts, type Infer } from '../base/data/schemas.js';
+import { flag, text, texts, type Infer } from '../base/data/schemas.js';
 import { crashOnBug } from '../base/errors.js';
 import { readOnlyError, type IndexStore } from '../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, managedEntriesKey } from '../metadata/index/schema/pool-rows.js';
 import { MANAGED_ROWS, MANAGED_TOMBSTONES_MAX } from './limits.js';
 
 const entryFields = {
-  /** The names of the files that manage the entry. An entry without any is a tombstone, or belongs to another pool. */
+  /** The first is the name of the entry's file. An entry without any is a tombstone, or belongs to another pool. */
   files: v.optional(texts),
+  /** The file no longer has the entry, so another may take it. */
+  hasLeft: v.optional(flag),
   /** The value that a file has applied last. */
   applied: v.optional(text),
-  /** The value in the server's file at its last start, or null if the entry has left that file. */
+  /** The value in the server's file at its last start. */
   started: v.nullish(text),
-  /** The earlier values of a key or a lifecycle rule. */
+  /** The secrets of a key that a command has revoked. */
   past: v.optional(texts),
   /** The id of the pool from which the entry was imported. */
   source: v.optional(text),

@@ -19,8 +19,8 @@ async function messagesOf(text: string): Promise<{ isRefused: boolean; lines: st
     },
   };
   try {
-    const { mistakes } = await readConfig(new Output(sink, sink, {}), file, {});
-    return { isRefused: false, lines: mistakes.map(({ message }) => message) };
+    await readConfig(new Output(sink, sink, {}), file, {});
+    return { isRefused: false, lines: [] };
   } catch (thrown) {
     if ((thrown as { code?: string }).code !== 'EINVAL') throw thrown;
     return { isRefused: true, lines: printed.trimEnd().split('\n') };
@@ -57,7 +57,8 @@ t.test('only the first mistakes are reported', async (t) => {
 });
 
 t.test('the policies of a file have a common limit', async (t) => {
-  await writeFile(join(folder, 'long'), JSON.stringify({ Id: 'a'.repeat(20_000) }));
+  const Statement = { Effect: 'Deny', Action: 's3:*', Resource: '*' };
+  await writeFile(join(folder, 'long'), JSON.stringify({ Statement }).padEnd(20_000));
   const { lines } = await messagesOf(`policies:\n${numbered(900, (at) => `  p${at}: long\n`)}`);
-  t.match(lines.at(-1), /more than 16 MiB together/);
+  t.match(lines[0], /more than 16 MiB together/);
 });

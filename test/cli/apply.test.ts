@@ -113,7 +113,7 @@ await t.test('what a file does not name stays', async (t) => {
   t.same(await actions('buckets: { 007: { lifecycle: { more: none } } }'), ['remove the lifecycle rule "more"']);
 });
 
-await t.test('each mistake is named by its line, and keeps its subject from being created', async (t) => {
+await t.test('each mistake is named by its line, and nothing is changed', async (t) => {
   const start = 'users:\n  fresh:\n';
   for (const text of [
     `    polices: [admin] #!
@@ -156,11 +156,13 @@ buckets:
   other:
     owner: nobody #!`,
   ]) {
-    const { error, mistakes, warnings } = await apply(start + text);
+    const { error, warnings } = await apply(start + text).catch((error: unknown) => ({ error, warnings: [] }));
     t.match(error, { code: 'EINVAL' });
+    const said = printed + warnings.join('\n');
+    const lines = [...said.matchAll(/\.yaml:(\d+): /g)].map(([, line]) => Number(line));
     const marked = (start + text).split('\n').flatMap((line, at) => (line.endsWith('#!') ? at + 1 : []));
-    t.same([...new Set(mistakes.map(({ line }) => line))], marked, JSON.stringify(mistakes));
-    t.notMatch(printed + warnings.join(), 'hidden-secret');
+    t.same([...new Set(lines.sort((a, b) => a - b))], marked, said);
+    t.notMatch(said, 'hidden-secret');
   }
   for (const text of ['\tuid: 1', '  fresh:', 'snapshots: &self [*self]', 'bucket: {}', 'prune: perhaps']) {
     await t.rejects(apply(start + text), /none of it was applied/, text);
@@ -170,7 +172,7 @@ buckets:
   await t.rejects(socket.request({ verb: 'user-show', name: 'fresh' }), { code: 'ENOENT' });
 });
 
-await t.test('a start undoes nothing that the operator has done, and follows the file', async (t) => {
+await t.test('a start undoes no restriction of the operator, and follows the file', async (t) => {
   const name = 'ann';
   const atStart = { atStart: true };
   await actions(everything(name));
@@ -180,20 +182,15 @@ await t.test('a start undoes nothing that the operator has done, and follows the
   await socket.request({ verb: 'group-remove', name, users: [name] });
   await socket.request({ verb: 'bucket-set', name, private: true, policy: null });
   await socket.request({ verb: 'lifecycle-set', bucket: name });
-  for (const start of ['first', 'second']) {
-    t.match(await apply(everything(name), atStart), { changes: { length: 0 }, skipped: { length: 8 } }, start);
-  }
+  t.same(await actions(everything(name), atStart), ['detach the policy "007"']);
+  t.match(await apply(everything(name), atStart), { changes: { length: 0 }, skipped: { length: 7 } });
 
   const edited = everything(name).replace('readonly', 'write-only');
-  t.same(await actions(edited, atStart), [
-    'attach the policy "write-only"',
-    'detach the policy "007"',
-    'detach the policy "read-only"',
-  ]);
+  t.same(await actions(edited, atStart), ['attach the policy "write-only"', 'detach the policy "read-only"']);
   t.same(await actions(everything(name), atStart), ['attach the policy "read-only"', 'detach the policy "write-only"']);
   t.match(await apply(everything(name)), {
-    changes: { length: 5 },
-    skipped: [{ subject: 'user "ann-idle"' }, { subject: 'key "ann"' }],
+    changes: { length: 6 },
+    skipped: [{ subject: 'key "ann"' }],
   });
 
   const key = 'users: { ann: { keys: { ann: { secret-env: ANN_SECRET } } } }';
@@ -206,6 +203,7 @@ await t.test('a start undoes nothing that the operator has done, and follows the
 });
 
 await t.test('through --endpoint, with JSON', async (t) => {
+  await writeFile(join(folder, 'secret'), 'dummy-not-revoked');
   await writeFile(file, everything('remote'));
   const { pool } = await socket.request({ verb: 'status' });
   const env = { ...process.env, OSTRAKA_TOKEN: await rig.token('applier') };
@@ -218,7 +216,7 @@ await t.test('through --endpoint, with JSON', async (t) => {
 
 await t.test('a token changes through a file only what it could change itself', async (t) => {
   await writeFile(file, 'name: narrow\nbuckets: { narrow: {} }\nusers: { narrow: { policies: [admin] } }');
-  const token = await rig.token('narrow', { scope: ['status', 'bucket-*', 'apply-record'] });
+  const token = await rig.token('narrow', { scope: ['status', 'bucket-*', 'apply-config'] });
   const words = [mainProgram, 'apply', rig.pool.name, file, '--endpoint', rig.url, '--json'];
   const { stdout, code } = await run(process.execPath, words, {
     env: { ...process.env, OSTRAKA_TOKEN: token },
@@ -226,7 +224,7 @@ await t.test('a token changes through a file only what it could change itself', 
   });
   t.equal(code, 6);
   t.match(JSON.parse(stdout), {
-    changes: [{ subject: 'bucket "narrow"' }],
+    changes: { length: 0 },
     failed: [{ subject: 'user "narrow"', reason: /scope lacks "user-create"/ }],
   });
 });
@@ -248,7 +246,7 @@ await t.test('--check exits with 7 on any difference, and the file or the option
   await socket.request({ verb: 'user-delete', name: 'deleted' });
   t.equal(await exitCode('users: { one: {}, deleted: {} }', '--dry-run'), 4, 'a dry run fails as the real one would');
   t.equal(await exitCode('users: { one: {}, deleted: {}, three: {} }'), 4);
-  await t.resolves(socket.request({ verb: 'user-show', name: 'three' }));
+  await t.rejects(socket.request({ verb: 'user-show', name: 'three' }), { code: 'ENOENT' });
 });
 
 await t.test("a dry run shows an operation's warning, and IAM's operator Null needs no quotes", async (t) => {
@@ -267,14 +265,14 @@ await t.test('a start tells the edits of its file from the changes of commands',
   await start(user('disabled: true, policies: [readonly, writeonly]'));
   await actions(user('disabled: false, policies: [readonly]'));
   await socket.request({ verb: 'policy-attach', policies: ['writeonly'], users: ['eve'] });
-  t.same(await start(user('disabled: true, policies: [readonly]')), ['disable']);
+  t.same(await start(user('disabled: true, policies: [readonly]')), ['disable', 'detach the policy "write-only"']);
 
   for (const secret of ['dummy-first', 'dummy-second']) {
     process.env.EVE = secret;
     await start(user('keys: { eve: { secret-env: EVE } }'));
   }
   process.env.EVE = 'dummy-first';
-  t.same(await start(user('keys: { eve: { secret-env: EVE, disabled: true } }')), ['disable'], 'no old secret returns');
+  t.same(await start(user('keys: { eve: { secret-env: EVE } }')), ['replace the secret'], 'no command has revoked it');
 
   const rules = (count: number): string => `
 snapshots: { hourly: ${count}, daily: 7 }
@@ -298,6 +296,7 @@ await t.test('a Deny with accents gets a warning, unless it has both spellings',
   };
   t.match((await apply(denying('L\u00f6hne'))).warnings, [/Lo\\u0308hne/]);
   t.same((await apply(denying('L\u00f6hne', 'Lo\u0308hne'))).warnings, []);
+  await apply('name: pay\nusers: {}', { prune: true });
 });
 
 await t.test('a start applies a revocation that is new in its file', async (t) => {
@@ -306,12 +305,8 @@ await t.test('a start applies a revocation that is new in its file', async (t) =
   await socket.request({ verb: 'policy-create', name: 'barred', document });
   await start('disabled: true, policies: [readonly]');
   await socket.request({ verb: 'user-set', name: 'gus', disabled: false, policies: ['read-write', 'barred'] });
-  t.same(await start('policies: [readonly]'), []);
-  t.same(await start('disabled: true, policies: []'), [
-    'disable',
-    'detach the policy "read-only"',
-    'detach the policy "read-write"',
-  ]);
+  t.same(await start('policies: [readonly]'), ['detach the policy "read-write"'], 'the Deny stays');
+  t.same(await start('disabled: true, policies: []'), ['disable', 'detach the policy "read-only"']);
 });
 
 await t.test('a rule keeps its age, and is known in the form of another client', async (t) => {

@@ -59,10 +59,6 @@ export const exemptions: readonly Exemption[] = [
     reason: "They work on what the nodes of a cluster share in etcd, and a single machine's daemon refuses them.",
   },
   {
-    operations: ['apply-record'],
-    reason: 'Only the command of release 0.5 sends it.',
-  },
-  {
     operations: ['disk-smart-type'],
     reason: 'It tells smartctl how to reach a drive behind a USB bridge, and these disks are directories.',
   },

@@ -54,9 +54,7 @@ export function wantedItems(subject: Subject, list: string, view: Pick<PlanView,
   return v.parse(texts, view.wanted(sibling(subject, list)) ?? []);
 }
 
-/** A policy with a mistake counts as one that denies, because nobody knows what it was meant to say. */
 function mayDeny(subject: Subject, view: PlanView): boolean {
-  if (view.hasMistake(subject)) return true;
   if (subject.kind === 'policy') {
     const document = sibling(subject, 'document');
     return hasDeny(view.pool.values.get(document)) || hasDeny(view.wanted(document));

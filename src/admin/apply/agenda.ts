@@ -3,11 +3,9 @@ import type { ManagedEntry, ManagedRecord } from '../../pool/managed-entries.js'
 import {
   DEFAULT_POLICY,
   isUserAccess,
-  keyOwner,
   LIST_ITEMS,
   listOwnedBuckets,
   listUserKeys,
-  wantedItems,
   type AccessKeyValue,
 } from './account-fields.js';
 import {
@@ -52,11 +50,10 @@ export function recordedEntries(record: ManagedRecord, { partition }: ApplyMode)
 }
 
 export class Agenda implements PlanView {
-  /** False if a mistake, or a file that is empty by accident, may be the reason why an entry seems to be missing. */
-  readonly isFileWhole: boolean;
+  /** False for a file that may be empty by accident. */
+  readonly hasContent: boolean;
   readonly isPruning: boolean;
   readonly #items = new Map<string, AgendaItem>();
-  readonly #mistaken: ReadonlySet<string>;
 
   constructor(
     private readonly file: FileContents,
@@ -64,13 +61,9 @@ export class Agenda implements PlanView {
     readonly pool: PoolState,
     readonly mode: ApplyMode,
   ) {
-    this.#mistaken = new Set(file.mistakes.map(subjectId));
-    this.isFileWhole = (file.entries.length > 0 || mode.prune) && file.mistakes.every(({ isInSecret }) => isInSecret);
-    this.isPruning = mode.prune && this.isFileWhole;
-    const foreignKeys = new Set(file.entries.filter((entry) => this.#claimsForeignKey(entry)).map(subjectId));
-    for (const entry of file.entries) {
-      if (!foreignKeys.has(subjectId(entry)) || entry.field === 'user') this.#addFromFile(entry);
-    }
+    this.hasContent = file.entries.length > 0 || mode.prune;
+    this.isPruning = mode.prune;
+    for (const entry of file.entries) this.#addFromFile(entry);
     for (const entry of file.entries) this.#addSurplus(entry);
     for (const [entry] of recordedEntries(record, mode)) this.#addLeftOver(entry);
     for (const item of [...this.#items.values()]) {
@@ -78,12 +71,6 @@ export class Agenda implements PlanView {
       if (item.origin === 'file') this.#addDefaultPolicy(item);
       else this.#disableLeaver(item);
     }
-  }
-
-  /** Such a claim is refused, so the file must not change the key, or come to manage it. */
-  #claimsForeignKey(entry: ConfigEntry): boolean {
-    const owner = entry.kind === 'key' && entry.field === 'user' ? keyOwner(entry.name, this) : undefined;
-    return owner !== undefined && owner !== entry.value && !this.wasApplied(entry);
   }
 
   #add(item: AgendaItem): void {
@@ -104,7 +91,7 @@ export class Agenda implements PlanView {
       const entry = sibling(list, field, item);
       if (field !== 'rule') {
         this.#add({ ...entry, origin: 'list', value: false, line: list.line });
-      } else if (this.history(entry).files === undefined && !this.hasMistake(list)) {
+      } else if (this.history(entry).files === undefined) {
         // Only pruning removes a rule that the file does not name.
         this.#add({ ...entry, origin: 'record', value: null });
       }
@@ -112,31 +99,22 @@ export class Agenda implements PlanView {
   }
 
   #addLeftOver(entry: ConfigEntryName): void {
-    if (!this.manages(entry) || this.otherFiles(entry).length > 0 || this.hasMistake(entry)) return;
+    if (!this.manages(entry)) return;
     this.#add({ ...entry, origin: 'record', value: getField(entry).initial(entry, this.pool) });
   }
 
-  /**
-   * The pool gives the default policy to a new user without policies and groups. Pruning gives it to a user whose
-   * lists have both left the file, as a new pool would, but not at a start.
-   */
+  /** A user with neither list has the default policy, unless no file has ever decided on its access. */
   #addDefaultPolicy(user: AgendaItem): void {
-    if (this.hasMistake(user)) return;
     const entry = sibling(user, 'policy', DEFAULT_POLICY);
     const isNew = !isInPool(user, this.pool);
-    const names = (list: string): boolean => this.get(sibling(user, list))?.origin === 'file';
-    if (names('policies') || (this.mode.prune && names('groups'))) {
+    if (['policies', 'groups'].some((list) => this.get(sibling(user, list))?.origin === 'file')) {
       if (isNew) this.#add({ ...entry, origin: 'list', value: false, line: user.line });
       return;
     }
-    if (wantedItems(user, 'groups', this).length > 0) return;
-
     const recorded = this.record.entriesOfSubject(subjectId(user)).flatMap(([id]) => parseEntryId(id) ?? []);
     const hadAccess = recorded.some((each) => isUserAccess(each) && this.manages(each));
-    this.#items.delete(entryId(entry));
-    const isShared = isInPool(entry, this.pool) && this.otherFiles(entry).length > 0;
-    if (isNew || isShared || (this.isPruning && !this.mode.atStart && hadAccess)) {
-      this.#add({ ...entry, origin: 'file', value: true, line: user.line });
+    if (isNew || this.manages(entry) || (this.isPruning && hadAccess)) {
+      this.#items.set(entryId(entry), { ...entry, origin: 'file', value: true, line: user.line });
     }
   }
 
@@ -144,7 +122,7 @@ export class Agenda implements PlanView {
   #disableLeaver(user: AgendaItem): void {
     const staysForGood =
       getField(user).keeps?.(user, this) || this.isSharedWithOtherFile(user, listUserKeys(user.name, this));
-    if (staysForGood || !this.prunes(user) || listOwnedBuckets(user.name, this).length === 0) return;
+    if (staysForGood || !this.isPruning || listOwnedBuckets(user.name, this).length === 0) return;
     const entry = sibling(user, 'disabled');
     // What an operator has disabled must not become the file's, or the user's return to the file would undo it.
     if (this.isDisabledByHand(user)) return;
@@ -160,37 +138,18 @@ export class Agenda implements PlanView {
   }
 
   manages(entry: ConfigEntryName): boolean {
-    return this.history(entry).files?.includes(this.file.name) === true;
+    return this.history(entry).files?.[0] === this.file.name;
   }
 
-  /** Returns the names of the other files that manage an entry. */
-  otherFiles(entry: ConfigEntryName): string[] {
-    return this.history(entry).files?.filter((name) => name !== this.file.name) ?? [];
-  }
-
-  /** Leaves out a file without a name, because that may be an earlier version of this one. */
-  otherNamedFiles(entry: ConfigEntryName): string[] {
-    return this.otherFiles(entry).filter((name) => name !== '');
-  }
-
-  /** A start prunes what its own file has had. */
-  prunes(entry: ConfigEntryName): boolean {
-    if (!this.isPruning || this.#awaitsSuccessor(entry)) return false;
-    return !this.mode.atStart || this.history(entry).started !== undefined;
-  }
-
-  /** Returns true for a key whose user is to get a new key that cannot be created. */
-  #awaitsSuccessor({ kind, name }: Subject): boolean {
-    if (kind !== 'key') return false;
-    const owner = keyOwner(name, this);
-    return this.file.mistakes.some(
-      (key) => !isInPool(sibling(key, EXISTS), this.pool) && this.get(sibling(key, 'user'))?.value === owner,
-    );
+  /** Returns the other file that has an entry. One without a name may be an earlier version of this one. */
+  rival(entry: ConfigEntryName): string | undefined {
+    const { files: [name = ''] = [], hasLeft = false } = this.history(entry);
+    return name === '' || name === this.file.name || hasLeft ? undefined : name;
   }
 
   wanted(entry: ConfigEntryName): unknown {
     const item = this.get(entry);
-    return item?.origin === 'record' && !this.prunes(entry) ? undefined : item?.value;
+    return item?.origin === 'record' && !this.isPruning ? undefined : item?.value;
   }
 
   wasApplied(entry: ConfigEntryName): boolean {
@@ -203,18 +162,10 @@ export class Agenda implements PlanView {
     return this.pool.values.get(entry) === true && this.history(entry).applied !== recordedForm(entry, true);
   }
 
-  hadValue(entry: ConfigEntryName, value: unknown): boolean {
-    return this.history(entry).past?.includes(recordedForm(entry, value)) === true;
-  }
-
   isSharedWithOtherFile(subject: Subject, keys: readonly string[]): boolean {
     const subjects = [subject, ...keys.map((name): Subject => ({ kind: 'key', name }))];
     const entries = subjects.flatMap((each) => this.record.entriesOfSubject(subjectId(each)));
-    return entries.some(([, { files = [] }]) => files.some((name) => name !== this.file.name));
-  }
-
-  hasMistake(subject: Subject): boolean {
-    return this.#mistaken.has(subjectId(subject));
+    return entries.some(([, { files: [name = this.file.name] = [] }]) => name !== this.file.name);
   }
 
   /** Keys come after buckets, so a new key works only once its limits and its buckets' protections are in place. */

@@ -48,6 +48,7 @@ function createBucket(entry: ConfigEntryName, view: PlanView): EntryChange {
   return {
     action: owner === undefined ? 'create' : `create for the user "${owner}"`,
     requests: [{ verb: 'bucket-create', name, owner }],
+    grants: true,
     needs: owner === undefined ? [] : [{ kind: 'user', name: owner }],
     covers: owner === undefined ? [] : [covered],
     refusal: isTaken

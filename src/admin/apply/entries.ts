@@ -40,27 +40,11 @@ const fileEntrySchema = v.object({
 /** An entry as a file states it, with its value and its line. */
 export type ConfigEntry = Infer<typeof fileEntrySchema>;
 
-/** A mistake that the reader of the file has found in a subject. The entries with the mistake are left out. */
-const subjectMistakeSchema = v.object({
-  kind: subjectFields.kind,
-  name: text,
-  line: count,
-  /** The lines may have been meant to take access away. */
-  restricts: flag,
-  /** The subject's other entries do not depend on the lines. */
-  isIsolated: flag,
-  /** The lines are understood, but name a secret that cannot be used. */
-  isInSecret: flag,
-});
-/** A mistake in a file that concerns only one subject. */
-export type SubjectMistake = Infer<typeof subjectMistakeSchema>;
-
-/** A file as the command sends it to the daemon: its entries and its mistakes. */
+/** A file as the command sends it to the daemon. */
 export const fileContentsSchema = v.object({
   /** The name that the file gives itself, or an empty text. */
   name: text,
   entries: v.pipe(v.array(fileEntrySchema), v.maxLength(FILE_ENTRIES_MAX)),
-  mistakes: v.pipe(v.array(subjectMistakeSchema), v.maxLength(FILE_ENTRIES_MAX)),
 });
 export type FileContents = Infer<typeof fileContentsSchema>;
 
@@ -68,7 +52,7 @@ export type FileContents = Infer<typeof fileContentsSchema>;
 export const applyModeFields = {
   prune: about('Removes the entries that the file no longer has.', v.optional(flag, false)),
   dryRun: v.optional(flag, false),
-  atStart: about('A server is starting, so only the changes of the file are applied.', v.optional(flag, false)),
+  atStart: about('A server is starting, so no restriction that a command has made is undone.', v.optional(flag, false)),
   partition: about(
     'In a cluster: the partition whose settings and schedule are meant, or `all`. The default is 0.',
     v.optional(v.union([v.literal('all'), integer(0)])),
@@ -81,8 +65,8 @@ export const findingSchema = v.object({
   outcome: about(
     '`changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has ' +
       'refused it. `left-over`: pruning would do it. `kept`: pruning does not, and the file no longer manages the ' +
-      'entry. `shared`: another file has the same entry. `warning`: only `reason` matters.',
-    v.picklist(['changed', 'skipped', 'failed', 'left-over', 'kept', 'shared', 'warning']),
+      'entry. `warning`: only `reason` matters.',
+    v.picklist(['changed', 'skipped', 'failed', 'left-over', 'kept', 'warning']),
   ),
   state: v.optional(v.picklist(['created', 'changed', 'drifted', 'left-over'])),
   line: about('The line of the file. A left-over has none.', v.optional(count)),

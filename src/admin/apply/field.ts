@@ -15,9 +15,6 @@ export interface PlanView {
   wanted(entry: ConfigEntryName): unknown;
   /** Returns true if a file has applied the entry at some time. */
   wasApplied(entry: ConfigEntryName): boolean;
-  /** Returns true if a file has applied this value before the latest one. Only keys and rules have such a record. */
-  hadValue(entry: ConfigEntryName, value: unknown): boolean;
-  hasMistake(subject: Subject): boolean;
 }
 
 /** The step that gives an entry another value. */
@@ -86,8 +83,9 @@ export function quotaField(unit: 'bytes' | 'inodes'): EntryField {
     schema: v.nullable(integer(0)),
     initial: () => null,
     rank: () => 8,
-    change: ({ kind, name }, limit) => ({
+    change: ({ kind, name, field }, limit, { pool }) => ({
       action: limit === null ? `remove the limit on ${unit}` : `limit the ${unit} to ${format(limit)}`,
+      grants: (limit ?? Infinity) > Number(pool.values.get({ kind, name, field }) ?? Infinity),
       requests: [
         kind === 'user'
           ? { verb: 'quota-owner-set', user: name, [unit]: limit }

@@ -38,6 +38,9 @@ export const isPoolWide = ({ kind }: ConfigEntryName): boolean => kind === 'sett
 export const isCredential = ({ kind, field }: ConfigEntryName): boolean =>
   field === EXISTS && (kind === 'user' || kind === 'key');
 
+/** Returns true for the entry of a key, whose value is its secret. */
+export const isSecret = ({ kind, field }: ConfigEntryName): boolean => kind === 'key' && field === EXISTS;
+
 /** Returns the entry without which this one has no meaning, if there is one. */
 export function parentEntry(entry: ConfigEntryName): ConfigEntryName | undefined {
   if (entry.field === EXISTS || isPoolWide(entry)) return undefined;
@@ -48,7 +51,7 @@ export function parentEntry(entry: ConfigEntryName): ConfigEntryName | undefined
 export function recordedForm(entry: ConfigEntryName, value: unknown): string {
   const field = getField(entry);
   const json = canonicalJson(field.meaning === undefined || value === MIXED ? value : field.meaning(value));
-  const hasSecret = entry.kind === 'key' && entry.field === EXISTS && value !== null;
+  const hasSecret = isSecret(entry) && value !== null;
   if (!hasSecret && json.length <= RECORDED_CHARACTERS_MAX) return json;
   return `#${sha256Of(hasSecret ? entry.name + json : json)
     .toString('base64url')

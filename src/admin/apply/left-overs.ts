@@ -16,16 +16,6 @@ export type LeftOverVerdict =
       readonly reason: string | undefined;
     };
 
-/**
- * A start grants nothing by pruning, because its file may be cut short. It also prunes what a command has applied, if
- * that deletes nothing and only takes access away.
- */
-function mayPrune(item: AgendaItem, change: EntryChange, agenda: Agenda): boolean {
-  if (!agenda.isPruning || !agenda.mode.atStart) return agenda.prunes(item);
-  if (agenda.prunes(item)) return change.grants !== true;
-  return agenda.manages(item) && item.field !== EXISTS && onlyRestricts(change);
-}
-
 function reasonToKeep(item: AgendaItem, agenda: Agenda): string | false {
   const own = getField(item).keeps?.(item, agenda) ?? false;
   if (own !== false || item.field !== EXISTS) return own;
@@ -49,10 +39,13 @@ export function judgeLeftOver(item: AgendaItem, parent: ConfigEntryName | undefi
   const awaitsParent = isOrphan && agenda.manages(parent);
   // A subject that has left the file keeps its protections for as long as it exists.
   if (isOrphan && change.restricts !== true) {
-    return { outcome: agenda.prunes(item) && !awaitsParent ? 'gone' : 'unnoticed' };
+    return { outcome: agenda.isPruning && !awaitsParent ? 'gone' : 'unnoticed' };
   }
 
-  const isPrunable = mayPrune(item, change, agenda) && (!awaitsParent || onlyRestricts(change));
+  // A start grants nothing by pruning, because its file may be cut short. It also leaves a rule that a command has
+  // added.
+  const mayPrune = agenda.isPruning && (!agenda.mode.atStart || (change.grants !== true && agenda.manages(item)));
+  const isPrunable = mayPrune && (!awaitsParent || onlyRestricts(change));
   if (!isPrunable) return { outcome: 'named', change, reason: field.effect?.(item, agenda) };
   const reason = reasonToKeep(item, agenda);
   return reason === false ? { outcome: 'pruned', change, reason: undefined } : { outcome: 'kept', change, reason };

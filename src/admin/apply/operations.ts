@@ -24,7 +24,6 @@ import {
   type FileContents,
   type ApplyFinding,
 } from './entries.js';
-import { applyRecordOperation } from './released-record.js';
 
 /** A message names the place of a bad value but not the value, which may be a secret. */
 async function unpackContents(packed: string, clock: Clock): Promise<FileContents> {
@@ -102,5 +101,4 @@ export const applyOperations = [
     request: {},
     run: ({ tasks }, _, { connection }) => tasks.more(connection),
   }),
-  applyRecordOperation,
 ];

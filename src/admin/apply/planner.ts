@@ -3,23 +3,27 @@
  * planner does no I/O: its caller carries out each step and reports the result, on which the later decisions depend.
  */
 import { OperatingError } from '../../base/errors.js';
-import type { ManagedEntry } from '../../pool/managed-entries.js';
-import { LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
+import { DEFAULT_POLICY, LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
-import { findConflict, findRival, itemsOfList } from './conflicts.js';
 import {
   describeSubject,
   EXISTS,
   outlivesSubject,
   sibling,
-  subjectId,
   type ConfigEntryName,
-  type FileContents,
   type ApplyFinding,
-  type Subject,
 } from './entries.js';
-import { onlyRestricts, type EntryChange } from './field.js';
-import { getField, isCredential, isInPool, parentEntry, recordedForm, storedForm } from './fields.js';
+import type { EntryChange } from './field.js';
+import {
+  getField,
+  initialForm,
+  isInPool,
+  isPoolWide,
+  isSecret,
+  parentEntry,
+  recordedForm,
+  storedForm,
+} from './fields.js';
 import type { ApplyLedger } from './ledger.js';
 import { judgeLeftOver } from './left-overs.js';
 
@@ -30,9 +34,13 @@ export interface PlannedStep {
   readonly state: NonNullable<ApplyFinding['state']>;
 }
 
-const REVOKED = 'It was revoked, so change it in the file or remove it there.';
-const DRIFTED = 'The pool was changed by other means, which only "ostraka apply" overrides.';
-const OVERRIDDEN = 'Another version of the file was applied since, which only "ostraka apply" overrides.';
+const REVOKED = 'A command has revoked its secret, so give it a new one or remove it from the file.';
+const RESTRICTED = 'That would undo a command, which only "ostraka apply" does.';
+
+/** Two files may well say different things about one user or bucket. These entries say nothing more than that. */
+function isMereMention({ kind, field, item }: AgendaItem): boolean {
+  return field === EXISTS ? kind !== 'key' : field === 'rules' || item === DEFAULT_POLICY;
+}
 
 /** Turns an error into sentences. */
 function describeError({ message, hint }: OperatingError): string {
@@ -42,47 +50,18 @@ function describeError({ message, hint }: OperatingError): string {
 
 export class Planner {
   unchanged = 0;
-  /** An entry that may have been meant to take access away is not in force. */
-  lacksRestriction = false;
   /** The subjects of which the file asks something that the pool has not got, apart from mere drift. */
   readonly unapplied = new Set<string>();
-  /** The subjects with a failure that holds up other changes, each with whether it was to restrict access. */
-  readonly #broken = new Map<string, boolean>();
-  readonly #failedSubjects = new Set<string>();
+  /** The pool has refused an entry that the file states. */
+  #hasFailed = false;
   /** The entries that need no decision of their own. */
   readonly #covered = new Set<AgendaItem>();
 
   constructor(
     private readonly agenda: Agenda,
     private readonly ledger: ApplyLedger,
-    mistakes: FileContents['mistakes'],
     private readonly report: (finding: ApplyFinding) => void,
-  ) {
-    for (const mistake of mistakes) {
-      this.#noteFailure(mistake, mistake.restricts, !mistake.isIsolated);
-    }
-  }
-
-  /** Refuses the entries that contradict another file. This comes first, so that their subjects get no grants. */
-  refuseConflicts(items: readonly AgendaItem[]): void {
-    for (const item of items) {
-      const conflict = findConflict(item, items, this.agenda);
-      if (conflict === undefined) continue;
-      const { change, error } = conflict;
-      this.#noteFailure(item, change.restricts === true, true);
-      this.#tell('failed', { item, change, state: 'changed' }, { reason: describeError(error), code: error.code });
-      this.#covered.add(item);
-      for (const each of itemsOfList(item, items)) this.#covered.add(each);
-    }
-  }
-
-  #noteFailure(subject: Subject, restricts: boolean, blocksOthers: boolean): void {
-    const id = subjectId(subject);
-    this.unapplied.add(describeSubject(subject));
-    this.#failedSubjects.add(id);
-    if (blocksOthers) this.#broken.set(id, restricts || this.#broken.get(id) === true);
-    if (restricts && isInPool(sibling(subject, EXISTS), this.agenda.pool)) this.lacksRestriction = true;
-  }
+  ) {}
 
   #tell(
     outcome: ApplyFinding['outcome'],
@@ -104,12 +83,14 @@ export class Planner {
     const parent = this.#parent(item);
     if (this.#covered.has(item)) return undefined;
     if (parent !== undefined && !isInPool(parent, this.agenda.pool)) {
-      if (item.origin === 'file') this.ledger.noteSkipped(item);
-      else this.ledger.release(item);
+      if (item.origin !== 'file') this.ledger.release(item);
       return undefined;
     }
+    if (this.#belongsElsewhere(item)) return undefined;
     if (item.field in LIST_ITEMS) {
-      this.#decideList(item);
+      // The changes of a list are those of its items.
+      if (item.origin !== 'record') this.ledger.noteUnchanged(item, recordedForm(item, item.value));
+      else if (this.agenda.isPruning) this.ledger.release(item);
       return undefined;
     }
 
@@ -117,13 +98,16 @@ export class Planner {
     return step !== undefined && this.#isPossible(step) ? step : undefined;
   }
 
-  /** A list counts as applied once its items are, so that the next start completes an interrupted one. */
-  #decideList(item: AgendaItem): void {
-    if (item.origin === 'record') {
-      if (this.agenda.prunes(item)) this.ledger.release(item);
-    } else if (!this.#failedSubjects.has(subjectId(item))) {
-      this.ledger.noteUnchanged(item, recordedForm(item, item.value));
-    }
+  /** Refuses an entry of another file. Only the first of each subject is reported. */
+  #belongsElsewhere(item: AgendaItem): boolean {
+    const rival = this.agenda.rival(item);
+    if (rival === undefined || item.origin === 'record' || isMereMention(item)) return false;
+    if (this.unapplied.has(describeSubject(item))) return true;
+    const change = { action: 'apply this entry', requests: [] };
+    const hint = 'Remove it from one of the two files, and apply that one first, with --no-prune.';
+    const error = new OperatingError('EEXIST', `it belongs to the file "${rival}"`, { hint });
+    this.fail({ item, change, state: 'changed' }, error);
+    return true;
   }
 
   #decideWanted(item: AgendaItem): PlannedStep | undefined {
@@ -135,34 +119,37 @@ export class Planner {
       ledger.noteUnchanged(item, wanted);
       return undefined;
     }
-    if (this.#isKeyToLeaveOut(item)) {
-      ledger.noteSkipped(item);
-      return undefined;
-    }
+    if (this.#isKeyToLeaveOut(item)) return undefined;
 
-    const history = ledger.history(item);
+    const { applied, started } = agenda.history(item);
     const change = getField(item).change(item, item.value, agenda);
-    const hasDrifted = history.applied !== undefined && history.applied !== stored;
     const isNew = item.field === EXISTS && !isInPool(item, agenda.pool);
     const plainState = isNew ? 'created' : 'changed';
-    const step = { item, change, state: hasDrifted ? 'drifted' : plainState } as const;
+    const step = { item, change, state: (applied ?? stored) === stored ? plainState : 'drifted' } as const;
+    const isRevoked = this.#isRevoked(item);
+    const undoesCommand = agenda.mode.atStart && change.grants === true && this.#wasSetByCommand(item, wanted, stored);
+    if (!isRevoked && !undoesCommand) return step;
 
-    const isRevoked = isCredential(item) && (history.applied === wanted || agenda.hadValue(item, item.value));
-    if (isRevoked && agenda.mode.prune && !agenda.mode.atStart) {
-      const warning = 'it was revoked, and works again because the file has it';
-      return { ...step, change: { ...change, warning } };
-    }
-    if (!isRevoked && this.#mayChange(step, history, wanted)) {
-      const rival = findRival(item, agenda);
-      const warning = `the file "${rival}" has another value for this, and no longer manages it`;
-      return rival === undefined ? step : { ...step, change: { ...change, warning } };
-    }
-
-    const cause = hasDrifted ? DRIFTED : OVERRIDDEN;
-    this.#tell('skipped', { ...step, state: 'drifted' }, { reason: isRevoked ? REVOKED : cause });
-    if (history.applied !== wanted) this.unapplied.add(describeSubject(item));
-    ledger.noteSkipped(item);
+    this.#tell('skipped', { ...step, state: 'drifted' }, { reason: isRevoked ? REVOKED : RESTRICTED });
+    if (applied !== wanted && started !== wanted) this.unapplied.add(describeSubject(item));
     return undefined;
+  }
+
+  /** A key that the file names without a secret stands for the one that it has had. */
+  #isRevoked(item: AgendaItem): boolean {
+    if (!isSecret(item)) return false;
+    const hasSecret = (item.value as AccessKeyValue)?.secret !== undefined;
+    return hasSecret ? this.ledger.isRevoked(item) : this.agenda.history(item).past !== undefined;
+  }
+
+  /** `ostraka apply` with another version of the file is a command too. */
+  #wasSetByCommand(item: AgendaItem, wanted: string, stored: string): boolean {
+    const { applied, started } = this.agenda.history(item);
+    const hasFileChanged = item.origin === 'list' ? typeof started === 'string' : started !== wanted;
+    if (!hasFileChanged) return true;
+    // A new secret undoes nothing, and a new server has a schedule that nobody has chosen.
+    if (isSecret(item) || (isPoolWide(item) && applied === undefined)) return false;
+    return stored !== (applied ?? initialForm(item, this.agenda.pool));
   }
 
   /** A key whose secret is unknown need not be created if it is not to work. */
@@ -170,17 +157,6 @@ export class Planner {
     if (item.kind !== 'key' || item.field !== EXISTS || isInPool(item, this.agenda.pool)) return false;
     const isDisabled = this.agenda.wanted(sibling(item, 'disabled')) === true;
     return (item.value as AccessKeyValue)?.secret === undefined && isDisabled;
-  }
-
-  /** A command corrects all drift. A start follows only the changes of its own file, and revives nothing (I20). */
-  #mayChange({ item, change, state }: PlannedStep, { applied, started }: ManagedEntry, wanted: string): boolean {
-    if (!this.agenda.mode.atStart) return true;
-    // If another file has set the value, going back to the server's file must still close what that one has opened.
-    if (state !== 'drifted') return started !== wanted || onlyRestricts(change);
-    if (started === wanted) return false;
-    const hasFileChanged = started === null || applied !== wanted;
-    // A secret that the key has never had revives nothing.
-    return hasFileChanged && (change.grants !== true || isCredential(item));
   }
 
   #decideLeftOver(item: AgendaItem): PlannedStep | undefined {
@@ -196,24 +172,15 @@ export class Planner {
     return undefined;
   }
 
-  /** Reports why a step cannot be carried out, if so. A failure holds up only what would be unsafe without it (I16). */
+  /** Reports why a step cannot be carried out, if so. */
   #isPossible(step: PlannedStep): boolean {
     const { item, change } = step;
-    const { needs = [], grants = false, restricts = false } = change;
-    const absent = needs.find((subject) => !isInPool(sibling(subject, EXISTS), this.agenda.pool));
-    const blocks = (subject: Subject): boolean => {
-      const wasToRestrict = this.#broken.get(subjectId(subject));
-      return grants && wasToRestrict !== undefined && (wasToRestrict || !restricts);
-    };
-    const broken = [item, ...needs].find(blocks);
-    const hasFailed = absent !== undefined && this.#failedSubjects.has(subjectId(absent));
-
-    if (broken !== undefined || hasFailed) {
-      const cause = describeSubject(broken ?? absent ?? item);
-      this.fail(step, new OperatingError('ECANCELED', `another entry of the ${cause} was refused`));
+    const absent = change.needs?.find((subject) => !isInPool(sibling(subject, EXISTS), this.agenda.pool));
+    // What has failed may have been a limit on this access.
+    if (this.#hasFailed && change.grants === true && !this.agenda.mode.dryRun) {
+      this.fail(step, new OperatingError('ECANCELED', 'an earlier change has failed'));
     } else if (absent !== undefined && this.agenda.get(sibling(absent, EXISTS))?.origin === 'file') {
       this.#tell('skipped', step, { reason: `It needs the ${describeSubject(absent)}.` });
-      this.ledger.noteSkipped(item);
     } else if (absent !== undefined) {
       const reference =
         this.agenda.get(sibling(item, absent.kind, absent.name)) ?? this.agenda.get(sibling(item, 'owner'));
@@ -251,8 +218,8 @@ export class Planner {
   }
 
   fail(step: PlannedStep, error: OperatingError): void {
-    const { grants = false, restricts = false } = step.change;
-    this.#noteFailure(step.item, restricts, restricts || !grants);
+    this.#hasFailed ||= step.state !== 'left-over';
+    this.unapplied.add(describeSubject(step.item));
     this.#tell('failed', step, { reason: describeError(error), code: error.code });
   }
 }

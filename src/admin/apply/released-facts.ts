@@ -1,9 +1,10 @@
 /**
- * Takes over the record of release 0.5, so that what was revoked under it stays revoked. That record has only digests
- * (released-record.ts), so an entry is looked up when a file first names it. The old record stays as it is, because
- * that release may still use it.
+ * Takes over the record of release 0.5, so that what was revoked under it stays revoked. That record has only facts:
+ * the digest of a topic, followed by that of its value. An entry is therefore looked up when a file first names it.
  */
 import { sha256Of } from '../../base/crypto/sha256.js';
+import { crashOnBug } from '../../base/errors.js';
+import { appliedFactsKey, decodeSetting } from '../../metadata/index/schema/pool-rows.js';
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import type { ManagedRecord } from '../../pool/managed-entries.js';
 import type { Pool } from '../../pool/pool.js';
@@ -12,12 +13,25 @@ import { LIST_ITEMS, type AccessKeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
 import { describeSubject, entryId, parseDocument, sibling } from './entries.js';
 import { getField, isCredential, recordedForm, storedForm } from './fields.js';
-import { readFacts, factTopic } from './released-record.js';
 import { ruleMeaning } from './rule-fields.js';
 
 /** The recorded form of a value that was applied, and that neither the file nor the pool has. */
 const UNKNOWN_VALUE = '#';
 const RELEASE = '0.5';
+
+const factTopic = (fact: string): string => fact.slice(0, FACT_HALF_CHARACTERS);
+
+/** Returns the recorded facts, or undefined if the row is damaged or the pool has lost the key of its secrets. */
+async function readFacts({ index, secrets }: Pool): Promise<string[] | undefined> {
+  const row = await index.get(appliedFactsKey());
+  if (row === undefined) return [];
+  try {
+    return secrets.open(decodeSetting(row)).match(/\S+/g) ?? [];
+  } catch (error) {
+    crashOnBug(error);
+    return undefined;
+  }
+}
 
 const digest = (...parts: unknown[]): string =>
   sha256Of(JSON.stringify(parts)).toString('base64url').slice(0, FACT_HALF_CHARACTERS);
@@ -75,7 +89,7 @@ export async function adoptReleasedFacts(
     const wanted = recordedForm(item, item.value);
     // If the old record cannot be read, a start must take each entry for applied.
     if (stored === undefined && agenda.mode.atStart && own === undefined) {
-      record.set(id, { applied: wanted, started: null });
+      record.set(id, { applied: wanted });
     }
 
     const wantedFacts = releasedFacts(item, item.value, agenda);

@@ -86,8 +86,8 @@ function changeRule(entry: ConfigEntryName, rule: Rule | null, view: PlanView): 
   const lost = lostRestraints(rule, before);
   const loss = `the rule would lose its ${lost}. If you mean that, set it to none and add another`;
   // To an operator who prunes, a field that the file omits is a left-over. A start may have read a file that is cut
-  // short, so it widens a rule only back to an earlier form.
-  const mayWiden = view.mode.prune && (!view.mode.atStart || view.hadValue(entry, rule));
+  // short.
+  const mayWiden = view.mode.prune && !view.mode.atStart;
   return {
     action: `set the lifecycle rule "${id}"`,
     requests: storeRule(entry, rule, isDisabled === true),

@@ -4,7 +4,6 @@ import type { ManagedRecord } from '../../pool/managed-entries.js';
 import type { OperationContext, Origin } from '../api/operation-context.js';
 import { UNAPPLIED_NAMES_MAX } from '../limits.js';
 import { Agenda, recordedEntries, type AgendaItem } from './agenda.js';
-import { findSharedEntries } from './conflicts.js';
 import {
   entryId,
   EXISTS,
@@ -54,13 +53,13 @@ class ApplyPass {
     const { context, file, mode } = this;
     await settlePending(context, this.#send, record);
     const managed = recordedEntries(record, mode).flatMap(([entry, { files }]) =>
-      files?.includes(file.name) ? entry : [],
+      files?.[0] === file.name ? entry : [],
     );
     const buckets = (entries: typeof managed): string[] =>
       entries.flatMap(({ kind, name }) => (kind === 'bucket' ? name : []));
     const listed = new Set(buckets([...file.entries]));
     const pool = await readPoolState(context, this.#send, {
-      subjects: [...file.entries, ...file.mistakes, ...managed],
+      subjects: [...file.entries, ...managed],
       prunableBuckets: new Set(buckets(managed).filter((name) => !listed.has(name))),
       partition: mode.partition,
     });
@@ -73,7 +72,7 @@ class ApplyPass {
     this.observer.report(notice('warning', '', LOST_RECORD));
     if (!this.mode.atStart) return;
     for (const item of items.filter((each) => each.origin === 'file' && record.isLost(entryId(each)))) {
-      record.set(entryId(item), { applied: recordedForm(item, item.value), started: null });
+      record.set(entryId(item), { applied: recordedForm(item, item.value) });
     }
   }
 
@@ -85,12 +84,12 @@ class ApplyPass {
     await adoptReleasedFacts(context.pool, items, agenda, record);
 
     const ledger = new ApplyLedger(record, agenda, file.name);
-    const planner = new Planner(agenda, ledger, file.mistakes, (finding) => observer.report(finding));
+    const planner = new Planner(agenda, ledger, (finding) => observer.report(finding));
     const execute = mode.dryRun
       ? await rehearsingExecutor(context, this.origin)
       : poolExecutor(context, this.#send, record, mode);
-    for (const finding of ledger.noteDropped()) observer.report(finding);
-    planner.refuseConflicts(items);
+    ledger.noteRevocations();
+    ledger.noteDropped();
     Object.assign(observer.progress, { total: items.length, examined: 0 });
     try {
       for (const item of items) {
@@ -105,8 +104,7 @@ class ApplyPass {
     }
 
     observer.progress.unchanged = planner.unchanged;
-    const remarks = [...findSharedEntries(items, agenda), ...findIdleEntries(items, agenda)];
-    for (const finding of remarks) observer.report(finding);
+    for (const finding of findIdleEntries(items, agenda)) observer.report(finding);
     return planner;
   }
 
@@ -160,25 +158,8 @@ function describeProblem(unapplied: ReadonlySet<string>): string {
   return `The server has not applied all that its file says about ${names}${more}. "ostraka apply --dry-run" says why`;
 }
 
-/** A server that has nothing to serve yet starts only with its whole file, and changes nothing otherwise. */
-async function refusesFirstStart(
-  context: OperationContext,
-  origin: Origin,
-  file: FileContents,
-  mode: ApplyMode,
-  observer: ApplyObserver,
-) {
-  const findings: ApplyFinding[] = [];
-  const collector = { ...observer, report: (finding: ApplyFinding) => void findings.push(finding) };
-  const rehearsal = new ApplyPass(context, origin, file, { ...mode, dryRun: true }, collector);
-  await rehearsal.run(await context.pool.managed.read());
-  const failures = findings.filter(({ outcome }) => outcome === 'failed');
-  for (const failure of failures) observer.report(failure);
-  return failures.length + file.mistakes.length > 0;
-}
-
 /**
- * Applies a file to the pool, or rehearses that in a dry run. The observer gets the findings.
+ * Applies a file to the pool, unless its rehearsal fails or the run is dry. The observer gets the findings.
  * @throws OperatingError if the pool's state cannot be read, or if the run is cancelled
  */
 export async function applyFile(
@@ -189,18 +170,24 @@ export async function applyFile(
   observer: ApplyObserver,
 ): Promise<void> {
   const { managed, namespace } = context.pool;
-  const isFirstStart = mode.atStart && namespace.metadataStore.counters.inodes <= 1;
-  if (isFirstStart && (await refusesFirstStart(context, origin, file, mode, observer))) {
-    observer.progress.stops_server = true;
-    return;
+  const findings: ApplyFinding[] = [];
+  const collector = { ...observer, report: (finding: ApplyFinding) => void findings.push(finding) };
+  const rehearsal = new ApplyPass(context, origin, file, { ...mode, dryRun: true }, collector);
+  let { unapplied } = await rehearsal.run(await managed.read());
+  const mistakes = findings.filter(({ outcome, state }) => outcome === 'failed' && state !== 'left-over');
+  const isEmpty = namespace.metadataStore.counters.inodes <= 1;
+  if (mistakes.length > 0 || mode.dryRun) {
+    for (const finding of mistakes.length > 0 ? mistakes : findings) observer.report(finding);
+  } else {
+    const pass = new ApplyPass(context, origin, file, mode, observer);
+    ({ unapplied } = await managed.edit((record) => pass.run(record)));
   }
 
-  const pass = new ApplyPass(context, origin, file, mode, observer);
-  const planner = mode.dryRun ? await pass.run(await managed.read()) : await managed.edit((record) => pass.run(record));
-  const isComplete = planner.unapplied.size === 0;
-  observer.progress.unapplied = planner.unapplied.size;
-  observer.progress.stops_server = planner.lacksRestriction || (isFirstStart && !isComplete);
+  const isComplete = unapplied.size === 0;
+  observer.progress.unapplied = unapplied.size;
+  observer.progress.stops_server = mode.atStart && isEmpty && !isComplete;
   if (mode.dryRun) return;
-  if (mode.atStart && !isComplete) managed.problem = { file: file.name, message: describeProblem(planner.unapplied) };
-  else if (isComplete && (mode.atStart || managed.problem?.file === file.name)) managed.problem = undefined;
+  if (mode.atStart && !isComplete) managed.problem = { file: file.name, message: describeProblem(unapplied) };
+  else if (isComplete && (mode.atStart || (managed.problem?.file ?? file.name) === file.name))
+    managed.problem = undefined;
 }

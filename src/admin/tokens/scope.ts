@@ -52,8 +52,6 @@ export function scopeRefusal(
 
   // A token that may begin long work may take its later steps.
   const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(getName)];
-  // The tokens that release 0.5 needed for `ostraka apply` keep working.
-  if (name === 'apply-config' || name === 'apply-more') names.push('apply-record');
   return scope.some((pattern) => names.some((each) => matches(pattern, each)))
     ? undefined
     : `the token's scope lacks "${name}"`;

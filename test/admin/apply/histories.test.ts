@@ -4,6 +4,7 @@
  * - After `apply --prune` of a file, the pool equals a new one that was given only that file, apart from what the file
  *   does not name and the operator has changed by hand.
  * - A start gives nobody access, and lets no rule delete, unless the part of its file that concerns this has changed.
+ * - No run gives a key a secret that a command has revoked.
  * - A dry run changes nothing, and lists what the real run then does.
  *
  * OSTRAKA_SEEDS=FIRST-LAST chooses other histories.
@@ -63,12 +64,17 @@ class History {
   #starts: Start[] = [{ file: emptyFile(), prune: false }];
   /** The beginnings of the paths that were changed by hand. */
   readonly #touched = new Set<string>();
+  readonly #revoked = new Set<string>();
 
   constructor(
     private readonly dice: Dice,
     public server: SimulatedServer,
     private readonly hasOperator: boolean,
   ) {}
+
+  #secrets(): Map<string, string> {
+    return new Map(this.server.host.store.accounts.accessKeys().map(({ id, secret }) => [id, secret]));
+  }
 
   #kill(): Kill | undefined {
     const { dice } = this;
@@ -82,6 +88,7 @@ class History {
     mode: { prune: boolean; atStart?: boolean; dryRun?: boolean },
     kill?: Kill,
   ): Promise<Outcome> {
+    const before = this.#secrets();
     const outcome = await this.server.apply(await contents(file), mode, kill);
     const lines = outcome.findings.map(
       ({ outcome: what, subject, action, reason = '' }) => `\n    ${what} ${subject}: ${action} ${reason}`,
@@ -89,6 +96,9 @@ class History {
     this.log.push(
       `${JSON.stringify(mode)} ${outcome.isKilled ? 'killed' : ''} ${JSON.stringify(file)}${lines.join('')}`,
     );
+    for (const [id, secret] of this.#secrets()) {
+      assert(before.get(id) === secret || !this.#revoked.has(secret), `the revoked secret of ${id} works again`);
+    }
     counts.kills += Number(outcome.isKilled);
     counts.drift += outcome.findings.filter(({ state }) => state === 'drifted').length;
     counts.pruned += outcome.findings.filter((each) => each.state === 'left-over' && each.outcome === 'changed').length;
@@ -104,8 +114,12 @@ class History {
   async changeByHand(): Promise<void> {
     for (let tries = this.hasOperator ? 4 : 0; tries > 0; tries--) {
       const [request, paths] = drawHandChange(this.dice);
+      const before = this.#secrets();
       const isDone = await this.server.request(request).then(() => true, orElse(false));
       if (!isDone) continue;
+      for (const [id, secret] of before) {
+        if (this.#secrets().get(id) !== secret) this.#revoked.add(secret);
+      }
       this.log.push(`by hand: ${JSON.stringify(request)}`);
       for (const path of paths) this.#touched.add(path);
     }
@@ -155,11 +169,14 @@ class History {
     const actual = await describePool(this.server);
     for (const path of new Set([...expected.keys(), ...actual.keys()])) {
       const isOperators = !namesPath(file, path) && [...this.#touched].some((start) => path.startsWith(start));
-      if (!isOperators) assert.equal(actual.get(path), expected.get(path), `${path} is as in a new pool`);
+      const isRevoked = outcome.findings.some(
+        ({ outcome: what, subject }) => what === 'skipped' && subject === `key "${path.split('/')[1]}"`,
+      );
+      if (!isOperators && !isRevoked) assert.equal(actual.get(path), expected.get(path), `${path} is as in a new pool`);
     }
     const again = await this.#run(file, { prune: true });
     assert.deepEqual(
-      again.findings.filter(({ outcome: what }) => what !== 'warning'),
+      again.findings.filter(({ outcome: what }) => what !== 'warning' && what !== 'skipped'),
       [],
       'a second run finds nothing',
     );

@@ -71,7 +71,7 @@ await t.test('pruning deletes no data, and leaves the protections of a bucket th
     'changed key "shop-key": delete',
     'changed user "shop": delete',
     'kept bucket "data": delete',
-    'kept snapshots: keep 0 hourly',
+    'kept snapshots: keep 0 hourly, and delete 3 snapshots for good',
   ]);
   t.match(await server.request({ verb: 'bucket-show', name: 'data' }), { versioning: 'enabled', public: 'no' });
   await apply('snapshots: { hourly: 5, monthly: 1 }');
@@ -79,78 +79,28 @@ await t.test('pruning deletes no data, and leaves the protections of a bucket th
   t.ok(snapshots > 2 && pool.namespace.snapshots.all().length === snapshots);
 });
 
-await t.test('a file prunes only its own entries, and a start only those that it has had', async (t) => {
-  const { apply } = await scene();
-  await apply('name: team\nusers: { ann: { keys: { ann-key: { secret-env: S1 } } } }');
-  await apply('users: { ann: {}, bob: {} }', START);
-  await apply('users: { ann: {}, bob: {}, eve: {} }');
-  t.same(await apply('users: { ann: {}, bob: {} }', { ...START, ...PRUNE }), [
-    'left-over user "eve": delete',
-    'changed user "eve": detach the policy "own-buckets"',
-    'shared user "ann": ',
-  ]);
-  t.same(await apply('users: { eve: {} }', { ...START, ...PRUNE }), ['changed user "bob": delete']);
-});
-
-await t.test('an entry of two files stays until both have dropped it, and so does a part of a user', async (t) => {
-  const { apply } = await scene();
-  const locked = 'buckets: { data: { object-lock: true, retention: 30d } }';
-  await apply(`name: first\n${locked}\nusers: { ann: { keys: { ann-key: { secret-env: S1 } } } }`);
-  await apply(`name: second\n${locked}\nusers: { ann: {} }`);
-  t.same(await apply('name: second\nbuckets: { data: {} }\nusers: { ann: {} }', PRUNE), []);
-  t.match(await apply('name: first\nbuckets: { data: { object-lock: true } }'), [
-    'kept user "ann": delete',
-    'left-over bucket "data": remove the retention',
-    'left-over key "ann-key": delete',
-  ]);
-  t.match(await apply('name: second\nbuckets: { data: {} }', PRUNE), ['kept user "ann": delete with 1 other key']);
-});
-
-await t.test('a file that contradicts another is refused, unless it only takes access away', async (t) => {
+await t.test('an entry belongs to one file, until that has dropped it', async (t) => {
   const { server, apply } = await scene();
-  const first = `name: first\nusers: { ann: { policies: [read-only] } }\nbuckets: { data: { owner: ann, policy: ${PUBLIC} } }`;
-  await apply(first, START);
+  await apply(`name: first\n${SHOP}\nbuckets: { data: {} }`);
   const before = await describePool(server);
-  const claim =
-    'users: { ann: { policies: [admin] } }\nbuckets: { data: { owner: bob, lifecycle: { all: { expire: 1d } } } }';
-  t.same(await apply(`name: second\n${claim}`, PRUNE), [
-    'failed user "ann": set the policies',
-    'failed bucket "data": give it to the user "bob"',
-    'failed bucket "data": set the lifecycle rule "all"',
-  ]);
+  const second = `name: second\n${SHOP}\nbuckets: { more: {} }`;
+  const refused = ['user "shop"', 'key "shop-key"'].map((subject) => `failed ${subject}: apply this entry`);
+  t.same(await apply(second, PRUNE), refused);
+  t.same(await apply(SHOP), refused, 'also for a file without a name');
   t.same(await describePool(server), before);
 
-  t.same(await apply('name: second\nbuckets: { data: { policy: none } }'), [
-    'kept user "ann": delete',
-    'changed bucket "data": remove the policy',
-    'warning bucket "data": remove the policy',
-  ]);
-  t.same(await apply(first, START), ['skipped bucket "data": set a public policy']);
-  t.same(await apply(first), ['failed bucket "data": set a public policy']);
-  await apply('name: second\nusers: {}', PRUNE);
-  t.same(await apply(first), ['changed bucket "data": set a public policy']);
+  await apply('name: first\nbuckets: { data: {} }');
+  t.same(await apply(second, PRUNE), ['changed bucket "more": create']);
+  t.same(await apply('name: first\nbuckets: { data: {} }', PRUNE), []);
 });
 
-await t.test('a file says that an earlier name of it still holds its entries', async (t) => {
+await t.test('a second file can add to a user, which then outlasts the first', async (t) => {
   const { apply } = await scene();
-  await apply(`name: old\n${SHOP}`);
-  t.same(await apply(SHOP, PRUNE), ['shared user "shop": '], 'also one without a name');
-  t.same(await apply(`name: new\n${SHOP}`, PRUNE), ['shared user "shop": ']);
-  t.same(await apply('name: old\nusers: {}', PRUNE), ['kept user "shop": delete', 'kept key "shop-key": delete']);
-  t.same(await apply(`name: new\n${SHOP}`, PRUNE), []);
-
-  await apply(SHOP, PRUNE);
-  t.match(await apply('name: new\nusers: {}', PRUNE), { 1: 'changed user "shop": delete' }, 'which has no share');
-});
-
-await t.test('a shared list can shrink', async (t) => {
-  const { apply } = await scene();
-  await apply(`name: first\n${SHOP}`);
-  const findings = await apply('name: second\nusers: { shop: { policies: [] } }');
-  t.same(
-    findings,
-    ['changed', 'warning'].map((outcome) => `${outcome} user "shop": detach the policy "read-write"`),
-  );
+  await apply('name: first\nusers: { ann: { policies: [read-only] } }');
+  const second = 'name: second\nusers: { ann: { keys: { ann-key: { secret-env: S1 } } } }';
+  t.same(await apply(second, PRUNE), ['changed key "ann-key": create for the user "ann"']);
+  t.match(await apply('name: first\nusers: {}', PRUNE), ['kept user "ann": delete', 'changed user "ann": detach']);
+  t.same(await apply(second, PRUNE), []);
 });
 
 await t.test('pruning gives nobody access by way of a bucket or a user that stays', async (t) => {
@@ -186,30 +136,21 @@ await t.test('a file that is cut short or empty makes no start grant or delete a
   await apply(whole, mode);
   await server.request({ verb: 'user-set', name: 'shop', disabled: true });
   t.same(await apply('buckets: { data: { lifecycle: { old: { expire: 1d } } } }', mode), [
-    'left-over bucket "data": switch Block Public Access off',
     'failed bucket "data": set the lifecycle rule "old"',
+  ]);
+  t.same(await apply('buckets: { data: {} }', mode), [
+    'left-over bucket "data": switch Block Public Access off',
+    'changed bucket "data": remove the lifecycle rule "old"',
     'changed key "shop-key": delete',
     'changed user "shop": delete',
   ]);
-  t.same(await apply(whole, mode), [
-    'skipped user "shop": create with policy "read-write"',
-    'skipped key "shop-key": create for the user "shop"',
-  ]);
+  t.equal((await apply(whole, mode)).at(-1), 'skipped key "shop-key": create for the user "shop"');
 
   const open = `buckets: { data: { private: false, policy: ${PUBLIC} } }`;
   await apply(open, START);
   await apply('buckets: { data: { policy: none } }');
   await apply('', START);
   t.match(await apply(open, START), ['skipped bucket "data": set a public policy']);
-});
-
-await t.test('a start goes back to an earlier rule, even if that has no filter', async (t) => {
-  const { apply } = await scene();
-  const mode = { ...START, ...PRUNE };
-  const earlier = 'buckets: { data: { lifecycle: { old: { expire: 10y } } } }';
-  await apply(earlier, mode);
-  await apply(earlier.replace('10y', '1d, prefix: logs/'), mode);
-  t.match(await apply(earlier, mode), ['changed bucket "data": set the lifecycle rule "old"', 'warning']);
 });
 
 await t.test('compliance mode comes only with the period of the file', async (t) => {
@@ -223,35 +164,65 @@ await t.test('compliance mode comes only with the period of the file', async (t)
     });
   await apply(file('retention: 7d, compliance: false'), START);
   await setByHand('compliance');
-  t.match(await apply(file('retention: 20y, compliance: false'), START), { 1: 'failed bucket "data": retain for 20' });
+  t.match(await apply(file('retention: 20y, compliance: false'), START), ['failed bucket "data": retain for 20']);
 
   await apply(file('retention: 7d, compliance: false'));
   await setByHand('governance');
-  t.match(await apply(file('retention: 7d, compliance: true'), START), { 1: 'failed bucket "data": retain for 9000' });
+  t.match(await apply(file('retention: 7d, compliance: true'), START), ['failed bucket "data": retain for 9000']);
   t.match(await apply(file('retention: 7d, compliance: true')), {
     1: 'changed bucket "data": retain for 7 days, in c',
   });
 });
 
-await t.test(
-  'a rotation that fails keeps the old key, and a secret that is left out shows in the health',
-  async (t) => {
-    const { server, apply } = await scene();
-    const mode = { ...START, ...PRUNE };
-    await server.request({ verb: 'bucket-create', name: 'data' });
+await t.test('a secret that only the file has replaced can return', async (t) => {
+  const { apply } = await scene();
+  for (const mode of [START, {}]) {
     await apply(SHOP, mode);
-    t.same((await apply(SHOP.replace('shop-key', 'next-key').replace('S0', 'UNSET'), mode)).sort(), [
-      'failed key "next-key": create for the user "shop"',
-      'left-over key "shop-key": delete',
-    ]);
     await apply(SHOP.replace('S0', 'S1'), mode);
-    t.same(await apply(SHOP, mode), ['skipped key "shop-key": replace the secret']);
-    t.match(server.host.pool.managed.problem, { message: 'key "shop-key"' });
-  },
-);
+    t.same(await apply(SHOP, mode), ['changed key "shop-key": replace the secret']);
+  }
+});
+
+for (const [what, request] of Object.entries({
+  deleted: { verb: 'key-delete', id: 'shop-key' },
+  replaced: { verb: 'key-secret', id: 'shop-key', secretKey: 'dummy-by-hand' },
+  disabled: { verb: 'key-set', id: 'shop-key', disabled: true },
+  'deleted with its user': { verb: 'user-delete', name: 'shop' },
+} as const)) {
+  await t.test(`a secret that a command has ${what} never works again`, async (t) => {
+    const { server, apply } = await scene();
+    const works = (secret: string): boolean =>
+      server.host.store.accounts.accessKeys().some((key) => key.secret === `dummy-secret-${secret}` && !key.disabled);
+    await apply(SHOP, PRUNE);
+    await server.request(request);
+    for (const text of [SHOP, 'users: {}', SHOP, SHOP.replace('shop-key', 'other-name')]) {
+      await apply(text, PRUNE);
+      await apply(text, { ...START, ...PRUNE });
+      t.notOk(works('S0'), text);
+    }
+    await apply(SHOP.replace('S0', 'S1'), START);
+    t.ok(works('S1'), 'a new secret does');
+  });
+}
+
+await t.test('a start corrects drift, unless that undoes a restriction', async (t) => {
+  const { server, apply } = await scene();
+  const text = `${SHOP}\nbuckets: { data: { private: false, quota: { bytes: 9M } } }`;
+  await apply(text, START);
+  await server.request({ verb: 'policy-attach', policies: ['admin'], users: ['shop'] });
+  await server.request({ verb: 'bucket-set', name: 'data', private: true });
+  await server.request({ verb: 'quota-set', bucket: 'data', bytes: 1000 });
+  t.match(await apply(text, START), {
+    length: 3,
+    0: 'changed user "shop": detach the policy "admin"',
+    1: 'skipped bucket "data": switch Block Public Access off',
+    2: 'skipped bucket "data": limit',
+  });
+  t.match(await apply(text), { length: 2, 0: 'changed', 1: 'changed' });
+});
 
 await t.test('a start with an unchanged file closes what another file has opened, and opens nothing', async (t) => {
-  const { server, apply } = await scene();
+  const { apply } = await scene();
   const text = `${SHOP}\nbuckets: { data: { policy: none } }`;
   await apply(text, START);
   await apply(`buckets: { data: { policy: ${PUBLIC} } }`, PRUNE);
@@ -260,7 +231,6 @@ await t.test('a start with an unchanged file closes what another file has opened
     'changed bucket "data": remove the policy',
     'skipped key "shop-key": create for the user "shop"',
   ]);
-  t.match(server.host.pool.managed.problem, { message: 'user "shop", key "shop-key"' });
 });
 
 await t.test('a kill at any request leaves a record with which a rollback and a revocation hold', async (t) => {
@@ -281,37 +251,34 @@ await t.test('a kill at any request leaves a record with which a rollback and a 
   }
 });
 
-await t.test('a failure costs only its entry, and holds up what would be unsafe without it', async (t) => {
+await t.test('a file with an entry that the pool would refuse changes nothing', async (t) => {
   const { server, run } = await scene();
   await run(`${SHOP}\nbuckets: { data: {} }`);
+  const before = await describePool(server);
+  const text = "users: { new: {} }\nbuckets: { data: { lifecycle: { cold: { transition: '9d:NOWHERE' } } } }";
+  const { findings, stopsServer } = await run(text, { ...START, ...PRUNE });
+  t.same([findings.map(line), stopsServer], [['failed bucket "data": set the lifecycle rule "cold"'], false]);
+  t.same(await describePool(server), before);
+  t.match(server.host.pool.managed.problem, { message: 'bucket "data"' });
+  t.ok((await (await scene()).run(text, START)).stopsServer, 'an empty server does not start');
+});
+
+await t.test('after a failure, a run grants nothing more', async (t) => {
+  const { server, run } = await scene();
+  await run(`${SHOP}\nbuckets: { data: {} }`, START);
   server.onRequest = ({ verb }) => void (verb === 'policy-attach' && refuse('EIO', 'injected'));
   const text = `policies: { barred: ${DENY} }
-users: { shop: { policies: [barred], uid: 7, keys: { new-key: { secret-env: S1 }, shop-key: { disabled: true } } } }
-buckets: { data: { lifecycle: { cold: { transition: '9d:NOWHERE' }, old: { expire: 9d } } } }`;
-  const { findings, stopsServer } = await run(text, START);
-  t.same(findings.map(line), [
+users: { shop: { policies: [barred], keys: { new-key: { secret-env: S1 }, shop-key: { disabled: true } } } }
+buckets: { data: {} }`;
+  t.same((await run(text, START)).findings.map(line), [
     'changed policy "barred": create',
     'failed user "shop": attach the policy "barred"',
     'changed user "shop": detach the policy "read-write"',
-    'failed user "shop": set the uid to 7',
-    'failed bucket "data": set the lifecycle rule "cold"',
-    'changed bucket "data": set the lifecycle rule "old"',
     'failed key "new-key": create for the user "shop"',
     'changed key "shop-key": disable',
   ]);
-  t.ok(stopsServer);
-
   server.onRequest = () => undefined;
-  t.match(await run(text, START), { stopsServer: false, findings: { length: 4 } }, 'the next start completes it');
-});
-
-await t.test('a mistake may hide a subject, so nothing is pruned, unless only a secret is unusable', async (t) => {
-  const { apply } = await scene();
-  const text = 'users:\n  ann: { keys: { ann-key: { secret-env: S0 } } }\n  bob:\n    uid: 7\n  eve: {}';
-  await apply(text);
-  const slipped = await apply(text.replace('  eve', '    eve'), PRUNE);
-  t.match(slipped, { length: 2, 0: 'left-over user "eve": delete' });
-  t.same(await apply(text.replace('S0', 'UNSET').replace('  eve: {}', ''), PRUNE), ['changed user "eve": delete']);
+  t.match(await run(text, START), { findings: { length: 2 } }, 'the next start completes it');
 });
 
 await t.test('a key follows a renamed user in one step, and stays as revoked as it was', async (t) => {
@@ -360,7 +327,7 @@ await t.test('a leaver who cannot be deleted is disabled, and a bucket that stay
 });
 
 await t.test('a start closes what a reverted version of its file has opened', async (t) => {
-  const { server, apply } = await scene();
+  const { apply } = await scene();
   const mode = { ...START, ...PRUNE };
   const file = (days: number, more = ''): string =>
     `buckets: { data: { lifecycle: { old: { expire: ${days}d }${more} } } }`;
@@ -373,10 +340,8 @@ await t.test('a start closes what a reverted version of its file has opened', as
     'changed bucket "data": remove the policy',
     'changed bucket "data": remove the lifecycle rule "purge"',
     'changed bucket "data": set the lifecycle rule "old"',
-    'left-over user "ann": delete',
-    'changed user "ann": detach the policy "own-buckets"',
+    'changed user "ann": delete',
   ]);
-  t.match(server.host.pool.managed.problem, { message: 'user "ann"' });
 });
 
 await t.test("a rule that somebody adds is named, and a user's last group is not replaced by a policy", async (t) => {

@@ -180,7 +180,6 @@ t.test('a read-only token changes nothing, and reads no file or key', async (t) 
     'user-import',
     'key-secret',
     'apply-config',
-    'apply-record',
     'target-test',
   ];
   disclosing.push('migrate-buckets');

@@ -73,7 +73,6 @@ async function accounts(call: Call): Promise<void> {
   const { access_key: id } = await call('key-create', { user: 'kept', expires: inAnHour() });
   await call('user-import', { archive: archiveOf(), rootUser: 'root', replace: false, dryRun: true, uid: 1, gid: 1 });
   await call('key-secret', { id, secretKey: 'dummy-secret', dryRun: false });
-  await call('apply-record', { facts: ['0123456789abcdef'], store: 'add' });
   const contents = gzipSync(JSON.stringify({ name: 'tour', entries: [], mistakes: [] })).toString('base64');
   await call('apply-config', { contents, prune: true, dryRun: false, atStart: false });
   await call('key-set', { id, disabled: false });

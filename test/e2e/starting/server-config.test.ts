@@ -5,14 +5,11 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import type { ApplyReport } from '../../../src/cli/commands/apply/apply-config.js';
-import { resolveUserFolders, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
 import { extract } from '../../support/golden.js';
 import { TestServer } from './rig.js';
 
 const SHOP = { accessKeyId: 'shop-key', secretAccessKey: 'dummy-second' };
-const LEAKED_KEY_FACT = '1WTAXWgkyBbdM2cF';
 const PUBLIC =
   "{ Statement: { Effect: Allow, Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::data/*' } }";
 
@@ -31,54 +28,47 @@ await t.test('what was revoked under release 0.5 stays so, and its file still ch
 
   await server.start(words);
   t.same(server.stdout.match(/^(user|key|bucket|snapshots|setting).*/gm), [
+    'user "shop": detach the policy "write-only"',
     'user "shop": limit the bytes to 2.0 GiB',
     'bucket "data": set the lifecycle rule "kept"',
+    'setting "scrub-interval": set to 14d (drifted)',
   ]);
-  t.equal(server.stderr.match(/did not/g)?.length, 12, server.stderr);
+  t.equal(server.stderr.match(/did not/g)?.length, 10, server.stderr);
   t.equal(await server.stop(), 0);
 
   await server.start(words, { SHOP_SECRET: 'dummy-first' });
-  t.match(server.stderr, 'key "shop-key": did not replace the secret. It was revoked');
+  t.match(server.stderr, 'key "shop-key": did not replace the secret. A command has revoked');
   t.notMatch(server.stdout, /^(user|bucket|snapshots|setting|key "shop)/m, 'a second start revives nothing either');
   await server.put('object', 'text', SHOP);
 
   const report = await server.json<ApplyReport>('apply', 'main', file);
-  t.same(actionsIn(report.skipped).slice(0, 1), ['user "leaver": create']);
+  t.same(actionsIn(report.skipped).slice(0, 1), ['key "leaked-key": create for the user "shop"']);
   t.same(new Set(report.changes.map(({ state }) => state)), new Set(['drifted']));
-
-  // Release 0.5 asks for this fact before it creates the key "leaked-key" with the secret of SHOP.
-  const facts = [LEAKED_KEY_FACT];
-  const socket = await ControlClient.connect(poolPaths(resolveUserFolders(server.env, ownUid()), 'main').socket);
-  t.match(await socket?.request({ verb: 'apply-record', facts }), { known: facts }, 'the old record stays');
-  socket?.close();
 });
 
-await t.test('a server with data serves without a refused entry, unless that was to restrict access', async (t) => {
+await t.test('a server with data serves although its file has a mistake, which changes nothing', async (t) => {
   const server = await TestServer.create(t, { disks: 1 });
   const file = join(server.place.root, 'ostraka.yaml');
   const start = async (text: string): Promise<void> => {
     await writeFile(file, text);
     await server.start([...server.place.disks, '--config', file]);
   };
-  await t.rejects(start('buckets: { data: {}, Bad_Name: {} }'), /no pool was created/, 'a new pool needs all of it');
+  await t.rejects(start('buckets: { data: {}, Bad_Name: {} }'), /none of it was applied/, 'a new pool needs all of it');
   await start('buckets: { data: {} }');
   t.match(server.stdout, 'bucket "data": create');
   await server.put('object', 'text');
-  await server.stop();
 
-  await start('buckets: { data: { quota: { bytes: much }, versioning: true } }\nusers: { ann: { groups: [none] } }');
-  t.equal(await server.get('object'), 'text');
-  t.match(await server.json('bucket', 'show', 'main', 'data'), { versioning: 'enabled' });
-  t.match(await server.json('status', 'main'), {
-    health: 'degraded',
-    problems: [{ code: 'config', message: /bucket "data", user "ann"/ }],
-  });
-  await writeFile(file, 'buckets: { data: { versioning: true } }');
+  const versioned = 'buckets: { data: { versioning: true } }';
+  for (const mistake of ['users: { ann: { groups: [none] } }', 'users: { ann: { disabld: true } }', 'users: {']) {
+    await server.stop();
+    await start(`${versioned}\n${mistake}`);
+    t.equal(await server.get('object'), 'text');
+    t.match(await server.json('bucket', 'show', 'main', 'data'), { versioning: null });
+    t.match(await server.json('status', 'main'), { health: 'degraded', problems: [{ code: 'config' }] });
+  }
+  await writeFile(file, versioned);
   await server.ostraka(['apply', 'main', file]);
   t.match(await server.json('status', 'main'), { health: 'good' });
-  await server.stop();
-
-  await t.rejects(start('buckets: { data: { privat: true } }'), /there is no such field/);
 });
 
 await t.test('a backup with the accounts carries the revocations, and what the file manages', async (t) => {

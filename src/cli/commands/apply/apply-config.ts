@@ -6,7 +6,7 @@ import { FILE_CONTENTS_BYTES_MAX, FILE_ENTRIES_MAX, PACKED_CONTENTS_BYTES_MAX } 
 import type { AnswerOf, DaemonClient } from '../../../admin/operations.js';
 import { errnoName, errnoNumber, OperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { Output } from '../../shared/output.js';
-import { printMistakes, withPlace, type Config } from './config-file.js';
+import { withPlace, type Config } from './config-file.js';
 import { fileContents } from './file-entries.js';
 import type { Mistake } from './yaml-file.js';
 
@@ -21,7 +21,6 @@ export interface ApplyReport {
   readonly failed: Listed[];
   readonly left_over: Listed[];
   readonly kept: Listed[];
-  readonly shared: Listed[];
   readonly unchanged: number;
   readonly mistakes: Mistake[];
   readonly warnings: string[];
@@ -40,8 +39,8 @@ export interface ApplyResult {
 const STATE_SUFFIXES = { created: '', changed: '', drifted: ' (drifted)', 'left-over': ' (left over)' } as const;
 
 /** Returns true if the file says nothing about the pool. */
-export function isBlankConfig({ sections, mistakes }: Config): boolean {
-  return mistakes.length === 0 && Object.keys(sections).every((field) => field === 'name' || field === 'prune');
+export function isBlankConfig({ sections }: Config): boolean {
+  return Object.keys(sections).every((field) => field === 'name' || field === 'prune');
 }
 
 function packContents(config: Config, partition: ApplyMode['partition']): string {
@@ -49,7 +48,7 @@ function packContents(config: Config, partition: ApplyMode['partition']): string
   const json = Buffer.from(JSON.stringify(contents));
   const packed = gzipSync(json);
   const isTooLarge = json.length > FILE_CONTENTS_BYTES_MAX || packed.length > PACKED_CONTENTS_BYTES_MAX;
-  if (isTooLarge || Math.max(contents.entries.length, contents.mistakes.length) > FILE_ENTRIES_MAX) {
+  if (isTooLarge || contents.entries.length > FILE_ENTRIES_MAX) {
     const hint = 'Divide it into several files, and give each its own "name".';
     refuse('EINVAL', `the file has more than ${FILE_ENTRIES_MAX} entries, or too many large policies`, hint);
   }
@@ -136,24 +135,20 @@ export async function applyConfig(
   }
 
   const contents = packContents(config, partition);
-  printMistakes(output, config.file, config.mistakes);
   const { findings, progress } = await collectFindings(output, client, contents, mode);
   const list = (wanted: ApplyFinding['outcome']): Listed[] =>
     findings.flatMap(({ outcome, line, subject, action, state, reason }) =>
       outcome === wanted ? { line, subject, action, state, reason } : [],
     );
-  const refusals = findings.flatMap(({ code, line, subject, reason }) =>
+  const mistakes = findings.flatMap(({ code, line, subject, reason }) =>
     code === 'EINVAL' && line !== undefined ? { line, message: `${subject}: ${reason}` } : [],
   );
-  const ofFile = config.mistakes.map(({ line, message }) => ({ line, message }));
-  const mistakes = [...ofFile, ...refusals].sort((a, b) => a.line - b.line);
   const report = {
     changes: list('changed'),
     skipped: list('skipped'),
     failed: list('failed'),
     left_over: list('left-over'),
     kept: list('kept'),
-    shared: list('shared'),
     unchanged: progress.unchanged,
     mistakes,
     warnings: describeFindings(config, findings, mode),

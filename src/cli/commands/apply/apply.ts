@@ -47,8 +47,9 @@ The command compares the file with the pool, and with what the file said when it
 was last applied. It undoes changes that were made by other means, and names
 what has left the file. Pruning removes that, but never deletes an object.
 
-Without pruning, a key or a user that was revoked stays so, and the exit code is
-then 10. The sections are policies, groups, users, buckets, snapshots, settings:
+A file with a mistake changes nothing. A secret that a command has revoked stays
+revoked, and the exit code is then 10. The sections are policies, groups, users,
+buckets, snapshots and settings:
 
   prune: true
   users:
@@ -74,11 +75,12 @@ docs/reference/config-file.md lists all fields.`,
   output.result({ pool, file, dry_run: dryRun, ...report });
   output.line(summarise(pool, report, dryRun));
   if (error !== undefined) {
-    const outcome = dryRun ? 'not all of the file can be applied' : 'not all of the file was applied';
+    const amount = report.changes.length === 0 ? 'none' : 'not all';
+    const outcome = `${amount} of the file ${dryRun ? 'can be' : 'was'} applied`;
     refuse(error.code, `${outcome}: ${error.message}`, 'Remove the cause, and run the command again.');
   }
 
-  const differences = [report.changes, report.skipped, report.left_over, report.kept, report.shared].flat();
+  const differences = [report.changes, report.skipped, report.left_over, report.kept].flat();
   if (check && differences.length > 0) process.exitCode = exitCodes.found.code;
   else if (report.skipped.length > 0) process.exitCode = exitCodes.incomplete.code;
 });

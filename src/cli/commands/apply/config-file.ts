@@ -35,7 +35,6 @@ import {
   YamlFile,
   type Located,
   type Mistake,
-  type PlacedMistake,
   type Value,
 } from './yaml-file.js';
 
@@ -132,11 +131,11 @@ class ConfigReader {
       lifecycle: (all) => this.file.entries(all, (rule, id) => this.#rule(rule, id)),
     });
     if (fields.compliance !== undefined && !fields.retention?.value) {
-      this.file.note(fields.compliance.line, 'compliance: it needs a retention, such as 30d.', 'compliance');
+      this.file.note(fields.compliance.line, 'compliance: it needs a retention, such as 30d.');
       return { ...fields, compliance: undefined };
     }
     if (fields['object-lock']?.value === true && fields.versioning?.value === false) {
-      this.file.note(fields.versioning.line, 'versioning: Object Lock needs it.', 'versioning');
+      this.file.note(fields.versioning.line, 'versioning: Object Lock needs it.');
       return { ...fields, versioning: undefined, 'object-lock': undefined };
     }
     return fields;
@@ -213,7 +212,7 @@ class ConfigReader {
       const field = path === undefined ? 'secret-env' : 'secret-file';
       const message = `${field}: ${errorSentences(thrown)}`;
       // A key that has leaked must be revocable after its secret was deleted.
-      if (disabled?.value !== true) this.file.note(source.line, message, field);
+      if (disabled?.value !== true) this.file.note(source.line, message);
       return { secret: undefined, disabled };
     }
   }
@@ -305,35 +304,29 @@ export interface Config extends Pick<ConfigReader, 'variables' | 'warnings'> {
   /** As it was typed. */
   readonly file: string;
   readonly sections: Sections;
-  /** The mistakes that concern single subjects. The sections lack the fields that have them. */
-  readonly mistakes: readonly PlacedMistake[];
 }
 
 /** Formats a mistake as "FILE:LINE: message". */
 export const withPlace = (file: string, { line, message }: Mistake): string => `${file}:${line}: ${message}`;
 
 /** Prints the first mistakes, and the number of the others. */
-export function printMistakes(output: Output, file: string, mistakes: readonly Mistake[]): void {
+function printMistakes(output: Output, file: string, mistakes: readonly Mistake[]): void {
   for (const mistake of mistakes.slice(0, PRINTED_MISTAKES_MAX)) output.note(withPlace(file, mistake));
   const others = mistakes.length - PRINTED_MISTAKES_MAX;
   if (others > 0) output.note(`${file}: and at least ${others} more.`);
 }
 
 /** Nobody can tell which subjects such a mistake concerns. The schedule is a subject itself. */
-const spoilsFile = ({ path }: PlacedMistake): boolean => path.length < 2 && path[0] !== 'snapshots';
-
 /**
  * Reads and checks a file.
- * @throws OperatingError EINVAL if the file as a whole cannot be used; it has then printed the mistakes
+ * @throws OperatingError EINVAL if the file has mistakes; it has then printed them
  */
 export async function readConfig(output: Output, file: string, env = process.env): Promise<Config> {
   const yaml = new YamlFile(await readSavedText(file, 'the configuration', output));
   const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'), env);
   const sections = await reader.sections();
   const mistakes = yaml.mistakes.toSorted((a, b) => a.line - b.line);
-  if (!yaml.isAbandoned && !mistakes.some(spoilsFile)) {
-    return { file, sections, mistakes, variables: reader.variables, warnings: reader.warnings };
-  }
+  if (mistakes.length === 0) return { file, sections, variables: reader.variables, warnings: reader.warnings };
 
   printMistakes(output, file, mistakes);
   const first = mistakes.slice(0, PRINTED_MISTAKES_MAX);

@@ -1,36 +1,9 @@
 /** Divides the sections of a file into the entries that the daemon compares with the pool. */
-import {
-  EXISTS,
-  type FileContents,
-  type ConfigEntry,
-  type Subject,
-  type SubjectKind,
-  type SubjectMistake,
-} from '../../../admin/apply/entries.js';
-import { findSetting, settingKeys } from '../../../pool/config/settings.js';
+import { EXISTS, type FileContents, type ConfigEntry, type Subject } from '../../../admin/apply/entries.js';
+import { findSetting } from '../../../pool/config/settings.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Config, Sections, WantedBucket, WantedUser } from './config-file.js';
-import type { Located, PlacedMistake } from './yaml-file.js';
-
-const KIND_OF_SECTION = new Map<string | undefined, SubjectKind>([
-  ['policies', 'policy'],
-  ['groups', 'group'],
-  ['users', 'user'],
-  ['buckets', 'bucket'],
-  ['settings', 'setting'],
-]);
-
-/** The fields that take no access away. Any other may, also one whose name is misspelt. */
-const HARMLESS_FIELDS = new Set([
-  'uid',
-  'gid',
-  'quota',
-  'versioning',
-  'object-lock',
-  'retention',
-  'compliance',
-  'lifecycle',
-]);
+import type { Located } from './yaml-file.js';
 
 class EntryList {
   readonly entries: ConfigEntry[] = [];
@@ -101,26 +74,11 @@ class EntryList {
   }
 }
 
-function subjectMistake({ line, path }: PlacedMistake): SubjectMistake {
-  const [section, name = '', field = '', keyId, keyField = ''] = path;
-  const harmless = { line, restricts: false, isIsolated: false, isInSecret: false };
-  const kind = KIND_OF_SECTION.get(section);
-  if (kind === undefined) return { ...harmless, kind: 'snapshots', name: '' };
-  if (kind === 'setting') {
-    return { ...harmless, kind, name: settingKeys.find(({ alias }) => alias === name)?.key ?? name };
-  }
-  if (field !== 'keys' || keyId === undefined) {
-    return { ...harmless, kind, name, restricts: !HARMLESS_FIELDS.has(field), isIsolated: field === 'lifecycle' };
-  }
-  const isInSecret = keyField === 'secret-file' || keyField === 'secret-env';
-  return { ...harmless, kind: 'key', name: keyId, restricts: !isInSecret, isInSecret };
-}
-
 /**
- * Returns the entries and the mistakes of a file, as the daemon gets them.
+ * Returns the entries of a file, as the daemon gets them.
  * @param partition the item of the entries for the settings and the schedule
  */
-export function fileContents({ sections, mistakes }: Config, partition: string | undefined): FileContents {
+export function fileContents({ sections }: Config, partition: string | undefined): FileContents {
   const list = new EntryList();
   for (const [name, policy] of sections.policies?.value ?? []) {
     list.addSubject({ kind: 'policy', name }, policy.line);
@@ -136,5 +94,5 @@ export function fileContents({ sections, mistakes }: Config, partition: string |
     list.add({ kind: 'setting', name: findSetting(name).key }, 'value', setting, partition);
   }
   list.addSchedule(sections.snapshots, partition);
-  return { name: sections.name?.value ?? '', entries: list.entries, mistakes: mistakes.map(subjectMistake) };
+  return { name: sections.name?.value ?? '', entries: list.entries };
 }

@@ -37,12 +37,6 @@ export interface Mistake {
   readonly message: string;
 }
 
-/** A mistake with its position among the fields. */
-export interface PlacedMistake extends Mistake {
-  /** The names of the fields that lead to the mistake. A mistake in the syntax has none. */
-  readonly path: readonly string[];
-}
-
 /** A parsed value, with its line. */
 export interface Located<T> {
   readonly line: number;
@@ -78,13 +72,11 @@ export function errorSentences(thrown: unknown): string {
 }
 
 export class YamlFile {
-  readonly mistakes: PlacedMistake[] = [];
+  readonly mistakes: Mistake[] = [];
   /** The value of the whole document, which is empty if the text is not YAML. */
   readonly root: Value = { line: 1, content: '' };
   readonly #lines = new LineCounter();
   readonly #anchors = new Map<string, Anchor>();
-  /** The names of the fields that are being read. */
-  readonly #path: string[] = [];
   #values = 0;
   /** The greatest depth within the node that is being converted. */
   #deepest = 0;
@@ -100,13 +92,11 @@ export class YamlFile {
     return this.mistakes.length > FILE_ENTRIES_MAX;
   }
 
-  /** @param field the field with the mistake, if it lies below the one that is being read */
-  note(line: number, text: string, field?: string): void {
+  note(line: number, text: string): void {
     if (this.isAbandoned) return;
     const message = abridged(text);
-    const path = field === undefined ? [...this.#path] : [...this.#path, field];
     const isRepeated = this.mistakes.at(-1)?.line === line && this.mistakes.at(-1)?.message === message;
-    if (!isRepeated) this.mistakes.push({ line, message, path });
+    if (!isRepeated) this.mistakes.push({ line, message });
   }
 
   /** Reads a mapping whose names the user chooses. An entry with a mistake is left out. */
@@ -118,13 +108,11 @@ export class YamlFile {
     }
     for (const [name, each] of content) {
       if (this.isAbandoned) break;
-      this.#path.push(name);
       try {
         found.set(name, { line: each.line, value: await read(each, name) });
       } catch (thrown) {
         this.note(each.line, `${name}: ${errorSentences(thrown)}`);
       }
-      this.#path.pop();
     }
     return found;
   }

@@ -1,7 +1,7 @@
 /** Reads and applies the file of `ostraka server --config`, at the start and at each reload. */
 import { stat } from 'node:fs/promises';
 import type { DaemonClient } from '../../../admin/operations.js';
-import { refuse } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { pathOfFile } from '../../input/saved-file.js';
 import type { Output } from '../../shared/output.js';
@@ -15,21 +15,21 @@ export async function readServerFile(output: Output, file: string, env: NodeJS.P
 }
 
 /**
- * Prints the mistakes of the file, and fails if there are any. A new server starts only with its whole file, so a
- * mistake need not leave a pool behind.
- */
-export async function refuseFileMistakes(output: Output, config: Config | undefined): Promise<void> {
-  if (config === undefined || config.mistakes.length === 0) return;
-  const { printMistakes } = await import('../apply/config-file.js');
-  printMistakes(output, config.file, config.mistakes);
-  refuse('EINVAL', 'the file has a mistake, so no pool was created');
-}
-
-/**
  * Applies the file when the server starts, and returns warnings.
- * @throws OperatingError if the server must not serve with what the pool has refused
+ * @param config the reason why the file cannot be used, if so
+ * @throws OperatingError if the file is not applied, and the pool has nothing to serve
  */
-export async function applyAtStart(output: Output, client: DaemonClient, config: Config): Promise<string[]> {
+export async function applyAtStart(
+  output: Output,
+  client: DaemonClient,
+  config: Config | OperatingError,
+): Promise<string[]> {
+  if (config instanceof OperatingError) {
+    const { objects } = await client.request({ verb: 'status' });
+    if (objects <= 1) throw config;
+    await client.request({ verb: 'server-reload', hasUnusableFile: true });
+    return [`the server runs without its file: ${config.message}.`];
+  }
   const { applyConfig } = await import('../apply/apply-config.js');
   const { report, error, stopsServer } = await applyConfig(output, client, config, { atStart: true });
   if (error === undefined) return report.warnings;

@@ -40,7 +40,7 @@ import { waitInForeground } from '../mounting/foreground.js';
 import { checkMount } from '../mounting/mount.js';
 import { ignoredVariables } from './ignored-variables.js';
 import { Reloads } from './reloads.js';
-import { applyAgain, applyAtStart, readServerFile, refuseFileMistakes } from './server-file.js';
+import { applyAgain, applyAtStart, readServerFile } from './server-file.js';
 import { SERVER_FLAGS, parseServerOptions, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
 import { SUBCODES } from '../../../base/subcodes.js';
@@ -62,7 +62,7 @@ interface Wanted {
   readonly flags: ServerFlags;
   readonly root: Root;
   readonly options: ServerOptions;
-  readonly config: Config | undefined;
+  readonly config: Config | OperatingError | undefined;
   /** The environment of the start, which still has the variables with secrets. */
   readonly env: NodeJS.ProcessEnv;
   readonly warnings: readonly string[];
@@ -107,9 +107,12 @@ async function takeWanted(session: CommandSession, given: ServerFlags): Promise<
   for (const name of flags.bucket ?? []) checkBucketName(name);
   if (flags.name !== undefined) checkPoolName(flags.name);
   const env = { ...process.env };
-  const config = flags.config === undefined ? undefined : await readServerFile(session.output, flags.config, env);
+  const config =
+    flags.config === undefined
+      ? undefined
+      : await readServerFile(session.output, flags.config, env).catch(asOperatingError);
 
-  const secrets = config?.variables ?? [];
+  const secrets = config instanceof OperatingError ? [] : (config?.variables ?? []);
   warnings.push(...ignoredVariables(process.env, [...used, ...secrets]));
   const passwords = PREFIXES.map((prefix) => `${prefix}_ROOT_PASSWORD`);
   for (const name of [...passwords, ...secrets]) Reflect.deleteProperty(process.env, name);
@@ -237,7 +240,8 @@ Example:
     code: flags.code === undefined ? undefined : parseCode(flags.code),
     directories: expandDirectories(given.dir),
     witness: expandDirectories(flags.witness ?? []),
-    beforeCreating: () => refuseFileMistakes(session.output, wanted.config),
+    // A new server starts only with its file, so a mistake need not leave a pool behind.
+    beforeCreating: () => (wanted.config instanceof OperatingError ? Promise.reject(wanted.config) : Promise.resolve()),
   });
   const { name: pool } = definition;
   const folders = await foldersOfPool(session.folders, pool);
