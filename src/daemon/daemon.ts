@@ -548,8 +548,9 @@ export class Daemon {
       await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.stop()]);
       await this.#options.front?.drain();
       // After a handover, and in a cluster, the next daemon is waiting and writes the backup itself.
-      if (this.#started && this.#lasting && !this.handsOver && !this.#isPartition) {
-        await this.#pool?.backupSchedule?.finish();
+      if (this.#started && !this.handsOver && !this.#isPartition) {
+        await this.#pool?.services?.renewal.finish();
+        if (this.#lasting) await this.#pool?.backupSchedule?.finish();
       }
       await this.#pool?.namespace.checkNothingWaits().catch((error: unknown) => this.#recordLoss(error));
       await this.#monitoring?.events.stop();

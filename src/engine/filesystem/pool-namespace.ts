@@ -4,7 +4,7 @@
  */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { DecodeError } from '../../base/data/bytes.js';
-import { refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Location } from '../../base/data/location.js';
 import { type Committed, readOnlyError } from '../../metadata/index/api/index-store.js';
@@ -129,6 +129,10 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     if (this.metadataStore.features.has('classes')) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
     this.ownerQuotas.resume();
+    // No front end runs yet, so nobody reads what was purged.
+    await this.#components.purges.repeatOwed().catch((thrown: unknown) => {
+      log('error', `a purge that the recovery has undone could not be repeated: ${asOperatingError(thrown).message}`);
+    });
   }
 
   /** Lets unlinked files be removed, once the mounts on the nodes of a cluster have opened theirs again. */

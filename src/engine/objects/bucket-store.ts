@@ -12,7 +12,7 @@ import { direntRange } from '../../metadata/index/schema/tables.js';
 import { bucketOriginRange } from '../../metadata/index/schema/origin-rows.js';
 import { parseReplicationKey, replicationRange } from '../../metadata/index/schema/outbox-rows.js';
 import { bucketVersionRange } from '../../metadata/index/schema/version-rows.js';
-import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
+import { hasSameAccess, PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import {
@@ -40,6 +40,7 @@ import type { Multipart } from './multipart.js';
 import type { ObjectChanges } from './object-changes.js';
 import { withVersioning } from './versioning-rules.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
+import { markRevocation } from '../../metadata/index/schema/revocation-rows.js';
 import { checkBucketName } from './keys.js';
 
 export interface BucketStoreOptions {
@@ -208,6 +209,7 @@ export class BucketStore implements Buckets {
       );
     }
     this.#checkTotals(bucket);
+    if (!hasSameAccess(bucket, this.#byName.get(bucket.name) ?? bucket)) markRevocation(change);
     change.put(bucketKey(bucket.name), row);
     change.onCommit(() => {
       this.remember(bucket);
@@ -330,6 +332,7 @@ export class BucketStore implements Buckets {
   removeIn(change: MetadataTransaction, { name, directory }: Bucket): void {
     const { splitBuckets } = this.#options.metadataStore;
     change.delete(bucketKey(name));
+    markRevocation(change);
     if (splitBuckets.layoutOf(directory) !== undefined) change.delete(layoutKey(directory));
     change.onCommit(() => {
       splitBuckets.forget(directory);

@@ -5,18 +5,25 @@
  *
  * Kept blobs wait for up to KEPT_BLOBS_MS, so that a busy repacker causes few backups. They are released sooner after a
  * conversion, while a disk is missing or leaving, and when their space is needed.
+ *
+ * A revocation calls for both too, so that no recovery undoes it (I24).
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
 import { Mutex } from '../../base/async/mutex.js';
+import { within } from '../../base/async/waiting.js';
+import { ignoreUntilRetry } from '../../base/expected-errors.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Membership } from '../../data/disk/identity/membership.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { encodeSetting } from '../../metadata/index/schema/pool-rows.js';
+import { revokedKey } from '../../metadata/index/schema/revocation-rows.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { ExternalLog } from '../../metadata/quorum/api/quorum-log.js';
 import { whileOfflineText } from '../../base/values/disk-text.js';
 import {
+  BACKUP_STOP_MS,
   KEPT_BLOBS_MS,
   KEPT_FREE_SHARE,
   RENEWAL_PAUSE_FACTOR,
@@ -33,7 +40,7 @@ export interface RenewalOptions extends Pick<ServiceDependencies, 'diskSet' | 's
   readonly namespace: Pick<PoolNamespace, 'kept' | 'space' | 'metadataStore' | 'unreadable'>;
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'unpackedBytes' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
-  readonly index: Pick<IndexStore, 'get'>;
+  readonly index: Pick<IndexStore, 'get' | 'transact' | 'writable'>;
   readonly deadDisks?: Pick<DeadShards, 'absent' | 'hasShards'> | undefined;
   readonly onReleased: () => void;
 }
@@ -77,6 +84,26 @@ export class IndexBackupRenewal {
     await this.#lock.idle();
   }
 
+  /** Writes the backup that a revocation calls for, before the pool closes. */
+  async finish(): Promise<void> {
+    const writing = this.#lock.enqueue(() => this.#coverRevocation());
+    await within(this.#options.clock, BACKUP_STOP_MS, writing.catch(ignoreUntilRetry));
+  }
+
+  /** The backup of an empty pool would put off that of its first files for a whole interval. */
+  async #coverRevocation(): Promise<void> {
+    const { index, namespace } = this.#options;
+    const isEmpty = namespace.metadataStore.counters.inodes <= 1;
+    if (!index.writable || isEmpty || (await index.get(revokedKey())) === undefined) return;
+    // The marker stays until the backup is complete, and a later revocation replaces its value.
+    const begun = encodeSetting('begun');
+    await index.transact(async (tx) => tx.put(revokedKey(), begun));
+    if (!(await this.#attempt(true))) return;
+    await index.transact(async (tx) => {
+      if ((await tx.get(revokedKey()))?.equals(begun) === true) tx.delete(revokedKey());
+    });
+  }
+
   /** Asks for a release soon. */
   hurry(): void {
     this.#dueMs = -Infinity;
@@ -116,6 +143,7 @@ export class IndexBackupRenewal {
     const nowMs = clock.monotonicMs();
     const { membership } = diskSet;
     await this.#room.update();
+    if (nowMs >= this.#notBeforeMs) await this.#coverRevocation();
     // The disks that are leaving may hold the newest backup, and a higher parity calls for more copies.
     if (membership !== this.#counted && nowMs >= this.#notBeforeMs && (await this.#cover())) this.#counted = membership;
     if (!(await namespace.kept.any())) {

@@ -26,6 +26,7 @@ import type { Log } from '../../base/log.js';
 import { existsOrThrow } from '../../base/owned-files.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { isJobActive } from '../../engine/durability/jobs/progress.js';
+import { LaterAccess } from '../../engine/durability/recover/later-access.js';
 import { relocate, type RelocateReport } from '../../engine/durability/recover/relocate.js';
 import {
   discardUnknown,
@@ -445,6 +446,17 @@ export class PoolRecovery {
     return { ...report, setAside };
   }
 
+  /** Reads the newest intact index backup, if it is later than the source. */
+  async #laterAccess(diskSet: Pool['diskSet'], source: IndexPosition): Promise<LaterAccess | undefined> {
+    const cipher = createCipher('export', this.#environment);
+    const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
+    for (const { disk, name, about } of await backupCopies(disks, this.#environment.clock.now().seconds, cipher)) {
+      if (about === undefined || !isLater(about, source) || !(await this.#isUsable(disk, name))) continue;
+      return LaterAccess.read(await ExportReader.open(readBackup(disk, name), name, cipher));
+    }
+    return undefined;
+  }
+
   async #replaceIndex(newVoters: boolean): Promise<Omit<RecoveryReport, 'setAside'>> {
     const { progress, source } = this.#options;
     const { clock } = this.#environment;
@@ -463,6 +475,7 @@ export class PoolRecovery {
         { index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) },
         reader,
       );
+      await (await this.#laterAccess(diskSet, reader.about))?.applyTo(index);
       // No release serves the index before `finishRestore`.
       await new OptionalFeatures(diskSet, this.#options.log).require(await readIndexFeatures(index));
       const found = await relocate({

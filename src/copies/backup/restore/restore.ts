@@ -7,13 +7,14 @@ import { findPathRow } from '../../../engine/history/mirrors/tree-states.js';
 import { chosenPaths, type Included } from '../../../engine/namespace/api/included-paths.js';
 import { isDirectory } from '../../../engine/namespace/api/modes.js';
 import type { TreeTransfer } from '../../../metadata/index/schema/mirror-rows.js';
+import { withoutRevoked } from '../transfer/accounts.js';
 import { pump } from '../transfer/pump.js';
 import { choosePoint, type PointChoice } from './points/choose-point.js';
 import { unrestoredNotes } from './points/predecessor.js';
 import { BackupDryRun } from './dry-run.js';
 import { chooseJoining, joinFiles, type JoinOptions } from './joining.js';
 import { RestorePlanner } from './restore-planner.js';
-import { describeIncomplete, purgedFiles, type ReceiveResult } from '../common/results.js';
+import { describeIncomplete, type PointReport, purgedFiles, type ReceiveResult } from '../common/results.js';
 import { shown, type BackupContext, stored, type BackupWork } from '../common/backup-context.js';
 import type { BackupDestination, PointDownload } from '../destinations/destination.js';
 import { parseDefinitions, openSavedState } from '../common/carried-definitions.js';
@@ -36,6 +37,23 @@ const OCCUPIED_HINT = 'Restore into a new directory, or give --overwrite with al
 /** Over ssh, the accounts are those of the other pool, so only the operator can ask for them. */
 function readsAccounts({ accounts, path, isRepository = false }: BackupRestoreOptions): boolean {
   return accounts ?? (isRepository && path.length === 0);
+}
+
+/** The pool itself, or else its newest point in a repository, knows what was revoked after a point. */
+async function unrevokedAccounts(
+  backupContext: BackupContext,
+  destination: BackupDestination,
+  { pool, point }: PointReport,
+  download: PointDownload,
+): Promise<Buffer | undefined> {
+  const accounts = await download.accounts();
+  if (accounts === undefined || typeof pool !== 'string') return accounts;
+  if (pool === backupContext.id) return withoutRevoked(accounts, await backupContext.exportAccounts());
+  const newest = (await destination.points()).findLast((each) => each.pool === pool);
+  if (newest === undefined || newest.point === point) return accounts;
+  // The newest point may be passed over because it is damaged.
+  const later = await destination.download(newest, [], true).catch(ignoreAsUnknown);
+  return withoutRevoked(accounts, (await later?.accounts()) ?? accounts);
 }
 
 async function refuseMirror(backupContext: BackupContext, into: readonly string[]): Promise<void> {
@@ -66,7 +84,8 @@ export async function restoreBackup(
   const spelled = await respelled(typed, (path) => destination.download(point, path, false));
   const joins = await chooseJoining(backupContext, spelled, () => findPathKind(destination, point, spelled.path));
   const options = { ...spelled, joins };
-  const download = await destination.download(point, options.path, readsAccounts(options), options.included);
+  const opened = await destination.download(point, options.path, readsAccounts(options), options.included);
+  const download = { ...opened, accounts: () => unrevokedAccounts(backupContext, destination, point, opened) };
   const separate = joins === undefined ? await separateDirectories(backupContext, download, options) : undefined;
   const result =
     separate === undefined

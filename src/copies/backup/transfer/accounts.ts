@@ -173,6 +173,23 @@ function parse(bytes: Buffer): Exported {
   return parsed.output;
 }
 
+/**
+ * Returns an export without the keys that a later one of the same pool lacks. What that has disabled is disabled (I24).
+ * @throws OperatingError EBADMSG, ENOTSUP
+ */
+export function withoutRevoked(earlier: Buffer, later: Buffer): Buffer {
+  const sent = parse(earlier);
+  const present = parse(later);
+  const keys = byName(present.key);
+  const users = byName(present.user);
+  const key = sent.key.flatMap((old) => {
+    const found = keys.get(old.name);
+    return found?.secret === old.secret ? { ...old, disabled: old.disabled || found.disabled } : [];
+  });
+  const user = sent.user.map((old) => ({ ...old, disabled: old.disabled || users.get(old.name)?.disabled !== false }));
+  return Buffer.from(JSON.stringify({ version: VERSION, ...sent, user, key, managed: parseManagedEntries(earlier) }));
+}
+
 const digest = (text: string, characters: number): string => sha256Of(text).toString('base64').slice(0, characters);
 const digestOf = (kind: Kind, account: Account): string => digest(kind + JSON.stringify(account), ACCOUNT_CHARACTERS);
 const isSame = (a: Account | undefined, b: Account): boolean => JSON.stringify(a) === JSON.stringify(b);

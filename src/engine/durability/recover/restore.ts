@@ -26,6 +26,7 @@ import {
   unstatedLoansKey,
   unverifiedLoansKey,
 } from '../../../metadata/index/schema/pool-rows.js';
+import { revokedKey } from '../../../metadata/index/schema/revocation-rows.js';
 import { parseFreeKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { markRestored, NUMBERING, restoreNumbering } from '../space/older-index.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
@@ -34,7 +35,7 @@ import { refuse } from '../../../base/errors.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** Rows that describe only the moment of the export, and are not restored. */
-const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];
+const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey(), revokedKey()];
 
 export interface IndexRestoreOptions {
   readonly index: IndexStore;

@@ -7,6 +7,7 @@ import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Task } from '../../../base/tasks/task.js';
 import { isoTime } from '../../../base/values/moment.js';
 import { encodePurge, purgeKey } from '../../../metadata/index/schema/purge-rows.js';
+import { markRevocation, owedPurgesKey, readOwedPurges } from '../../../metadata/index/schema/revocation-rows.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { OnExamined, Purge, PurgeOptions, Purges, PurgeSurvey } from '../../namespace/api/path-history.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
@@ -153,6 +154,20 @@ export class PoolPurges implements Purges {
     if (this.options.metadataStore.snapshots.purges.length > 0) this.#task.run();
   }
 
+  async repeatOwed(): Promise<void> {
+    const { metadataStore, changes } = this.options;
+    const owed = await readOwedPurges(metadataStore.index);
+    if (owed.length === 0) return;
+    await this.#idle();
+    for (const { id, path } of owed) {
+      const { snapshots: holders } = await this.holders(path);
+      const nowSeconds = metadataStore.clockWatch.trustedMs / 1000;
+      const earlier = holders.filter((each) => each.id < id && each.heldUntilSeconds <= nowSeconds);
+      if (earlier.length > 0) await this.ended(await this.begin(path, earlier));
+    }
+    await changes.run(async (change) => change.delete(owedPurgesKey()));
+  }
+
   async ended({ id }: Purge): Promise<void> {
     await this.#idle();
     if (this.#failure?.id === id) throw this.#failure.error;
@@ -192,7 +207,10 @@ export class PoolPurges implements Purges {
     const error = removalFailure ?? releaseFailure;
     if (error !== undefined) this.#failure = { id: purge.id, error };
     const isWhole = error === undefined && purge.path.length > 0;
-    await changes.run(async (change) => putPurge(change, { ...purge, phase: isWhole ? 'done' : 'incomplete' }));
+    await changes.run(async (change) => {
+      putPurge(change, { ...purge, phase: isWhole ? 'done' : 'incomplete' });
+      markRevocation(change);
+    });
   }
 }
 

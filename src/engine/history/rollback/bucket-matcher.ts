@@ -8,7 +8,7 @@ import { deletedUserKey } from '../../../metadata/index/schema/account-rows.js';
 import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { savedRowRange } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
-import { withAclId, PRIVATE_FILES_SETTING } from '../../namespace/api/access-settings.js';
+import { hasSameAccess, withAccessOf, withAclId } from '../../namespace/api/access-settings.js';
 import {
   heldText,
   isLifecycleHeld,
@@ -140,7 +140,7 @@ export class BucketMatcher {
   /** Makes a live directory the bucket that `source` was, or no bucket. */
   async match(source: InodeRow, directory: Ino, path: RestorePath): Promise<void> {
     const { run } = this;
-    const saved = this.#saved.get(source.ino);
+    let saved = this.#saved.get(source.ino);
     let live = run.dependencies.metadataStore.buckets.get(directory);
     if (live !== undefined && !canBecome(live, saved)) {
       // A bucket with Object Lock can only be deleted when it is empty.
@@ -151,6 +151,10 @@ export class BucketMatcher {
       live = undefined;
     }
     if (saved === undefined) return;
+    if (live !== undefined && !hasSameAccess(saved, live)) {
+      saved = withAccessOf(saved, live);
+      run.omit(path, 'bucket-setting', `the bucket "${saved.name}" keeps its present owner and permissions`);
+    }
     const isInForce =
       live !== undefined && live.settings.get(LIFECYCLE_SETTING) === storedLifecycleJson(saved.settings);
     const settings = isInForce ? saved.settings : withHeldLifecycle(saved.settings);
@@ -172,12 +176,11 @@ export class BucketMatcher {
     const { buckets } = dependencies;
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
     const settings = keepOutboxRules(found, withAclId(saved).settings);
-    if (found?.settings.get(PRIVATE_FILES_SETTING) === 'refuse') settings.set(PRIVATE_FILES_SETTING, 'refuse');
     // The name of a deleted user may belong to a new one by now.
     const wasDeleted =
       (await dependencies.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length >
       0;
-    const owner = wasDeleted ? (found?.owner ?? '') : saved.owner;
+    const owner = wasDeleted ? '' : saved.owner;
     this.run.checkLive();
     if (found === undefined) {
       const versioning = { state, objectLock, defaultRetention };
@@ -185,18 +188,18 @@ export class BucketMatcher {
       this.run.counts.restored++;
       return;
     }
-    const live = found.owner === owner ? found : await buckets.setOwner(found, owner);
-    const present = withAclId(live).settings;
+    const present = withAclId(found).settings;
     for (const setting of new Set([...settings.keys(), ...present.keys()])) {
-      if (settings.get(setting) !== present.get(setting)) await buckets.configure(live, setting, settings.get(setting));
+      if (settings.get(setting) !== present.get(setting))
+        await buckets.configure(found, setting, settings.get(setting));
     }
     if (
       !isDeepStrictEqual(
         [state, objectLock, defaultRetention],
-        [live.versioning, live.objectLock, live.defaultRetention],
+        [found.versioning, found.objectLock, found.defaultRetention],
       )
     ) {
-      await buckets.setVersioning(live, { state, objectLock, defaultRetention: defaultRetention ?? null });
+      await buckets.setVersioning(found, { state, objectLock, defaultRetention: defaultRetention ?? null });
     }
   }
 

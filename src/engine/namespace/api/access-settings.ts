@@ -44,3 +44,28 @@ export function withAclId(bucket: BucketRow): BucketRow {
   if (bucket.settings.get(ACCESS_SETTINGS.objectAcls) !== '') return bucket;
   return { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.objectAcls, bucketAclId(bucket)) };
 }
+
+/** The settings that say who may use a bucket. */
+const PERMISSIONS: readonly string[] = [
+  ACCESS_SETTINGS.policy,
+  ACCESS_SETTINGS.acl,
+  ACCESS_SETTINGS.acls,
+  ACCESS_SETTINGS.ownership,
+  ACCESS_SETTINGS.publicBlocks,
+  WEBSITE_SETTING,
+  PRIVATE_FILES_SETTING,
+];
+
+export const hasSameAccess = (one: BucketRow, other: BucketRow): boolean =>
+  one.owner === other.owner && PERMISSIONS.every((name) => one.settings.get(name) === other.settings.get(name));
+
+/**
+ * Returns an earlier state of a bucket with the owner and the permissions of a later one (I24).
+ * @param later undefined if the bucket was deleted, which leaves it to the administrators
+ */
+export function withAccessOf(earlier: BucketRow, later: BucketRow | undefined): BucketRow {
+  const given = later?.settings ?? new Map([[ACCESS_SETTINGS.acls, 'off']]);
+  const others = [...earlier.settings].filter(([name]) => !PERMISSIONS.includes(name));
+  const permissions = [...given].filter(([name]) => PERMISSIONS.includes(name));
+  return { ...earlier, owner: later?.owner ?? '', settings: new Map([...others, ...permissions]) };
+}

@@ -106,6 +106,8 @@ export interface Purges {
    * @throws OperatingError as `survey` does; ENOENT; EPERM (a hold); EBUSY (another purge is running)
    */
   begin(path: Path, snapshots: readonly Snapshot[], options?: PurgeOptions): Promise<Purge>;
+  /** Repeats the purges that a recovery of the index has undone. */
+  repeatOwed(): Promise<void>;
   /** The names that the running purge has removed since the daemon started it. */
   readonly removedNames: number;
   /**

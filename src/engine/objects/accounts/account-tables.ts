@@ -1,4 +1,5 @@
 /** The account tables in memory: the committed rows, and a transaction's changes on top of them. */
+import { isDeepStrictEqual } from 'node:util';
 import type { SecretSealer } from '../../../base/crypto/stored-secrets.js';
 import * as rows from '../../../metadata/index/schema/account-rows.js';
 import {
@@ -17,6 +18,7 @@ import type {
   TrustPolicy,
   User,
 } from '../../namespace/api/accounts.js';
+import { markRevocation } from '../../../metadata/index/schema/revocation-rows.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
 export class Tables {
@@ -85,6 +87,8 @@ class StagedTable<T> {
 
   write(change: MetadataTransaction, seal: SecretSealer): void {
     for (const [name, row] of this.#changes) {
+      const before = this.committed.get(name);
+      if (before !== undefined && !isDeepStrictEqual(before, row)) markRevocation(change);
       if (row === undefined) change.delete(this.keyOf(name));
       else change.put(this.keyOf(name), this.encode(row, seal));
     }
