@@ -6158,15 +6158,15 @@ export interface Operations {
       prune?: boolean;
       /** The default is false. */
       dryRun?: boolean;
-      /** A server is starting, so only the changes of the file are applied. The default is false. */
+      /** A server is starting, so no restriction that a command has made is undone. The default is false. */
       atStart?: boolean;
       /** In a cluster: the partition whose settings and schedule are meant, or `all`. The default is 0. */
       partition?: "all" | number;
     };
     answer: {
       items: ReadonlyArray<{
-        /** `changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has refused it. `left-over`: pruning would do it. `kept`: pruning does not, and the file no longer manages the entry. `shared`: another file has the same entry. `warning`: only `reason` matters. */
-        outcome: "changed" | "skipped" | "failed" | "left-over" | "kept" | "shared" | "warning";
+        /** `changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has refused it. `left-over`: pruning would do it. `kept`: pruning does not, and the file no longer manages the entry. `warning`: only `reason` matters. */
+        outcome: "changed" | "skipped" | "failed" | "left-over" | "kept" | "warning";
         state?: "created" | "changed" | "drifted" | "left-over";
         /** The line of the file. A left-over has none. */
         line?: number;
@@ -6199,20 +6199,6 @@ export interface Operations {
       state: unknown;
       /** True for the last page. */
       done: boolean;
-    };
-  };
-  /** Look up or record the digests that "ostraka apply" of release 0.5 keeps. */
-  'apply-record': {
-    request: {
-      facts: ReadonlyArray<string>;
-      /** `replace` also forgets the other values of their topics. */
-      store?: "add" | "replace";
-    };
-    answer: {
-      /** The given facts that were recorded before. */
-      known: ReadonlyArray<string>;
-      /** The record could not be read. */
-      lost: boolean;
     };
   };
   /** Presign a URL from which an object can be downloaded. */
@@ -6386,6 +6372,8 @@ export interface Operations {
       name: string;
       /** Adds `empty` to the answer. */
       checkEmpty?: boolean;
+      /** Adds `hidden_files`. */
+      countHidden?: boolean;
     };
     answer: {
       bucket: string;
@@ -6457,6 +6445,11 @@ export interface Operations {
       };
       /** The bucket lies in one partition, and has no object, version or upload. */
       empty?: boolean;
+      /** The files that can be no objects: links, special files, and paths that are too long or not UTF-8. */
+      hidden_files?: {
+        count: number;
+        is_complete: boolean;
+      };
     };
   };
   /** Change a bucket; omitted fields keep their values. */

@@ -6,6 +6,7 @@
 //   ostraka-waiter umount PATH FLAGS  calls umount2(2)
 //   ostraka-waiter cut PATH           aborts the mount's connection and leaves the mount in place; EBUSY if a process
 //                                     may still serve it
+//   ostraka-waiter recall PATH INO..  breaks the leases on these inodes of a mount
 //   ostraka-waiter notify MOUNT       sends notifications to the kernel, each from its own thread, until the daemon has
 //                                     ended
 //   ostraka-waiter mount SOURCE PATH TYPE FLAGS OPTIONS DEVICE
@@ -240,6 +241,26 @@ int cut(const char* path) {
   return control >= 0 && write(control, "1", 1) == 1 ? 0 : errno;
 }
 
+// Opening a file for writing breaks its leases before the file system is asked. A handle also reaches a file that has
+// lost its name. It has the form of fuse_encode_fh in fs/fuse/inode.c.
+int recall(const char* path, char** inodes) {
+  constexpr int kHandleType = 0x81;
+  const int mount = open(path, O_RDONLY | O_DIRECTORY);
+  if (mount < 0) return errno;
+  for (; *inodes != nullptr; inodes++) {
+    const uint64_t ino = strtoull(*inodes, nullptr, 10);
+    const uint32_t words[] = {static_cast<uint32_t>(ino >> 32), static_cast<uint32_t>(ino), 0};
+    alignas(file_handle) char bytes[sizeof(file_handle) + sizeof words];
+    auto* handle = reinterpret_cast<file_handle*>(bytes);
+    handle->handle_bytes = sizeof words;
+    handle->handle_type = kHandleType;
+    memcpy(handle->f_handle, words, sizeof words);
+    const int file = open_by_handle_at(mount, handle, O_WRONLY | O_NONBLOCK);
+    if (file >= 0) close(file);
+  }
+  return 0;
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -250,10 +271,11 @@ int main(int argc, char** argv) {
   if (strcmp(verb, "statfs") == 0 && argc == 3) return statfs(argv[2], &found) < 0 ? errno : 0;
   if (strcmp(verb, "umount") == 0 && argc == 4) return umount2(argv[2], atoi(argv[3])) < 0 ? errno : 0;
   if (strcmp(verb, "cut") == 0 && argc == 3) return cut(argv[2]);
+  if (strcmp(verb, "recall") == 0 && argc > 3) return recall(argv[2], argv + 3);
   if (strcmp(verb, "mount") == 0 && argc == 8) {
     const unsigned long flags = strtoul(argv[5], nullptr, 10);
     return ostraka::fuse::mountOnBlockDevice({kPassed, argv[2], argv[3], argv[4], flags, argv[6], argv[7]});
   }
-  fprintf(stderr, "ostraka-waiter statfs PATH | umount PATH FLAGS | cut PATH | notify MOUNT | mount ...\n");
+  fprintf(stderr, "ostraka-waiter statfs PATH | umount PATH FLAGS | cut PATH | notify MOUNT | recall | mount ...\n");
   return EINVAL;
 }

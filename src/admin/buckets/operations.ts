@@ -2,7 +2,7 @@
 import { posix } from 'node:path';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
-import { integer, about, type Infer, text, flag } from '../../base/data/schemas.js';
+import { count, integer, about, type Infer, text, flag } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, readBypass, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { summariseUploads, uploadsSummarySchema } from '../monitoring/api/server-report.js';
@@ -22,6 +22,7 @@ import { lookUp } from '../api/paths.js';
 import type * as BucketAccess from './bucket-access.js';
 import { rangeOperations, rangesReport, rangesReportSchema } from './ranges.js';
 import { type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
+import { countHiddenFiles } from '../../engine/objects/hidden-files.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const retentionSchema = v.strictObject({
@@ -241,16 +242,24 @@ export const bucketOperations = [
     summary: "Show a bucket's policy, ACL, ownership, Block Public Access and uploads",
     access: 'console',
     changes: false,
-    request: { name: text, checkEmpty: about('Adds `empty` to the answer.', v.optional(flag)) },
+    request: {
+      name: text,
+      checkEmpty: about('Adds `empty` to the answer.', v.optional(flag)),
+      countHidden: about('Adds `hidden_files`.', v.optional(flag)),
+    },
     answer: v.object({
       ...v.partial(rangesReportSchema).entries,
       ...bucketReportSchema.entries,
       ...bucketAccessReportSchema.entries,
       uploads: v.optional(uploadsSummarySchema),
       empty: about('The bucket lies in one partition, and has no object, version or upload.', v.optional(flag)),
+      hidden_files: about(
+        'The files that can be no objects: links, special files, and paths that are too long or not UTF-8.',
+        v.optional(v.object({ count, is_complete: flag })),
+      ),
     }),
     route: byName,
-    async run(context, { name, checkEmpty }) {
+    async run(context, { name, checkEmpty, countHidden }) {
       const bucket = bucketNamed(context.store, name);
       // The ranges must be shown even if one of their partitions does not answer.
       let totals;
@@ -265,7 +274,11 @@ export const bucketOperations = [
       const report = await bucketReport(context, bucket);
       const { accessReport } = await bucketAccess();
       const empty = checkEmpty === true ? uploads?.count === 0 && (await hasNoKeys(context, bucket)) : undefined;
-      return { ...ranges, ...report, ...accessReport(context, bucket), uploads, empty };
+      const { metadataStore } = context.pool.namespace;
+      const counted =
+        countHidden === true ? await countHiddenFiles(metadataStore, context.clock, bucket.directory) : undefined;
+      const hidden = counted && { ...counted, is_complete: counted.is_complete && (ranges?.ranges.length ?? 1) <= 1 };
+      return { ...ranges, ...report, ...accessReport(context, bucket), uploads, empty, hidden_files: hidden };
     },
   }),
   operation({

@@ -2,6 +2,8 @@
  * The typed bindings of native/fuse: the channel to the kernel's FUSE device, and mounting. Only frontend/fuse calls
  * them. Calls that may wait run on native threads and return a promise, so nothing here blocks.
  */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
 import { basename } from 'node:path';
@@ -326,4 +328,9 @@ export async function cutAbandoned(mountpoint: string): Promise<boolean> {
  */
 export async function probePath(path: string): Promise<number> {
   return (await native().probe(WAITER, path)).error;
+}
+
+/** Breaks the leases and delegations on inodes of a mount. It needs CAP_DAC_READ_SEARCH. */
+export async function breakLeases(mountpoint: string, inodes: readonly number[]): Promise<void> {
+  await once(spawn(WAITER, ['recall', mountpoint, ...inodes.map(String)], { stdio: 'ignore' }), 'close');
 }

@@ -9,9 +9,8 @@ import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../metadata/in
 import { parseXattrKey, xattrKey, xattrRange } from '../../metadata/index/schema/tables.js';
 import { ACL_ENTRY, ObjectError, S3_ACL_XATTR, type Metadata } from '../namespace/api/object-store.js';
 import { METADATA_BYTES_MAX } from './limits.js';
+import { CONTENT_METADATA, METADATA_PREFIX as PREFIX } from '../namespace/api/content-metadata.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
-
-const PREFIX = 'user.s3.';
 
 /** Returns true for an extended attribute that belongs to the object, and not to its file. */
 export const isMetadata = (name: string): boolean => name.startsWith(PREFIX) || name === S3_ACL_XATTR;
@@ -42,7 +41,7 @@ export function checkMetadataSize(metadata: MetadataChanges): void {
 
 export async function readMetadata(
   index: Pick<IndexStore, 'get' | 'scan'>,
-  { ino, flags }: InodeRow,
+  { ino, flags, etag }: InodeRow,
 ): Promise<Metadata> {
   const metadata = new Map<string, string>();
   if ((flags & INODE_HAS_XATTRS) === 0) return metadata;
@@ -50,6 +49,8 @@ export async function readMetadata(
   for await (const rows of pages(index, { ...xattrRange(ino), start, end: prefixEnd(start) })) {
     for (const { key, value } of rows) metadata.set(parseXattrKey(key).name.slice(PREFIX.length), textOf(value));
   }
+  // An editor copies the attributes to the file that it writes.
+  if (etag === '') for (const name of CONTENT_METADATA) metadata.delete(name);
   const acl = await index.get(xattrKey(ino, S3_ACL_XATTR));
   return acl === undefined ? metadata : metadata.set(ACL_ENTRY, textOf(acl));
 }

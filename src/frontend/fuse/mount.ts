@@ -74,6 +74,7 @@ import { PauseWatch } from './sync/pause-watch.js';
 import { SyncRelay } from './sync/sync-relay.js';
 import { IN_HEADER_BYTES, Opcode, WRITE_IN_BYTES } from './wire/protocol.js';
 import { cleanStaleMount, mayMount } from './stale-mount.js';
+import { LeaseBreaker } from './cache/lease-breaker.js';
 import { ignoreDisconnect, ignoreInCleanup, ignoreOptionalStep } from '../../base/expected-errors.js';
 
 interface Control {
@@ -223,6 +224,7 @@ export class FuseMount implements Mount {
     const clock = options.clock ?? systemClock;
     this.#clock = clock;
     const { control, objectChanges, log = () => undefined } = options;
+    const leases = new LeaseBreaker(() => (this.#isClosed ? undefined : this.#entry), clock);
     this.#outdated =
       objectChanges &&
       new OutdatedCaches({
@@ -230,6 +232,7 @@ export class FuseMount implements Mount {
         isRestoring: control?.isRestoring,
         records: options.state?.outdated ?? new OutdatedRecords(),
         send: (message) => this.#notifications.send(message),
+        onFileDropped: (ino) => leases.changed(ino),
         kernel: () => this.#frontEnd.kernel,
         clock,
         log,

@@ -237,7 +237,7 @@ function hardening(user: boolean, network: boolean): string[] {
     'LockPersonality=yes',
     'KeyringMode=private',
     'SystemCallArchitectures=native',
-    'SystemCallFilter=@system-service @mount',
+    'SystemCallFilter=@system-service @mount open_by_handle_at',
     'SystemCallErrorNumber=EPERM',
     'DevicePolicy=closed',
     'DeviceAllow=/dev/fuse rw',

@@ -172,7 +172,7 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
     takes: BUCKET,
     examples: ['photos backups'],
   }).action(async ({ output, ask }, { bucket: name }) => {
-    const found = await ask({ verb: 'bucket-show', name });
+    const found = await ask({ verb: 'bucket-show', name, countHidden: true });
     const { path, owner, ownership, policy } = found;
     const { versioning, lock } = versioningCells(found);
     const grants = found.acl.map(({ grantee, permission }) => `${permission} for ${grantee}`);
@@ -184,6 +184,11 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
       lock,
       uploads: uploadsText(found.uploads),
     });
+    const { count = 0, is_complete: isComplete = true } = found.hidden_files ?? {};
+    if (count > 0) {
+      const amount = `${isComplete ? '' : 'at least '}${plural(count, 'file')}`;
+      output.field('not in S3', `${amount}: links, special files, or paths that are too long or not UTF-8`);
+    }
     for (const line of rangeLines({ ranges: found.ranges ?? [], move: found.move ?? null })) {
       output.field('range', line);
     }

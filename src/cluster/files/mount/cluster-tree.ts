@@ -52,7 +52,8 @@ export class ClusterTree {
     if (isRoot && found.length === 0) return listBuckets();
     // A program may seek to the largest offset, but no listing of one partition reaches the others above this one.
     if (offset >= SIGNATURE_UNIT && offset < Number.MAX_SAFE_INTEGER) refuseMovedListing();
-    return found;
+    // The buckets follow the entries of the root.
+    return isRoot ? found.map((entry) => ({ ...entry, lastOffset: undefined })) : found;
   }
 
   /** Returns the bucket of another partition that a name in the root stands for, if partition 0 lacks the name. */

@@ -91,7 +91,7 @@ export class SplitDirectory {
         const isDots = entry.name === '.' || entry.name === '..';
         // The first partition that has the directory is at offset 0 of the whole listing.
         const isShown = isDots ? offset === 0 || from > 0 : await this.#isShown(owner, entry);
-        if (isShown) entries.push({ ...entry, nextOffset });
+        if (isShown) entries.push({ ...entry, nextOffset, lastOffset: undefined });
       }
       if (entries.length > 0) return entries;
       after = listed?.found.at(-1)?.nextOffset ?? 0;

@@ -113,6 +113,8 @@ export interface DirectoryEntry {
   readonly type: number;
   /** The `offset` that continues the listing after this entry. It stays valid while the directory changes. */
   readonly nextOffset: number;
+  /** The entry `.` may have it: no present entry has a higher `nextOffset`, and every later one will. */
+  readonly lastOffset?: number | undefined;
   /** Present only if the listing was requested with `plus`. */
   readonly attributes: Attributes | undefined;
 }

@@ -26,6 +26,7 @@ import {
 import { type DirentRow, decodeDirent, encodeDirent, encodeOrder } from '../../../metadata/index/schema/dirent-row.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import {
+  INODE_HAS_XATTRS,
   type InodeRow,
   hasName,
   decodeInode,
@@ -40,6 +41,7 @@ import {
   type SnapshotTotals,
 } from '../../../metadata/index/schema/snapshot-rows.js';
 import {
+  xattrKey,
   blobKey,
   countersKey,
   direntKey,
@@ -65,6 +67,7 @@ import { QuotaChange, type Quotas } from './quotas.js';
 import type { MirrorSet } from './mirror-set.js';
 import { RowSaver } from './row-saver.js';
 import type { SnapshotSet } from './snapshot-set.js';
+import { CONTENT_METADATA, METADATA_PREFIX } from '../api/content-metadata.js';
 import { type BlobSizes, changesUsage, UsageChange } from './usage-change.js';
 
 /**
@@ -307,12 +310,15 @@ export class MetadataTransaction implements Transaction {
   }
 
   /**
-   * Returns the row of a file whose content this transaction changes. The ETag and checksums that S3 stored no longer
-   * apply.
+   * Returns the row of a file whose content this transaction changes. The ETag, the checksums and the times that S3
+   * stored no longer apply.
    */
   withChangedContent(row: InodeRow): InodeRow {
     if (!this.#metadataStore.countsChanges) return row;
     this.dropObjectRows(row);
+    if (row.etag !== '' && (row.flags & INODE_HAS_XATTRS) !== 0) {
+      for (const name of CONTENT_METADATA) this.delete(xattrKey(row.ino, METADATA_PREFIX + name));
+    }
     const draft = draftInode(row);
     draft.changes = Math.max(row.changes + 1, this.#metadataStore.changesMin);
     draft.etag = '';

@@ -417,14 +417,15 @@ export class Directories {
 
   /** Passes the entries after `offset` to `offer` until that returns false. */
   list(ino: Ino, offset: number, withAttributes: boolean, offer: (entry: DirectoryEntry) => boolean): Awaitable<void> {
-    return when(this.check(ino), ({ parent }) => {
+    return when(this.check(ino), ({ parent, nextCookie }) => {
       const dots: [number, string, Ino][] = [
         [COOKIE_SELF, '.', ino],
         [COOKIE_PARENT, '..', parent],
       ];
       for (const [cookie, name, dotIno] of dots) {
         if (offset >= cookie) continue;
-        if (!offer({ ino: dotIno, name, type: S_IFDIR, nextOffset: cookie, attributes: undefined })) return;
+        const lastOffset = cookie === COOKIE_SELF ? nextCookie - 1 : undefined;
+        if (!offer({ ino: dotIno, name, type: S_IFDIR, nextOffset: cookie, lastOffset, attributes: undefined })) return;
       }
       // A program can seek to any offset, and nothing follows the largest one.
       return offset === Number.MAX_SAFE_INTEGER

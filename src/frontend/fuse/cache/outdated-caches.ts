@@ -62,6 +62,8 @@ export interface OutdatedCachesOptions {
   readonly records: OutdatedRecords;
   /** Resolves to an errno or 0. */
   readonly send: (message: Buffer) => Promise<number>;
+  /** Is called for each changed file that the kernel knows. */
+  readonly onFileDropped?: (ino: Ino) => void;
   readonly kernel: () => Pick<KernelFeatures, 'expiresNames'>;
   readonly clock: Clock;
   readonly log: Log;
@@ -246,6 +248,7 @@ export class OutdatedCaches {
       await clock.sleep(pauseMs);
       if (changes.hasLookups(ino)) errno = await this.#notify(message);
     }
+    if (errno === 0 && !isDirectory) this.#options.onFileDropped?.(ino);
     return isHarmless(errno) ? 0 : errno;
   }
 

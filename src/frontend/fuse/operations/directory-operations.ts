@@ -1,13 +1,14 @@
 /**
  * Operations on directories. There are no directory handles: OPENDIR is answered with ENOSYS, which makes the kernel
- * open directories by itself and cache their listings until they change (`fs/fuse/readdir.c`). An offset is an entry's
- * cookie. It is never reused within its directory, so it stays valid whatever changes.
+ * open directories by itself and cache their listings until they change (`fs/fuse/readdir.c`). An offset stands for an
+ * entry's cookie (listing-offsets.ts), which is never reused within its directory, so it stays valid whatever changes.
  */
 import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { DirectoryEntry } from '../../../engine/namespace/api/namespace.js';
 import { FUSE_READDIR_BYTES_MAX } from '../../limits.js';
 import type { FuseContext, FuseOperation } from './context.js';
+import { decodeListingOffset, encodeListingOffset } from './listing-offsets.js';
 import { decodeFsync, decodeRead } from '../wire/decode.js';
 import { direntBytes, encodeReaddirEntry, encodeOpen } from '../wire/encode.js';
 import { Opcode, OPEN_OUT_BYTES } from '../wire/protocol.js';
@@ -22,17 +23,21 @@ export function directoryOperations(context: FuseContext): Map<number, FuseOpera
 
   function list(request: FuseRequest, plus: boolean): Awaitable<void> {
     const { offset, bytes } = decodeRead(request);
+    const place = decodeListingOffset(offset);
+    let { bound } = place;
     const buffer = spare.pop() ?? Buffer.allocUnsafe(FUSE_READDIR_BYTES_MAX);
     const limit = Math.min(bytes, buffer.length);
     let at = 0;
     const room = (entry: DirectoryEntry): boolean => {
-      if (at + direntBytes(entry.name.length, plus) > limit) return false;
-      at = encodeReaddirEntry(buffer, at, entry, plus, validity);
+      bound = entry.lastOffset ?? bound;
+      if (entry.nextOffset > bound || at + direntBytes(entry.name.length, plus) > limit) return false;
+      const nextOffset = encodeListingOffset({ after: entry.nextOffset, bound });
+      at = encodeReaddirEntry(buffer, at, { ...entry, nextOffset }, plus, validity);
       return true;
     };
     return withFinally(
       () =>
-        when(namespace.readdir(request.ino, offset, plus, room), () => {
+        when(namespace.readdir(request.ino, place.after, plus, room), () => {
           outbox.pieces(request, [buffer.subarray(0, at)]);
         }),
       () => {

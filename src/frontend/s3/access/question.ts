@@ -136,6 +136,11 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   's3:if-match': header('if-match'),
   // Policies demand this key to prevent replacements, which only a star does. AWS accepts no other value in a write.
   's3:if-none-match': ({ sender }) => (sender.headers.get('if-none-match') === '*' ? '*' : undefined),
+  's3:objectcreationoperation': forPut(({ sender: { method, query } }) => {
+    const hasUpload = query.has('uploadId');
+    const onlyPrepares = method === 'PUT' ? hasUpload : query.has('uploads') && !hasUpload;
+    return String(!onlyPrepares);
+  }),
   's3:existingobjecttag': (asked, tag) => asked.existingTags().get(tag),
   's3:requestobjecttag': (asked, tag) => asked.requestTags().get(tag),
   's3:requestobjecttagkeys': (asked) => {

@@ -7,7 +7,8 @@ import type { PolicyStatement } from '../policy/document.js';
 import type { ConditionKey } from '../policy/keys.js';
 
 /** The parts of a request that say who sent it and how. */
-export type RequestSender = Pick<S3Request, 'identity' | 'signature' | 'client' | 'headers' | 'query'>;
+export type RequestSender = Pick<S3Request, 'identity' | 'signature' | 'client' | 'headers' | 'query'> &
+  Partial<Pick<S3Request, 'method'>>;
 
 /** The part of an object that a decision can depend on: its tags and its ACL. */
 export interface Stored {

@@ -44,14 +44,30 @@ function decoderOf(library: Pick<typeof zstd, 'createDecompressStream'>): Decode
   };
 }
 
+/** The magic number of the first block tells a stream from a tar file whose first name begins with "BZh". */
+const BZIP2_BLOCK = Buffer.from('314159265359', 'hex');
+const BZIP2_HEADER_BYTES = 4;
+
+/** A file may have several streams, as from pbzip2, but the library reads only one. */
+async function* decodeBzip2(compressed: Buffer): AsyncGenerator<Uint8Array> {
+  const decode = decoderOf(bzip2);
+  let start = 0;
+  for (let block = BZIP2_HEADER_BYTES; block >= 0;) {
+    block = compressed.indexOf(BZIP2_BLOCK, block + BZIP2_BLOCK.length);
+    const end = block < 0 ? compressed.length : block - BZIP2_HEADER_BYTES;
+    if (block >= 0 && !/^BZh[1-9]$/.test(compressed.toString('latin1', end, block))) continue;
+    yield* decode(compressed.subarray(start, end));
+    start = end;
+  }
+}
+
 /** Each pattern matches the first bytes of a format, in hexadecimal. */
 const FORMATS: readonly (readonly [RegExp, Decoder])[] = [
   [/^1f8b08/, decodeGzip],
   [/^ff060000/, decodeS2],
   [/^(28b52ffd|5.2a4d18)/, decoderOf(zstd)],
   [/^04224d18/, decoderOf(lz4)],
-  // The magic number of the first block tells this format from a tar file whose first name begins with "BZh".
-  [/^425a683.314159265359/, decoderOf(bzip2)],
+  [/^425a683.314159265359/, decodeBzip2],
 ];
 const MAGIC_BYTES_MAX = 10;
 

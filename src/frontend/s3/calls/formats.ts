@@ -2,8 +2,8 @@
 import type { Time } from '../../../base/async/clock.js';
 import { element, group } from '../protocol/xml.js';
 
-/** The end of the year 9999. */
-const SECONDS_MAX = 253_402_300_799;
+/** The last time of ext4, in the year 2446. Clients fail near the year 10000, depending on their time zone. */
+const SECONDS_MAX = 15_032_385_535;
 
 /** Returns the time that clients see. The mount can give a file a time that they cannot parse. */
 export function shownSeconds({ seconds }: Pick<Time, 'seconds'>): number {

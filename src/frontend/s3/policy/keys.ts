@@ -41,6 +41,7 @@ const KEYS = [
   's3:locationconstraint',
   's3:if-match',
   's3:if-none-match',
+  's3:objectcreationoperation',
   's3:existingobjecttag',
   's3:requestobjecttag',
   's3:requestobjecttagkeys',

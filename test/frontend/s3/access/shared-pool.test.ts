@@ -81,6 +81,20 @@ t.test('a policy that demands If-None-Match prevents every replacement', async (
   t.equal(await put(Key, '"another"'), 'AccessDenied');
 });
 
+t.test('such a policy can admit the start and the parts of an upload', async (t) => {
+  const Condition = { Null: { 's3:if-none-match': true }, Bool: { 's3:ObjectCreationOperation': true } };
+  const writer = await rig.user('careful', 'read-write', deny('s3:PutObject', { Condition }));
+  const { UploadId } = await writer.createMultipartUpload({ Bucket, Key: 'large' });
+  const upload = { Bucket, Key: 'large', UploadId };
+  const { ETag } = await writer.uploadPart({ ...upload, PartNumber: 1, Body: 'part' });
+  const complete = (IfNoneMatch?: string): Promise<string> =>
+    codeOf(
+      writer.completeMultipartUpload({ ...upload, MultipartUpload: { Parts: [{ PartNumber: 1, ETag }] }, IfNoneMatch }),
+    );
+  t.strictSame([await complete(), await complete('*')], ['AccessDenied', 'none']);
+  t.equal(await codeOf(writer.putObject({ Bucket, Key: 'large', Body: '' })), 'AccessDenied');
+});
+
 t.test('a form has the Referer of its request', async (t) => {
   await rig.configure(
     'policy',

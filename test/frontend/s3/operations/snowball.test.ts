@@ -131,6 +131,14 @@ for (const [format, { compress }] of Object.entries({ zstd, lz4, bzip2 })) {
   });
 }
 
+t.test('an archive of several bzip2 streams', async (t) => {
+  const streams = await Promise.all(
+    [bills.subarray(0, 1000), bills.subarray(1000)].map((part) => bzip2.compress(part)),
+  );
+  await send(Buffer.concat(streams), 'streams', { flags: ['ignore-dirs'] });
+  t.same(await stored('streams'), BILLS);
+});
+
 t.test('an archive that cannot be read stores nothing', async (t) => {
   for (const broken of [bills.subarray(0, 300_000), bills.subarray(0, 1600), gzipSync(bills).subarray(0, 99)]) {
     t.equal(await codeOf(send(broken, 'cut')), 'InvalidRequest');
