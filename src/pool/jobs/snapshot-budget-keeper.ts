@@ -144,8 +144,7 @@ export class BudgetKeeper {
   async #mayGo(): Promise<Set<number>> {
     const { scheduler } = this;
     const { keep_days: days } = await scheduler.budget();
-    const dated = scheduler.notes.dated(this.pool.namespace.snapshots.all());
-    return dispensable(dated, days, this.#nowSeconds).difference(await scheduler.bases());
+    return dispensable(this.pool.namespace.snapshots.all(), days, this.#nowSeconds).difference(await scheduler.bases());
   }
 
   async #announce(): Promise<void> {
