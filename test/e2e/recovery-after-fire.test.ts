@@ -119,11 +119,26 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
 
   await t.test('setup offers the restore', async (t) => {
     const { machine, converse, hasFiles, hasConfiguration } = await newMachine(t);
-    const answers = { 'Encrypt it?': '', 'Restore them': '', 'Run these commands': 'yes' };
-    t.match(await converse(`${PLAIN_SETUP} --snapshots off --console none`, answers), { code: 0 });
+    const answers = { 'Encrypt it?': '', 'The snapshots to keep': '', 'Restore them': '', 'Run these commands': 'yes' };
+    t.match(await converse(`${PLAIN_SETUP} --console none`, answers), { code: 0 });
     await hasFiles();
     await hasConfiguration();
     t.match((await machine.shell('ostraka backup list photos --json')).stdout, /daily=9/);
+  });
+
+  await t.test('after a drill, setup asks for the pool, and takes over its encryption and retention', async (t) => {
+    const drill = await newMachine(t);
+    await drill.machine.shell(`${SETUP} --encrypt --yes\nostraka backup set photos daily --keep all`);
+    await drill.machine.shell('ostraka backup run photos daily');
+    const { address, machine, type, hasFiles } = await newMachine(t);
+    await cp(drill.address, address, { recursive: true });
+    const { stdout } = await type(`${SETUP} --yes`);
+    const [, newer = ''] = stdout.match(/--source\s+\w{8}/g) ?? [];
+    await machine.shell(`${SETUP} --yes ${newer.replace(/\s+/, ' ')} --snapshots daily=365`);
+    await hasFiles();
+    t.match((await machine.shell('ostraka encryption status photos')).stdout, /AES/);
+    t.match((await machine.shell('ostraka snapshot schedule photos')).stdout, /365 daily/);
+    t.notMatch((await machine.shell('ostraka backup list photos --json')).stdout, /daily=/);
   });
 
   await t.test('setup comes before the restore', async (t) => {
@@ -137,7 +152,7 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
     t.equal((await points()).length, 1, 'it has written nothing');
     t.match(await type('ostraka backup restore photos --from daily --into /'), {
       code: exitCodes.usage.code,
-      stdout: /--source \w{8} \(4 files/,
+      stdout: /--source \w{8} \(5 files/,
     });
     await machine.shell('echo stray >/srv/photos/.DS_Store');
     t.match(await type(`${SETUP} --yes`), { code: exitCodes.refused.code, stdout: /--into\s+restored/ });

@@ -1,6 +1,7 @@
 /** Collects what the operator has configured, for a point to carry. */
 import type { CarriedBackup, ServerConfiguration } from '../../copies/backup/common/carried-configuration.js';
 import type { Backup } from '../../copies/backup/common/definitions.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { readDefinition } from '../../pool/config/pool-definition.js';
 import { activePeriods } from '../../pool/jobs/snapshot-schedule.js';
 import type { OperationContext } from '../api/operation-context.js';
@@ -12,6 +13,11 @@ type Server = Pick<OperationContext, 'pool' | 'scheduler' | 'backups' | 'events'
 
 /** These depend on the machine's memory and network. */
 const MACHINE_SETTINGS = new Set(['readCacheBytes', 'uploadMemoryBytes', 'storeTimeoutMs']);
+
+/** Returns true for a snapshot that somebody has taken or held on purpose. */
+function isChosen({ name, scheduled, undo, heldUntilSeconds }: Snapshot): boolean {
+  return heldUntilSeconds > 0 || (!scheduled && undo !== true && !name.startsWith('backup-'));
+}
 
 function carriedBackup(backup: Backup): CarriedBackup {
   const { name, target, whole, path, included, exclude, excludesCaches, guardsChanges, keep, limit } = backup;
@@ -34,6 +40,8 @@ async function describeOthers({ pool, folders, name, cluster }: Server): Promise
   const others: string[] = [];
   if (definition?.s3 !== undefined) others.push('the address and the settings of the S3 server');
   if (definition?.console !== undefined) others.push('the address and the password of the console');
+  const chosen = pool.namespace.snapshots.all().filter(isChosen);
+  if (chosen.length > 0) others.push(`the snapshots, such as "${chosen.at(-1)?.name}"`);
   const tokens = await readTokens(pool.index);
   if (tokens.length > 0) others.push('the tokens of the admin API');
   const providers = pool.namespace.objects.accounts.providers();
@@ -52,6 +60,7 @@ export async function collectConfiguration(server: Server, withSecrets: boolean)
   const definitions = await backups.definitions.all();
   return {
     settings: Object.fromEntries(settings),
+    isEncrypted: pool.keySlots !== undefined,
     schedule: activePeriods(counts).length > 0 ? { counts: { ...counts }, budget: { ...budget } } : undefined,
     withoutSnapshots: leftOut.map(({ path }) => formatSnapshotPath(path)),
     alerts: receivers.map((receiver) => carriedAlert(receiver, withSecrets)),

@@ -31,8 +31,11 @@ export class ServerConfigurer implements Configurer {
     });
   }
 
-  async begin({ settings, schedule, alerts, backups, others }: ServerConfiguration): Promise<void> {
+  async begin({ settings, isEncrypted, schedule, alerts, backups, others }: ServerConfiguration): Promise<void> {
     const scope = this.context.cluster && { partitions: 'all' };
+    if (isEncrypted === true && this.context.pool.keySlots === undefined) {
+      this.leftOut.push('the encryption: this pool was created without it, so the files are readable on its disks');
+    }
     await this.#send("the pool's settings", { verb: 'settings', settings, ...scope });
     if (schedule !== undefined) await this.#schedule(schedule, scope);
     for (const { shown, fields } of alerts) {

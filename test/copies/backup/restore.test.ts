@@ -271,7 +271,7 @@ t.test('names of users, classes and secrets that do not fit are reported', async
   await other.pool.namespace.objects.accounts.edit((edit) =>
     edit.putUser({ name: 'ann', ...owner, policies: [], groups: [], disabled: false }),
   );
-  const { notes } = await restoreTo(other, '', {
+  const { notes, not_restored: missing = [] } = await restoreTo(other, '', {
     definer: { ...definerOf(other), defineClass: async () => refuse('EINVAL', 'too few disks') },
   });
   t.strictSame(
@@ -279,7 +279,7 @@ t.test('names of users, classes and secrets that do not fit are reported', async
     ['', false, []],
   );
   for (const note of [/its owner "ann"/, /COLD.*too few disks/, /target "hook"/, /lifecycle confirm/]) {
-    t.match(notes.join('\n'), note);
+    t.match([...notes, ...missing].join('\n'), note);
   }
   const backup = { ...(await nas.definitions.get('b')), accounts: false };
   const sent = String(

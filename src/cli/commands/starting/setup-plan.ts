@@ -23,7 +23,7 @@ import type { CommandContext } from '../../shared/context.js';
 import { parseSmtpServer } from '../monitoring/mail-options.js';
 import { LINGER_WARNING } from '../mounting/service-control.js';
 import { isOff, type Answers, type Present, parseSnapshots } from './setup-questions.js';
-import { offerRestore } from './setup-restore.js';
+import { offerRestore, type RestoreOffer } from './setup-restore.js';
 
 const BACKUP_NAME = 'daily';
 const BACKUP_KEEP = 'daily=30,monthly=12';
@@ -227,7 +227,11 @@ async function usualKeyFile(
  * Plans the setup step that defines a daily backup. It never changes a backup, because another retention would delete
  * its points.
  */
-async function backupStep(session: CommandSession, answers: Answers, present: Present['backups']): Promise<SetupStep> {
+async function backupStep(
+  session: CommandSession,
+  answers: Answers,
+  present: Present['backups'],
+): Promise<SetupStep & Pick<RestoreOffer, 'restore' | 'wasEncrypted'>> {
   const { name, backup, backupKeyFile } = answers;
   const title = 'Back up every day';
   if (backup === undefined) return { title, commands: [] };
@@ -239,20 +243,21 @@ async function backupStep(session: CommandSession, answers: Answers, present: Pr
   refuseUnused(kind, { keyFile: backupKeyFile });
   const key = kind.needsKey ? resolve(backupKeyFile ?? (await usualKeyFile(session, name, present))) : undefined;
   const makeKey = key === undefined ? [] : await keyForBackup(address, key);
-  const { restore, earlier, isDeclined } = await offerRestore(session, answers, address, key);
+  const { restore, earlier, wasEncrypted, isDeclined } = await offerRestore(session, answers, address, key);
   let own = BACKUP_NAME;
   for (let number = 2; present.some((each) => each.name === own); number++) own = `${BACKUP_NAME}-${number}`;
 
   const options = ['--to', address];
   if (earlier?.everySeconds === undefined) options.push('--every', '1d');
-  if (earlier?.keep === undefined) options.push('--keep', BACKUP_KEEP);
+  if (earlier === undefined) options.push('--keep', BACKUP_KEEP);
   options.push(...option('--backup-key-file', key));
   // Setup has asked already, or must ask nothing.
   const asksNothing = isDeclined || (answers.yes !== undefined && session.output.interactive);
   if (asksNothing) options.push('--no-restore');
   const add = isDefined ? [] : [ostraka('backup', 'add', name, own, ...options)];
   if (restore === undefined) return { title, commands: [...makeKey, ...add] };
-  return { title: 'Restore the files, and back up every day', commands: [ostraka(...restore), ...add] };
+  const commands = [ostraka(...restore), ...add];
+  return { title: 'Restore the files, and back up every day', commands, restore, wasEncrypted };
 }
 
 function consoleStep(
@@ -278,17 +283,27 @@ export async function planSetup(
   answers: Answers,
   backups: Present['backups'],
 ): Promise<SetupStep[]> {
-  const { name, scrub } = answers;
+  const { name, scrub, existing, isChosen } = answers;
+  const mount = await mountStep(context, answers);
+  const alerts = await alertStep(context, answers);
+  const backup = await backupStep(context, answers, backups);
+  const inheritsEncryption = backup.wasEncrypted === true && existing === undefined && answers.encrypt !== true;
+  if (inheritsEncryption) context.output.note('The new pool is encrypted, because the old one was.');
+  const scrubs = {
+    title: 'Verify all data regularly',
+    commands: scrub === undefined ? [] : [ostraka('settings', name, `scrub-interval=${scrub}`)],
+  };
+  const snapshots = snapshotStep(answers);
+  // A restore replaces these settings, so what the operator has chosen follows it.
+  const chosen = [...(isChosen.scrub ? [scrubs] : []), ...(isChosen.snapshots ? [snapshots] : [])];
+  const afterRestore = backup.restore === undefined ? [] : chosen;
   const steps = [
-    await poolStep(context, answers),
-    await mountStep(context, answers),
-    {
-      title: 'Verify all data regularly',
-      commands: scrub === undefined ? [] : [ostraka('settings', name, `scrub-interval=${scrub}`)],
-    },
-    snapshotStep(answers),
-    await alertStep(context, answers),
-    await backupStep(context, answers, backups),
+    await poolStep(context, inheritsEncryption ? { ...answers, encrypt: true } : answers),
+    mount,
+    ...[scrubs, snapshots].filter((step) => !afterRestore.includes(step)),
+    alerts,
+    backup,
+    ...afterRestore,
     consoleStep(context, answers),
   ];
   return steps.filter(({ commands }) => commands.length > 0);

@@ -48,6 +48,8 @@ export const SETUP_OPTIONS = {
   '--backup-key-file <FILE>': "the backup's key; a new one is written if the file does not exist",
   '--restore': 'first restore the files that another pool has backed up to that address',
   '--no-restore': 'do not look for such files',
+  '--point <POINT>': 'the point to restore, as "ostraka backup list" names it',
+  '--source <ID>': { about: 'the pool to restore, if the backup has points of several', conflicts: ['point'] },
   '--console <ADDRESS:PORT>': 'serve the web console here',
   '--console-password-file <FILE>': 'the password with which "admin" signs in to it',
   '--dry-run': 'show the plan, and change nothing',
@@ -60,6 +62,8 @@ export type Answers = Given<typeof SETUP_OPTIONS> & {
   readonly existing: PoolDefinition | undefined;
   readonly mount: string;
   readonly usesSendmail?: boolean;
+  /** These are no mere defaults, so they win over what a restore brings back. */
+  readonly isChosen: { readonly snapshots: boolean; readonly scrub: boolean };
   /** A URL that was typed. It is passed on through standard input. */
   readonly webhook?: string | undefined;
 };
@@ -281,6 +285,9 @@ export async function collectSetupAnswers(
   );
   if (backup === undefined && given.backupKeyFile !== undefined) refuse('EINVAL', '--backup-key-file needs --backup');
   if (backup === undefined && given.restore === true) refuse('EINVAL', '--restore needs --backup');
+  if ((given.point ?? given.source) !== undefined && given.restore !== true) {
+    refuse('EINVAL', '--point and --source need --restore');
+  }
 
   const usual = given.yes && given.consolePasswordFile === undefined ? 'none' : DEFAULT_CONSOLE_LISTEN;
   const console = await unlessPresent(given.console, existing?.console !== undefined, () =>
@@ -303,6 +310,10 @@ export async function collectSetupAnswers(
     mount,
     snapshots,
     scrub,
+    isChosen: {
+      snapshots: given.snapshots !== undefined || snapshots !== DEFAULT_SNAPSHOTS,
+      scrub: given.scrub !== undefined,
+    },
     ...alert,
     backup,
     console,

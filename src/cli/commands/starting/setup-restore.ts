@@ -32,6 +32,7 @@ export interface RestoreOffer {
   readonly restore?: readonly string[];
   /** The settings of the old pool's backup to this address, which `backup add` takes over after the restore. */
   readonly earlier?: CarriedBackup | undefined;
+  readonly wasEncrypted?: boolean | undefined;
   /** The operator has decided to go on without them. */
   readonly isDeclined: boolean;
 }
@@ -50,17 +51,22 @@ async function foreignPoints(
   return points.filter(({ pool }) => pool !== existing?.poolId);
 }
 
-async function earlierBackup(
+async function earlierServer(
   session: CommandSession,
   address: string,
-  keyFile: string,
+  keyFile: string | undefined,
   { point }: Predecessor,
-): Promise<CarriedBackup | undefined> {
+): Promise<Pick<RestoreOffer, 'earlier' | 'wasEncrypted'>> {
+  if (keyFile === undefined) return {};
   const access = await readDestinationAccess(session, address, keyFile);
   const options = { ...directOptions(), signal: AbortSignal.timeout(LOOK_MS) };
   const { definitions } = await withDestination(access, options, (opened) => opened.download(point, [], false));
-  const { backups = [] } = parseDefinitions(definitions?.toString())?.configuration ?? {};
-  return findEarlierBackup(backups, { target: access, path: [] });
+  const { backups = [], isEncrypted } = parseDefinitions(definitions?.toString())?.configuration ?? {};
+  return { earlier: findEarlierBackup(backups, { target: access, path: [] }), wasEncrypted: isEncrypted };
+}
+
+function chosenPoints({ point, source = '' }: Answers, points: readonly PointReport[]): PointReport[] {
+  return points.filter((each) => (point ?? each.point) === each.point && each.pool?.startsWith(source) !== false);
 }
 
 /** A restore leaves a snapshot with the name of the one that was copied, which has its time. */
@@ -103,8 +109,7 @@ export async function offerRestore(
 ): Promise<RestoreOffer> {
   const { output } = session;
   const { name, existing, restore: wanted, yes } = answers;
-  if (wanted === false) return { isDeclined: true };
-  if (wanted === undefined && existing !== undefined) return { isDeclined: false };
+  if (wanted === false && existing === undefined) return { isDeclined: true };
 
   const points = await foreignPoints(session, answers, address, keyFile).catch((thrown: unknown) => {
     // `backup add` explains what is wrong with the address, and makes a repository that is missing.
@@ -112,21 +117,26 @@ export async function offerRestore(
     if (wanted === true) throw error;
     return [];
   });
+  const predecessor = predecessorAmong(chosenPoints(answers, points));
+  if (predecessor === undefined) {
+    const what = points.length > 0 ? 'no such point with files' : 'no files of another pool';
+    if (wanted === true) refuse('ENOENT', `${address} holds ${what}`, 'Nothing was changed.');
+    return { isDeclined: wanted === false };
+  }
   // A setup that is repeated finds its own restore.
   if (await isRestored(answers, points)) {
-    await refuseIncomplete(session, name);
-    output.warning('--restore has no effect, because the pool has restored that backup already.');
-    return { isDeclined: true };
+    if (wanted === true) {
+      await refuseIncomplete(session, name);
+      output.warning('--restore has no effect, because the pool has restored that backup already.');
+    }
+    return { ...(await earlierServer(session, address, keyFile, predecessor)), isDeclined: true };
   }
-  const predecessor = predecessorAmong(points);
-  if (predecessor === undefined) {
-    if (wanted === true) refuse('ENOENT', `${address} holds no files of another pool`, 'Nothing was changed.');
-    return { isDeclined: false };
-  }
+  if (wanted !== true && existing !== undefined) return { isDeclined: wanted === false };
 
   const repositoryWords = keyFile === undefined ? [] : ['--backup-key-file', keyFile];
   const restoreInto = (into?: string): string[] => {
-    return ['backup', 'restore', name, '--from', address, ...restoreWords(predecessor, into), ...repositoryWords];
+    const words = restoreWords(predecessor, into, answers.point);
+    return ['backup', 'restore', name, '--from', address, ...words, ...repositoryWords];
   };
   if (await isOccupied(answers, predecessor)) {
     const line = ['ostraka', ...restoreInto('restored')].map(shellWordForMessage).join(' ');
@@ -134,8 +144,8 @@ export async function offerRestore(
     refuse('ENOTEMPTY', 'the pool has files already, so the backup cannot be restored in their place', hint);
   }
   const restore = restoreInto();
-  const earlier = keyFile === undefined ? undefined : await earlierBackup(session, address, keyFile, predecessor);
-  if (wanted === true) return { restore, earlier, isDeclined: false };
+  const accepted = { restore, ...(await earlierServer(session, address, keyFile, predecessor)), isDeclined: false };
+  if (wanted === true) return accepted;
 
   output.warning(`${predecessorText(predecessor)}.`);
   if (!output.interactive || yes !== undefined) {
@@ -144,5 +154,5 @@ export async function offerRestore(
     return { isDeclined: true };
   }
   const agrees = await settler(session, true)(undefined, 'Restore them into the new pool?', 'yes', yesOrNo);
-  return agrees ? { restore, earlier, isDeclined: false } : { isDeclined: true };
+  return agrees ? accepted : { isDeclined: true };
 }

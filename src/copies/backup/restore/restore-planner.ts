@@ -128,6 +128,9 @@ export class RestorePlanner {
       const reason = this.#replacesServer ? 'the point does not have them' : 'this pool has other files';
       leftOut.push(`the pool's settings, schedules and alerts, because ${reason}`);
     }
+    if (this.options.joins !== undefined && into.length === 0 && !this.#isOwn && this.#isWhole) {
+      leftOut.push('the accounts, buckets, quotas, settings, schedules and alerts, because this pool has other files');
+    }
     const excluded = this.#carried && this.#isWhole ? excludedFilesText(this.#carried) : undefined;
     return excluded === undefined ? leftOut : [excluded, ...leftOut];
   }

@@ -23,7 +23,7 @@ export interface Predecessor {
   readonly source: string;
   /** The earlier pool's newest point that has files. */
   readonly point: PointReport;
-  /** An earlier point, perhaps of a third pool, may be the one to restore. */
+  /** An earlier point may be the one to restore, or that of a third pool if this one was only a drill. */
   readonly isDoubtful: boolean;
   /** The directories that the point holds. */
   readonly choice: PathChoice;
@@ -41,7 +41,7 @@ export function predecessorAmong(points: readonly PointReport[], own?: string): 
   return {
     source: shortId(point.pool ?? ''),
     point,
-    isDoubtful: point.doubt !== undefined,
+    isDoubtful: point.doubt !== undefined || filled.some(({ pool }) => pool !== point.pool),
     choice: choosePaths(paths),
   };
 }
@@ -100,7 +100,9 @@ async function unlessRestored(
 export function restoreWords(
   { source, isDoubtful, choice }: Predecessor,
   into = choice.path.join('/') || '/',
+  point?: string,
 ): string[] {
+  if (point !== undefined) return ['--point', point, '--into', into];
   // Without a source, the restore names the candidates of all pools.
   const whose = isDoubtful ? [] : ['--source', source];
   // The command would take an absolute path for one of the machine, if that exists.

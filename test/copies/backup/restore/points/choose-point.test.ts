@@ -106,7 +106,7 @@ t.test('the offered restore names no pool whose point is doubtful', async (t) =>
     return found && restoreWords(found).join(' ');
   };
   t.equal(offer({ paths: ['/a/b', '/a/c'] }, { ...NEW, ...EMPTY }), '--source old --into a');
-  t.equal(offer({}, NEW), '--source new --into /');
+  t.equal(offer({}, NEW), '--into /', 'the newer pool may have been a drill');
   t.equal(offer({}, { ...NEW, ...SMALL }), '--into /');
   t.equal(offer({}, { pool: 'third' }), undefined);
   t.equal(offer(EMPTY), undefined);
