@@ -2960,6 +2960,8 @@ export interface Operations {
       overwrite?: "always" | "if-newer" | "never";
       /** `to` must be new even if it is the old path. */
       copy?: boolean;
+      /** Puts back what the restore that took the snapshot has replaced, and nothing else. */
+      undo?: boolean;
       /** Changes nothing, and tells what would happen. */
       dryRun?: boolean;
     };
@@ -2967,7 +2969,7 @@ export interface Operations {
       items: ReadonlyArray<{
         path: string;
         reason: string;
-        kind: "permissions" | "s3-acl" | "lock" | "bucket" | "bucket-setting" | "version" | "quota" | "storage-class" | "path" | "part" | "not-in-snapshot";
+        kind: "permissions" | "s3-acl" | "lock" | "bucket" | "bucket-setting" | "version" | "quota" | "storage-class" | "path" | "part" | "open" | "not-in-snapshot";
       } | {
         path: string;
         reason: string;

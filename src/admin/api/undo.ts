@@ -15,7 +15,7 @@ export function undoReport({ name, cluster }: OperationContext, undo: Undo): Und
   const path = `/${decodeName(Buffer.from(undo.path.join('/'), 'latin1'))}`;
   // The name of a cluster would stand for all partitions, of which only one has the snapshot.
   const pool = partition === undefined ? name : `${name.replace(/\.\d+$/, '')}.${partition}`;
-  const rest = by === 'restore' ? [path, '--old-permissions'] : ['--path', path];
+  const rest = by === 'restore' ? [path, '--undo'] : ['--path', path];
   const words = ['ostraka', 'snapshot', by, pool, snapshot, ...rest];
   return { snapshot, path, command: words.map(shellWordForMessage).join(' ') };
 }

@@ -96,6 +96,7 @@ export const restoreFields = {
     overwriteField,
   ),
   copy: about('`to` must be new even if it is the old path.', v.optional(flag)),
+  undo: about('Puts back what the restore that took the snapshot has replaced, and nothing else.', v.optional(flag)),
   dryRun: dryRunField,
 };
 
@@ -129,6 +130,7 @@ export const restoreOmissionSchema = v.object({
     'storage-class',
     'path',
     'part',
+    'open',
     'not-in-snapshot',
   ]),
 });

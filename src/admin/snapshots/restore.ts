@@ -87,7 +87,8 @@ export function restoreTask(context: OperationContext, request: RestoreRequest):
       const totals = await context.pool.namespace.snapshots.restore(snapshot, saved, present, {
         overwrite: isNew ? 'never' : request.overwrite,
         dryRun,
-        oldPermissions,
+        oldPermissions: oldPermissions === true || request.undo,
+        undo: request.undo,
         moved: context.cluster?.movedBuckets(),
         onProgress: (progress) => {
           task.state = { ...task.state, ...progress };

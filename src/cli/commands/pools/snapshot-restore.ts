@@ -25,6 +25,7 @@ export const restore = remoteCommand('restore', 'put a file or a tree from a sna
     '--to <PATH>': poolPath('a new path for it in the pool; the default is its old one'),
     ...restoreOptions('the default at the old path is always'),
     '--old-permissions': 'restore owners, modes, ACLs and policies even if they grant more than the present ones',
+    '--undo': { about: 'put back only what the restore that took this snapshot has replaced', conflicts: ['to'] },
   },
   help: `
 A restored file gets its contents, owner, mode, times and extended attributes
@@ -49,7 +50,7 @@ A path that cannot be restored, such as that of a locked file, is reported, and
 the exit code is then 1. If the command is interrupted, run it again, and with
 --to add --overwrite never.`,
   examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
-}).action(async (session, { oldPermissions, overwrite, dryRun, ...given }) => {
+}).action(async (session, { oldPermissions, undo, overwrite, dryRun, ...given }) => {
   const mounts = await listMountViews(session);
   const source = await sourcePath(given.path, mounts, given.snapshot);
   const target = given.to === undefined ? source : await targetPath(given.to, mounts, !session.remote);
@@ -62,6 +63,7 @@ the exit code is then 1. If the command is interrupted, run it again, and with
     path,
     to,
     oldPermissions,
+    undo,
     omissions: true,
     overwrite,
     dryRun,

@@ -9,7 +9,7 @@ import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { overwrites, type Undo } from '../../namespace/api/undo.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { ACCESS_XATTRS } from '../../namespace/tree/restored-access.js';
+import { ACCESS_XATTRS, changesAccess } from '../../namespace/tree/restored-access.js';
 import { findBucketPath, pathToObjectKey } from '../../objects/key-places.js';
 import { hasSameContent, haveOtherXattrs } from './comparison.js';
 import type { RestorePath, RestoreRun } from './restore-run.js';
@@ -30,6 +30,9 @@ export interface Clearance {
   readonly undo: Undo | undefined;
 }
 
+const STILL_OPEN =
+  'a program still has the replaced file open, and what it writes there is lost. Restart it, so that it opens the new one';
+
 function commonPath(a: RestorePath, b: RestorePath): RestorePath {
   const differing = a.findIndex((name, depth) => name !== b[depth]);
   return differing < 0 ? a : a.slice(0, differing);
@@ -44,6 +47,8 @@ export class PresentFiles {
   readonly #hasSuspendedBuckets: boolean;
   /** By the partition and the name of the snapshot. */
   readonly #undos = new Map<string, Undo>();
+  /** The path of the undo then says exactly what was replaced. */
+  #isOneFile = true;
 
   constructor(
     private readonly run: RestoreRun,
@@ -69,16 +74,28 @@ export class PresentFiles {
     return !overwrites(overwrite, source.mtime, present.mtime);
   }
 
-  /** Returns true if the copy of `source` would lack something that the present file has. */
+  /** Returns true if the restore of `source` would take something from the present file or directory. */
   async loses(source: InodeRow, present: InodeRow): Promise<boolean> {
     const { state, snapshot, dependencies, options } = this.run;
-    const setsAccess = options.oldPermissions === true;
-    const hasSameAccess = source.mode === present.mode && source.uid === present.uid && source.gid === present.gid;
-    if (setsAccess && !hasSameAccess) return true;
     const saved = { state, row: source };
     const live = { state: this.#live, row: present };
-    if (!(await hasSameContent(dependencies, snapshot, saved, live))) return true;
-    return haveOtherXattrs(saved, live, setsAccess ? [] : ACCESS_XATTRS);
+    const limits = options.oldPermissions === true ? undefined : { present: [present], isExposed: false };
+    if (await changesAccess(this.#live, state, { source, row: present }, limits)) return true;
+    if (await haveOtherXattrs(saved, live, ACCESS_XATTRS)) return true;
+    return !isDirectory(present.mode) && !(await hasSameContent(dependencies, snapshot, saved, live));
+  }
+
+  /** Returns true if a directory would lose attributes. An empty one that is not the original has none to lose. */
+  async losesAttributes(source: InodeRow, present: InodeRow): Promise<boolean> {
+    return (present.size > 0 || present.ino === source.ino) && this.loses(source, present);
+  }
+
+  /** Keeps the attributes of a directory, if the restore would replace them. @throws NotKept */
+  async clearDirectory(source: InodeRow, { parent, path }: RestoredName, present: InodeRow): Promise<void> {
+    if (!(await this.losesAttributes(source, present))) return;
+    const { snapshot } = await this.snapshot.keep(parent, present.ino);
+    this.#isOneFile = false;
+    this.record(path, { snapshot, path, by: 'restore' });
   }
 
   /** @throws NotKept if no file in this directory can be replaced */
@@ -116,6 +133,9 @@ export class PresentFiles {
       if (hasPendingWrites || !isSameState(row, present)) refuseChangedFile();
     }
     if (undo !== undefined) change.onCommit(() => this.record(place.path, undo));
+    if (row !== undefined && this.run.dependencies.activeInodes.get(row.ino)?.openForWriting === true) {
+      change.onCommit(() => this.run.omit(place.path, 'open', STILL_OPEN));
+    }
   }
 
   /** Counts a replaced file. @param undo undefined in a dry run */
@@ -126,6 +146,7 @@ export class PresentFiles {
     if (undo === undefined) return;
     const id = `${undo.partition ?? ''}/${undo.snapshot}`;
     const known = this.#undos.get(id) ?? undo;
+    this.#isOneFile &&= known === undo;
     const by = known.by === 'rollback' ? known.by : undo.by;
     this.#undos.set(id, { ...undo, by, path: commonPath(known.path, undo.path) });
     options.onUndo?.([...this.#undos.values()]);
@@ -140,9 +161,10 @@ export class PresentFiles {
     return new OperatingError(code, message, { path, hint: `${hint} ${wayBack}`.trim() });
   }
 
-  /** Deletes the undo snapshot if no file was replaced after all, as when a lock has refused it. */
+  /** Marks the end of the restore. The undo snapshot goes if nothing was replaced, as when a lock has refused it. */
   async finish(): Promise<void> {
     const isUsed = [...this.#undos.values()].some(({ partition }) => partition === undefined);
     if (!isUsed) await this.snapshot.discard();
+    else if (!this.#isOneFile) await this.snapshot.takeAfter();
   }
 }

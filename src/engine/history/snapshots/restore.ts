@@ -45,6 +45,7 @@ import { RestoredVersions } from './restored-versions.js';
 import { PRESENT, SavedState } from './saved-state.js';
 import { StatePaths } from './state-paths.js';
 import type { UndoSnapshot } from './undo-snapshot.js';
+import type { UndoneChanges } from './undone-changes.js';
 
 /** The copy of a file with several names, some of which may still follow. */
 interface Copy {
@@ -120,6 +121,20 @@ export class Restore {
     if (to.length === 0 && !isDirectory(source.mode)) {
       refuse('ENOTDIR', "a file cannot replace the pool's root directory");
     }
+    if (run.options.undo !== true) this.#omitMissingParts();
+    if (run.options.dryRun === true) return this.#preview(source);
+    const place = await this.#topPlace(sources);
+    await this.#restore(source, place);
+    if (place.bucket !== undefined && run.options.undo !== true) {
+      await this.#versions.restore(place.bucket, source, from, to);
+    }
+    for (const { lock } of this.#copies.values()) await lock?.();
+    await this.dependencies.changes.settled();
+  }
+
+  #omitMissingParts(): void {
+    const { from, to } = this.paths;
+    const run = this.#run;
     if (!run.snapshot.full && this.dependencies.metadataStore.features.has('s3')) {
       run.omit(
         to,
@@ -130,12 +145,6 @@ export class Restore {
     for (const purged of run.purgedPaths().filter((path) => hasPathPrefix(path, from))) {
       run.omit([...to, ...purged.slice(from.length)], 'not-in-snapshot', 'the path was purged from the snapshot');
     }
-    if (run.options.dryRun === true) return this.#preview(source);
-    const place = await this.#topPlace(sources);
-    await this.#restore(source, place);
-    if (place.bucket !== undefined) await this.#versions.restore(place.bucket, source, from, to);
-    for (const { lock } of this.#copies.values()) await lock?.();
-    await this.dependencies.changes.settled();
   }
 
   #preview(source: InodeRow): Promise<void> {
@@ -384,9 +393,27 @@ export class Restore {
     if (this.dependencies.metadataStore.splitBuckets.get(ino) !== undefined) {
       throw this.dependencies.metadataStore.splitBuckets.refusal();
     }
+    if (this.#run.undone !== undefined) return this.#undoDirectory(source, ino, place, this.#run.undone);
     if (isNew) this.#run.progress.files++;
     else if (!this.#isContainer(place)) await this.#checkMergeable(source, await this.#row(ino));
     await this.#fill(source, ino, place);
+  }
+
+  /** Puts back only what the earlier restore has replaced, and so no bucket, older version, quota or lock. */
+  async #undoDirectory(source: InodeRow, ino: Ino, own: RestoreEntry, undone: UndoneChanges): Promise<void> {
+    const run = this.#run;
+    if (await undone.hasChanged(source)) await run.trying(own.path, () => this.#replaceAttributes(source, ino, own));
+    const below = { parent: ino, oldParent: source, bucket: own.bucket, isTop: false, isExposed: false };
+    for await (const entry of this.#paths.entries(source.ino)) {
+      const place = { ...below, name: entry.name, path: [...own.path, entry.name] };
+      await run.pause();
+      await run.trying(place.path, async () => {
+        const row = await this.#source(entry.ino);
+        if (!(await undone.covers(source.ino, entry.name, row))) return;
+        if (!(await this.#restoreMoved([row], place.path))) await this.#restore(row, place);
+      });
+    }
+    run.checkLive();
   }
 
   /**
@@ -423,10 +450,7 @@ export class Restore {
     const { failed } = run.progress;
     const present = await this.#row(ino);
     const keepsAttributes = this.#isContainer(own) || this.#presentFiles.leaves(source, present);
-    if (!keepsAttributes) {
-      await run.trying(path, () => this.#copyObject(source, ino, own));
-      await run.trying(path, () => this.#copyAttributes(source, ino, own));
-    }
+    if (!keepsAttributes) await run.trying(path, () => this.#replaceAttributes(source, ino, own));
     if (!this.#isContainer(own)) await this.#compareClass(source, ino, own);
     const saved = this.#buckets.savedAt(source.ino);
     const bucket = saved && {
@@ -471,6 +495,12 @@ export class Restore {
       path,
       isTop ? undefined : [oldParent, await this.#row(parent)],
     );
+  }
+
+  async #replaceAttributes(source: InodeRow, ino: Ino, place: RestoreEntry): Promise<void> {
+    await this.#presentFiles.clearDirectory(source, place, await this.#row(ino));
+    await this.#run.trying(place.path, () => this.#copyObject(source, ino, place));
+    await this.#copyAttributes(source, ino, place);
   }
 
   /** Makes an existing directory the S3 object that it was. */

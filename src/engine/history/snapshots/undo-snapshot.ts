@@ -22,6 +22,7 @@ import type { ExcludedDirectories } from './excluded-directories.js';
 import { PRESENT, SavedState } from './saved-state.js';
 import { checkLive } from './snapshot-watch.js';
 import { StatePaths } from './state-paths.js';
+import { nameAfter } from './undone-changes.js';
 
 interface UndoDependencies extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes'> {
   readonly clock: Pick<Clock, 'now' | 'yield'>;
@@ -110,6 +111,12 @@ export class UndoSnapshot {
     const taking = this.store.create(`before-restore-${time}`, { undo: true, needsRoom: 'index' });
     this.#taken = await taking.catch(refuseWithoutSnapshot);
     return this.#taken;
+  }
+
+  /** Takes the snapshot that shows what the restore has changed. Without it, an undo compares with the present. */
+  async takeAfter(): Promise<void> {
+    if (this.#taken === undefined) return;
+    await this.store.create(nameAfter(this.#taken.name), { undo: true, needsRoom: 'index' }).catch(ignoreInCleanup);
   }
 
   /** Deletes the snapshot, if this object has taken one. If that fails, it expires like any other. */

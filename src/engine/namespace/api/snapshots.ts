@@ -82,6 +82,7 @@ export interface Omission {
     | 'storage-class'
     | 'path'
     | 'part'
+    | 'open'
     | 'not-in-snapshot';
   /** Says what is missing, and why. */
   readonly reason: string;
@@ -140,6 +141,8 @@ export interface SnapshotRestoreOptions {
   readonly onlyContents?: boolean | undefined;
   /** Restores owners, modes, ACLs and bucket policies exactly, even if they grant more than the present ones do. */
   readonly oldPermissions?: boolean | undefined;
+  /** Restores from an undo snapshot only what the restore that took it has changed. */
+  readonly undo?: boolean | undefined;
 }
 
 export interface ExcludedDirectory {

@@ -4,6 +4,7 @@
  * undoes no tightening.
  */
 import type { Buffer } from 'node:buffer';
+import { isDeepStrictEqual } from 'node:util';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -128,6 +129,45 @@ function describe(old: Access, now: Access, why: string): Reduction[] {
   return found;
 }
 
+/** Returns the access that the limits leave of the old one. */
+async function limited(
+  live: Pick<IndexStore, 'get'>,
+  source: InodeRow,
+  old: Access,
+  limits: RestoreAccessLimits | undefined,
+): Promise<Access> {
+  const access = { ...old, xattrs: new Map(old.xattrs) };
+  if (limits === undefined || fileType(source.mode) === S_IFLNK) return access;
+  // No snapshot can be read through S3, so an S3 ACL would open the data to new users. It stays only if it is in force
+  // now.
+  let keepsS3Acl = limits.present.length > 0;
+  for (const each of limits.present) {
+    const present = await accessOf(live, each);
+    const keepsOwner =
+      limits.isOriginal === true || isSameFile(source, each) || (isDirectory(each.mode) && each.size > 0);
+    limit(access, present, keepsOwner);
+    keepsS3Acl &&= isEqual(old.xattrs.get(S3_ACL_XATTR), present.xattrs.get(S3_ACL_XATTR));
+  }
+  if (!keepsS3Acl && limits.keepsS3Acl !== true) access.xattrs.set(S3_ACL_XATTR, undefined);
+  if (limits.isExposed) {
+    const { acl } = grantsOf(access);
+    access.mode &= ~0o077;
+    if (acl !== undefined) setAcl(access, aclWithMode(acl, access.mode));
+  }
+  return access;
+}
+
+/** Returns true if the restore of `source` would leave another access than the present file has. */
+export async function changesAccess(
+  live: Pick<IndexStore, 'get'>,
+  saved: Pick<IndexStore, 'get'>,
+  { source, row }: { readonly source: InodeRow; readonly row: InodeRow },
+  limits: RestoreAccessLimits | undefined,
+): Promise<boolean> {
+  const access = await limited(live, source, await accessOf(saved, source), limits);
+  return !isDeepStrictEqual(access, await accessOf(live, row));
+}
+
 /**
  * Gives an inode the access of `source`. Returns its new row, which the caller must write, and what it did not get.
  * @param limits undefined restores the access exactly
@@ -139,27 +179,7 @@ export async function restoreAccess(
   limits: RestoreAccessLimits | undefined,
 ): Promise<{ row: InodeRow; reductions: Reduction[] }> {
   const old = await accessOf(saved, source);
-  const access = { ...old, xattrs: new Map(old.xattrs) };
-  if (limits !== undefined && fileType(source.mode) !== S_IFLNK) {
-    // No snapshot can be read through S3, so an S3 ACL would open the data to new users. It stays only if it is in
-    // force now.
-    let keepsS3Acl = limits.present.length > 0;
-    for (const each of limits.present) {
-      const present = await accessOf(change, each);
-      limit(
-        access,
-        present,
-        limits.isOriginal === true || isSameFile(source, each) || (isDirectory(each.mode) && each.size > 0),
-      );
-      keepsS3Acl &&= isEqual(old.xattrs.get(S3_ACL_XATTR), present.xattrs.get(S3_ACL_XATTR));
-    }
-    if (!keepsS3Acl && limits.keepsS3Acl !== true) access.xattrs.set(S3_ACL_XATTR, undefined);
-    if (limits.isExposed) {
-      const { acl } = grantsOf(access);
-      access.mode &= ~0o077;
-      if (acl !== undefined) setAcl(access, aclWithMode(acl, access.mode));
-    }
-  }
+  const access = await limited(change, source, old, limits);
   const why =
     limits?.isExposed === true ? 'the file was in a private directory' : 'the present permissions allow no more';
   return { row: await withAccess(change, row, access), reductions: describe(old, access, why) };

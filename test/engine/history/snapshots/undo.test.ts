@@ -7,7 +7,8 @@ import { contentOf, O_TRUNC, O_WRONLY, openPool, type Pool, ROOT, root, writeFil
 import { VersionRig } from '../../objects/version-fixture.js';
 import { inoAt, restore } from './restore-rig.js';
 
-const undoSnapshots = ({ namespace }: Pool) => namespace.snapshots.all().filter(({ undo }) => undo);
+const undoSnapshots = ({ namespace }: Pool) =>
+  namespace.snapshots.all().filter(({ name }) => name.startsWith('before-'));
 
 async function read(pool: Pool, path: string): Promise<string> {
   const content = await contentOf(pool.namespace, await inoAt(pool, path));
@@ -45,6 +46,46 @@ void t.test('the replaced files come back from the undo snapshot', async (test) 
   test.equal(other, undefined);
   await pool.namespace.snapshots.restore(must(undo, 'the undo snapshot'), ['dir'], ['dir']);
   test.same([await read(pool, 'dir/a'), await read(pool, 'dir/z')], ['newer', 'newer']);
+});
+
+void t.test('an undo puts back what the restore has replaced, and leaves later work', async (test) => {
+  const pool = await changedPool(test);
+  const { namespace } = pool;
+  const directory = await inoAt(pool, 'dir');
+  const modeOf = async (path: string) => (await namespace.getattr(await inoAt(pool, path))).mode & 0o777;
+  await namespace.setattr(directory, { mode: 0o700 }, root);
+  await writeFile(namespace, directory, 'deleted later', Buffer.from('text'));
+  const foreseen = await restore(pool, '/', { oldPermissions: true, dryRun: true });
+  test.same([foreseen.replaced, (await restore(pool, '/', { oldPermissions: true })).replaced], [3, 3]);
+  await rewrite(pool, 'dir/same', 'later work');
+  await namespace.unlink(directory, 'deleted later', root);
+
+  const undo = must(undoSnapshots(pool)[0], 'the undo snapshot');
+  for (const dryRun of [true, false]) {
+    const totals = await namespace.snapshots.restore(undo, [], [], { undo: true, oldPermissions: true, dryRun });
+    test.match(totals, { files: 2, replaced: 3 });
+  }
+  test.same(
+    [await read(pool, 'dir/a'), await read(pool, 'dir/same'), await modeOf('dir')],
+    ['newer', 'later work', 0o700],
+  );
+  test.equal(await namespace.lookup(directory, 'deleted later'), undefined);
+  await test.rejects(restore(pool, '/', { undo: true }), { code: 'EINVAL' }, 'no other snapshot undoes');
+});
+
+void t.test('a permission that was given since is kept, and an open file is named', async (test) => {
+  const pool = await changedPool(test);
+  const ino = await inoAt(pool, 'dir/same');
+  await pool.namespace.setattr(ino, { mode: 0o666 }, root);
+  const handle = await pool.namespace.open(ino, O_WRONLY, root);
+  const omissions: string[] = [];
+  const snapshot = must(pool.namespace.snapshots.get('s'), 'the snapshot');
+  const path = ['dir', 'same'];
+  const totals = await pool.namespace.snapshots.restore(snapshot, path, path, {
+    onOmission: ({ kind }) => omissions.push(kind),
+  });
+  test.same([totals.replaced, omissions], [1, ['open']]);
+  await pool.namespace.release(ino, handle);
 });
 
 void t.test('a dry run gives the same counts, and changes nothing', async (test) => {
