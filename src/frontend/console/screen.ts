@@ -38,8 +38,12 @@ async function health(request: ScreenedRequest, backend: Backend): Promise<S3Res
 
 async function metrics(request: ScreenedRequest, names: readonly string[], backend: Backend): Promise<S3Response> {
   const token = bearerToken(request);
-  const hasToken = token !== undefined && digestSecret(token) === backend.metricsTokenSha256();
-  if (!hasToken && !(isFromThisMachine(request) && hasKnownHost(request, names) && !isFromOtherSite(request))) {
+  const wanted = backend.metricsTokenSha256();
+  const hasToken = token !== undefined && digestSecret(token) === wanted;
+  // A proxy that adds no header makes each of its visitors look local.
+  const seemsLocal = isFromThisMachine(request) && hasKnownHost(request, names) && !isFromOtherSite(request);
+  const isAllowed = wanted === undefined ? seemsLocal : hasToken;
+  if (!isAllowed) {
     return refuseRequest(
       request,
       401,

@@ -282,7 +282,7 @@ t.test(
   },
 );
 
-t.test('/metrics is open on loopback, and needs the token elsewhere', async (t) => {
+t.test('/metrics is open on loopback until it has a token, which every request then needs', async (t) => {
   const proxied = { 'x-forwarded-for': '192.0.2.7' };
   t.equal(await statusOf('GET', '/metrics'), 200);
   for (const headers of [
@@ -294,6 +294,7 @@ t.test('/metrics is open on loopback, and needs the token elsewhere', async (t) 
   }
   const first = await consoleCommand('token');
   const second = await consoleCommand('token');
+  t.equal(await statusOf('GET', '/metrics'), 401, 'a proxy can make any visitor look local');
   t.equal(await statusOf('GET', '/metrics', { ...proxied, authorization: `Bearer ${first.token}` }), 401);
   t.equal(
     await statusOf('GET', '/metrics', { ...proxied, host: 'nas.example', authorization: `Bearer ${second.token}` }),

@@ -191,7 +191,7 @@ which began with the old password.`,
   command('token', 'print a new bearer token for /metrics', {
     takes: POOL,
     help: `
-Prometheus needs the token unless it connects over the loopback interface. A
+From then on every request for /metrics needs it, also one from this machine. A
 new token replaces the previous one, and is shown only once.`,
     examples: ['photos > /etc/prometheus/ostraka.token'],
   }).action(async ({ context, output, pool }) => {
