@@ -339,6 +339,8 @@ export interface Operations {
         /** The server whose defaults apply. It is absent for those of AWS. */
         compat?: "minio";
         block_public_access: boolean;
+        /** Present if public ACLs take effect in all buckets. */
+        public_acls?: boolean;
         limits: {
           connections: number;
           address_connections: number;
@@ -858,6 +860,7 @@ export interface Operations {
         signatureV2: boolean;
         compat?: "minio";
         blockPublicAccess?: boolean;
+        publicAcls?: boolean;
         limits?: {
           connections?: number;
           address_connections?: number;
@@ -891,6 +894,8 @@ export interface Operations {
       /** The server whose defaults apply. It is absent for those of AWS. */
       compat?: "minio";
       block_public_access: boolean;
+      /** Present if public ACLs take effect in all buckets. */
+      public_acls?: boolean;
       limits: {
         connections: number;
         address_connections: number;
@@ -4935,6 +4940,8 @@ export interface Operations {
     answer: {
       /** The buckets whose lifecycle rules now wait for `lifecycle-confirm`. */
       held?: ReadonlyArray<string>;
+      /** The buckets whose grants wait for `release` of `bucket-set`. */
+      held_access?: ReadonlyArray<string>;
     };
   };
   /** Discard a directory's interrupted transfer. */
@@ -6090,6 +6097,8 @@ export interface Operations {
       /** The owner of the files that are stored through S3. */
       uid?: number;
       gid?: number;
+      /** The gid of the local users who may use a new directory through the mount. */
+      group?: number;
       versioning?: {
         state?: "enabled" | "suspended";
         /** Enables Object Lock, which cannot be undone. It must be true or absent. */
@@ -6128,6 +6137,10 @@ export interface Operations {
         bypass: "admins" | "owner";
       } | null;
       public: "yes" | "objects" | "no";
+      /** Present if the bucket has arrived in a copy, and gives nothing to the public or to namesakes until its release. */
+      held?: boolean;
+      /** Present if `secure` of `bucket-set` would add any. */
+      missing_protections?: ReadonlyArray<"closed-directory" | "file-permissions" | "no-public-acls" | "hold">;
     };
   };
   /** List the buckets. */
@@ -6162,6 +6175,10 @@ export interface Operations {
           bypass: "admins" | "owner";
         } | null;
         public: "yes" | "objects" | "no";
+        /** Present if the bucket has arrived in a copy, and gives nothing to the public or to namesakes until its release. */
+        held?: boolean;
+        /** Present if `secure` of `bucket-set` would add any. */
+        missing_protections?: ReadonlyArray<"closed-directory" | "file-permissions" | "no-public-acls" | "hold">;
       }>;
       /** The value of `after` for the next page, or null. */
       next: string | null;
@@ -6221,6 +6238,10 @@ export interface Operations {
         bypass: "admins" | "owner";
       } | null;
       public: "yes" | "objects" | "no";
+      /** Present if the bucket has arrived in a copy, and gives nothing to the public or to namesakes until its release. */
+      held?: boolean;
+      /** Present if `secure` of `bucket-set` would add any. */
+      missing_protections?: ReadonlyArray<"closed-directory" | "file-permissions" | "no-public-acls" | "hold">;
       /** The document. */
       policy: string | null;
       /** If the policy cannot be parsed, every request to the bucket is refused. */
@@ -6231,6 +6252,13 @@ export interface Operations {
       }>;
       /** Requests cannot set an ACL, and an upload that names one stays private. */
       acls_ignored?: boolean;
+      /** A grant to the public has no effect. */
+      public_acls_ignored?: boolean;
+      /** Whether the permissions of the files bind the users, and the public. */
+      file_permissions?: {
+        users: boolean;
+        public: boolean;
+      };
       ownership: string | null;
       /** The Block Public Access settings that are on, for the bucket or for the server. */
       public_access_blocks: ReadonlyArray<string>;
@@ -6256,7 +6284,7 @@ export interface Operations {
       policy?: string | null;
       /** Switches all of Block Public Access on or off. True also removes the ACL. */
       private?: boolean;
-      /** False ignores all ACLs, as MinIO does. True applies them, also those that are stored. */
+      /** False ignores all ACLs, as MinIO does. True applies them, also those that are stored or public. */
       acls?: boolean;
       versioning?: {
         state?: "enabled" | "suspended";
@@ -6273,6 +6301,14 @@ export interface Operations {
       /** The owner of the files that are stored through S3. */
       uid?: number;
       gid?: number;
+      /** Shares the directory with the local users of this gid. Null closes it. */
+      group?: number | null;
+      /** Whether the permissions of the files bind the bucket's users. */
+      filePermissions?: boolean;
+      /** True ends the hold on a bucket that has arrived in a mirror or a restore. */
+      release?: boolean;
+      /** True adds the `missing_protections`, before the other changes. */
+      secure?: boolean;
     };
     answer: {
       bucket: string;
@@ -6299,6 +6335,10 @@ export interface Operations {
         bypass: "admins" | "owner";
       } | null;
       public: "yes" | "objects" | "no";
+      /** Present if the bucket has arrived in a copy, and gives nothing to the public or to namesakes until its release. */
+      held?: boolean;
+      /** Present if `secure` of `bucket-set` would add any. */
+      missing_protections?: ReadonlyArray<"closed-directory" | "file-permissions" | "no-public-acls" | "hold">;
     };
   };
   /** Remove a bucket; no file is deleted. */
@@ -6333,6 +6373,10 @@ export interface Operations {
         bypass: "admins" | "owner";
       } | null;
       public: "yes" | "objects" | "no";
+      /** Present if the bucket has arrived in a copy, and gives nothing to the public or to namesakes until its release. */
+      held?: boolean;
+      /** Present if `secure` of `bucket-set` would add any. */
+      missing_protections?: ReadonlyArray<"closed-directory" | "file-permissions" | "no-public-acls" | "hold">;
     };
   };
   /** Show the partitions of a bucket's keys, and the progress of its move. */

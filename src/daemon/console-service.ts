@@ -188,6 +188,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       s3Settings: () => ({
         region: region(),
         blockPublicAccess: s3.report?.block_public_access,
+        publicAcls: s3.report?.public_acls,
         compat: s3.report?.compat,
       }),
     };

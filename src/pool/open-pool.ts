@@ -66,6 +66,7 @@ import { OptionalFeatures } from './optional-features.js';
 import { PoolSecrets } from './secrets/pool-secrets.js';
 import { Wiring } from './wiring.js';
 import { ignoreInCleanup } from '../base/expected-errors.js';
+import { ownUid } from './config/folders.js';
 
 /** The bytes that an empty journal reports as used. */
 const EMPTY_JOURNAL_BYTES = 64;
@@ -545,6 +546,7 @@ class PoolOpener {
       onInvalidate: this.#options.onInvalidate,
       secrets: sealing,
       nodesKnow: nodes?.know,
+      operatorUid: ownUid(),
       beforeFeature: async (feature) => {
         await nodes?.check(feature);
         await features.require([feature]);

@@ -339,6 +339,7 @@ await t.test('the exported file has no secret, and changes nothing', async (t) =
   const credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
   const s3 = new S3({ region: 'us-east-1', forcePathStyle: true, endpoint: served?.endpoint ?? '', credentials });
   await s3.createBucket({ Bucket: 'by-acl' });
+  await socket.request({ verb: 'bucket-set', name: 'by-acl', acls: true });
   await s3.putBucketAcl({ Bucket: 'by-acl', ACL: 'public-read' });
   s3.destroy();
 

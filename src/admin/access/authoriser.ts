@@ -4,7 +4,9 @@ import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
 import { Authoriser } from '../../frontend/s3/access/authoriser.js';
 import type { Decision, RequestSender, Wanted } from '../../frontend/s3/access/request.js';
 import type { S3Report } from '../monitoring/api/server-report.js';
-import type { ObjectStore } from '../../engine/namespace/api/object-store.js';
+import { isFileForbidden, type ObjectStore } from '../../engine/namespace/api/object-store.js';
+import { obeysFilePermissions } from '../../engine/namespace/api/access-settings.js';
+import { actionResourceKind } from '../../frontend/s3/policy/actions.js';
 
 /** What an access decision needs of a pool: its object store and the settings of its S3 server. */
 export interface AccessContext {
@@ -12,7 +14,7 @@ export interface AccessContext {
   /** Null if S3 is not enabled. */
   readonly server: Pick<
     S3Report,
-    'endpoint' | 'listen' | 'cert' | 'domain' | 'region' | 'block_public_access' | 'compat'
+    'endpoint' | 'listen' | 'cert' | 'domain' | 'region' | 'block_public_access' | 'public_acls' | 'compat'
   > | null;
   readonly clock: Pick<Clock, 'now' | 'yield'>;
 }
@@ -21,12 +23,16 @@ export function createAuthoriser({ store, server, clock }: AccessContext): Autho
   return new Authoriser(store.accounts, {
     region: server?.region ?? DEFAULT_REGION,
     blockPublicAccess: server?.block_public_access,
+    publicAcls: server?.public_acls,
     compat: server?.compat,
     clock,
   });
 }
 
-/** Decides a request that has no headers, and reads the object's tags and ACL if the decision depends on them. */
+/**
+ * Decides a request that has no headers, and reads the object's tags and ACL if the decision depends on them. The
+ * permissions of the object's file count only as far as they forbid reading it.
+ */
 export async function decideAccess(
   context: AccessContext,
   sender: Omit<RequestSender, 'headers' | 'query'>,
@@ -34,12 +40,22 @@ export async function decideAccess(
 ): Promise<Decision> {
   const authoriser = createAuthoriser(context);
   const headers = new Map<string, string>();
+  const asking = { ...sender, headers, query: new Map<string, string>() };
   const ask = (object: Wanted['object']): Decision =>
-    authoriser.authorise({ ...sender, headers, query: new Map() }, { ...wanted, content: { headers }, object });
-  const { bucket, key, version } = wanted;
-  const decision = ask(undefined);
-  if (decision.needsObject !== true) return decision;
-  if (bucket === undefined || key === undefined) return ask(null);
-  const object = await context.store.head(bucket, key, version);
-  return ask(object ?? null);
+    authoriser.authorise(asking, { ...wanted, content: { headers }, object });
+  const { action, bucket, key, version } = wanted;
+  let decision = ask(undefined);
+  if (bucket === undefined || key === undefined) return decision.needsObject === true ? ask(null) : decision;
+  if (decision.needsObject === true) decision = ask((await context.store.head(bucket, key, version)) ?? null);
+  if (!decision.allowed || actionResourceKind(action) !== 'object') return decision;
+
+  const requester = authoriser.requesterOf(asking, { ...wanted, bucket, content: { headers } });
+  if (!obeysFilePermissions(bucket, requester)) return decision;
+  try {
+    await context.store.head({ ...bucket, requester }, key, version);
+    return decision;
+  } catch (thrown) {
+    if (!isFileForbidden(thrown)) throw thrown;
+    return { allowed: false, by: 'file permissions' };
+  }
 }

@@ -184,10 +184,13 @@ const transferOperations = [
     request: { path },
     answer: v.object({
       held: about('The buckets whose lifecycle rules now wait for `lifecycle-confirm`.', v.optional(v.array(text))),
+      held_access: about('The buckets whose grants wait for `release` of `bucket-set`.', v.optional(v.array(text))),
     }),
     audit: { fields: ['path'] },
-    run: ({ pool }, request) =>
-      pool.namespace.mirrors.promote(stored(splitBackupPath(request.path))).then((held) => ({ held })),
+    async run({ pool }, request) {
+      const { lifecycle, access } = await pool.namespace.mirrors.promote(stored(splitBackupPath(request.path)));
+      return { held: lifecycle, held_access: access };
+    },
   }),
   operation({
     name: 'receive-abort',

@@ -3,11 +3,11 @@
  */
 import { OperatingError } from '../../base/errors.js';
 import { withoutByteOrderMark } from '../../base/values/text.js';
-import { isPublicGrant } from '../../frontend/s3/access/acl.js';
-import { PUBLIC_BLOCKS, type BucketAccessRules } from '../../frontend/s3/access/bucket-rules.js';
+import { findExposure, PUBLIC_BLOCKS } from '../../frontend/s3/access/bucket-rules.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
-import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
+import { ACCESS_SETTINGS, obeysFilePermissions, checksUsers } from '../../engine/namespace/api/access-settings.js';
+import { RELEASED } from '../../engine/namespace/api/held-access.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import { type AccessContext, createAuthoriser } from '../access/authoriser.js';
 import type { BucketReport, BucketAccessReport } from './reports.js';
@@ -19,13 +19,9 @@ export interface AccessChange {
   /** False removes the bucket's Block Public Access configuration. */
   readonly private?: boolean | undefined;
   readonly acls?: boolean | undefined;
-}
-
-function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketAccessRules): BucketReport['public'] {
-  if (hasPublicPolicy && !blocks.has('RestrictPublicBuckets')) return 'yes';
-  if (blocks.has('IgnorePublicAcls')) return 'no';
-  if (acl.grants.some(isPublicGrant)) return 'yes';
-  return usesObjectAcls ? 'objects' : 'no';
+  readonly filePermissions?: boolean | undefined;
+  /** True ends the hold on a bucket that has arrived in a copy. */
+  readonly release?: boolean | undefined;
 }
 
 /** Returns for each bucket how far it is open to the public. */
@@ -36,7 +32,7 @@ export async function exposures(
   const authoriser = createAuthoriser(context);
   const found = new Map<Bucket, BucketReport['public']>();
   for (const bucket of buckets) {
-    found.set(bucket, exposureOf(authoriser.rulesOf(bucket)));
+    found.set(bucket, findExposure(authoriser.rulesOf(bucket)));
     // Parsing a large policy takes milliseconds.
     if (bucket.settings.has(ACCESS_SETTINGS.policy)) await context.clock.yield();
   }
@@ -44,7 +40,7 @@ export async function exposures(
 }
 
 export function accessReport(context: AccessContext, bucket: Bucket): BucketAccessReport {
-  const { policy, acl, ownership, blocks, ignoresAcls } = createAuthoriser(context).rulesOf(bucket);
+  const { policy, acl, ownership, blocks, ignoresAcls, ignoresPublicAcls } = createAuthoriser(context).rulesOf(bucket);
   const ownBlocks = bucket.settings.get(ACCESS_SETTINGS.publicBlocks)?.split(',') ?? [];
   return {
     policy: bucket.settings.get(ACCESS_SETTINGS.policy) ?? null,
@@ -54,6 +50,8 @@ export function accessReport(context: AccessContext, bucket: Bucket): BucketAcce
       permission,
     })),
     acls_ignored: ignoresAcls,
+    public_acls_ignored: ignoresPublicAcls,
+    file_permissions: { users: checksUsers(bucket), public: obeysFilePermissions(bucket, 'public') },
     ownership: ownership ?? null,
     public_access_blocks: [...blocks],
     own_public_access_blocks: PUBLIC_BLOCKS.filter((block) => ownBlocks.includes(block)),
@@ -84,6 +82,7 @@ export function planAccessSettings(
   }
 
   const settings: [string, string | undefined][] = [];
+  if (change.filePermissions === true) settings.push([ACCESS_SETTINGS.filePermissions, 'on']);
   if (change.acls === false) settings.push([ACCESS_SETTINGS.acls, 'off']);
   if (isPrivate === true) {
     settings.push([ACCESS_SETTINGS.publicBlocks, PUBLIC_BLOCKS.join(',')], [ACCESS_SETTINGS.acl, undefined]);
@@ -91,5 +90,7 @@ export function planAccessSettings(
   if (policy !== undefined) settings.push([ACCESS_SETTINGS.policy, policy ?? undefined]);
   if (isPrivate === false) settings.push([ACCESS_SETTINGS.publicBlocks, undefined]);
   if (change.acls === true) settings.push([ACCESS_SETTINGS.acls, 'on']);
+  if (change.filePermissions === false) settings.push([ACCESS_SETTINGS.filePermissions, 'off']);
+  if (change.release === true) settings.push([ACCESS_SETTINGS.hold, RELEASED]);
   return settings;
 }

@@ -7,13 +7,15 @@ import { OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, readBypass, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { summariseUploads, uploadsSummarySchema } from '../monitoring/api/server-report.js';
 import { userNamed } from '../../engine/objects/accounts/references.js';
+import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
+import { holdTrusting, isAccessHeld } from '../../engine/namespace/api/held-access.js';
+import { checkOwnsDirectory } from '../../engine/objects/bucket-store.js';
 import { ObjectError, type Bucket } from '../../engine/namespace/api/object-store.js';
 import { DEFAULT_RETENTION_MAX } from '../../engine/namespace/limits.js';
 import { toText } from '../../engine/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
-import type { AccessContext } from '../access/authoriser.js';
 import { defaultOwner, ownerFields } from '../accounts/users.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { type Parsed, operation } from '../api/operation.js';
@@ -21,7 +23,8 @@ import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
 import type * as BucketAccess from './bucket-access.js';
 import { rangeOperations, rangesReport, rangesReportSchema } from './ranges.js';
-import { type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
+import { addMissingProtections, listMissingProtections } from './protections.js';
+import { type AccessProtection, type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 const retentionSchema = v.strictObject({
@@ -48,6 +51,7 @@ const createFields = {
   ),
   owner: v.optional(text),
   ...ownerFields,
+  group: about('The gid of the local users who may use a new directory through the mount.', ownerFields.gid),
   versioning: v.optional(versioningSchema),
 };
 const setFields = {
@@ -56,12 +60,19 @@ const setFields = {
   policy: about('The JSON text. Null removes the policy.', v.nullish(text)),
   private: about('Switches all of Block Public Access on or off. True also removes the ACL.', v.optional(flag)),
   acls: about(
-    'False ignores all ACLs, as MinIO does. True applies them, also those that are stored.',
+    'False ignores all ACLs, as MinIO does. True applies them, also those that are stored or public.',
     v.optional(flag),
   ),
   versioning: v.optional(versioningSchema),
   uid: createFields.uid,
   gid: createFields.gid,
+  group: about(
+    'Shares the directory with the local users of this gid. Null closes it.',
+    v.nullish(ownerFields.gid.wrapped),
+  ),
+  filePermissions: about("Whether the permissions of the files bind the bucket's users.", v.optional(flag)),
+  release: about('True ends the hold on a bucket that has arrived in a mirror or a restore.', v.optional(flag)),
+  secure: about('True adds the `missing_protections`, before the other changes.', v.optional(flag)),
 };
 
 /** No user has this name, so a bucket with this owner belongs to no user. */
@@ -72,14 +83,14 @@ const bucketAccess = (): Promise<typeof BucketAccess> => import('./bucket-access
 
 async function createBucket(pool: Pool, request: Parsed<typeof createFields>): Promise<Bucket> {
   const { accounts, buckets } = pool.namespace.objects;
-  const { name, owner = NO_OWNER, directory: where } = request;
+  const { name, owner = NO_OWNER, directory: where, group } = request;
   const creator = request.owner === undefined ? defaultOwner() : userNamed(accounts, owner);
   const { uid = creator.uid, gid = creator.gid } = request;
   const files = request.uid === undefined && request.gid === undefined ? undefined : { uid, gid };
   const directory = typeof where === 'string' ? await directoryAt(pool, where) : where;
   const bypass = newBypass(request.versioning ?? {}, false);
   const settings = new Map(bypass === undefined ? [] : [[BYPASS_SETTING, bypass]]);
-  return buckets.create({ name, owner, creator, directory, files, settings, versioning: request.versioning });
+  return buckets.create({ name, owner, creator, directory, files, group, settings, versioning: request.versioning });
 }
 
 /**
@@ -101,8 +112,8 @@ function newBypass(
 }
 
 async function setBucket(
-  access: AccessContext,
-  { name, owner, versioning, uid, gid, ...change }: Parsed<typeof setFields>,
+  access: OperationContext,
+  { name, owner, versioning, uid, gid, group, secure, ...change }: Parsed<typeof setFields>,
 ): Promise<Bucket> {
   const { accounts, buckets } = access.store;
   const { planAccessSettings } = await bucketAccess();
@@ -113,12 +124,23 @@ async function setBucket(
   const files = (uid ?? gid) === undefined ? undefined : fileOwner(uid ?? bucket.files?.uid, gid ?? bucket.files?.gid);
 
   const bypass = newBypass(versioning ?? {}, bucket.objectLock === true);
+  if (group !== undefined) checkOwnsDirectory(bucket);
+  if (secure === true) await addMissingProtections(access, bucket);
+  // The members of a group can keep private files in the directory.
+  if (typeof group === 'number') await buckets.configure(bucket, ACCESS_SETTINGS.filePermissions, 'on');
+  if (group !== undefined) await buckets.closeDirectory(bucket, group ?? undefined);
   // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
   if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);
   if (versioning !== undefined) bucket = await buckets.setVersioning(bucket, versioning);
   for (const [setting, value] of settings) await buckets.configure(bucket, setting, value);
   const newOwner = owner === undefined ? bucket.owner : (owner ?? NO_OWNER);
   if (owner !== undefined || files !== undefined) await buckets.setOwner(bucket, newOwner, files);
+
+  const changed = bucketNamed(access.store, name);
+  if (typeof owner === 'string' && isAccessHeld(changed)) {
+    const hold = holdTrusting(changed, (user) => user === owner);
+    await buckets.configure(changed, ACCESS_SETTINGS.hold, hold);
+  }
   return bucketNamed(access.store, name);
 }
 
@@ -173,7 +195,12 @@ async function bucketReports(context: OperationContext, buckets: readonly Bucket
   const paths = await directoryPaths(context.pool.index, context.clock, directories);
   const access = await bucketAccess();
   const exposures = await access.exposures(context, buckets);
+  const missing = new Map<Bucket, AccessProtection[] | undefined>();
+  for (const bucket of buckets) {
+    missing.set(bucket, await listMissingProtections(context, bucket).catch(ignoreAsUnknown));
+  }
   return buckets.map((bucket) => {
+    const protections = missing.get(bucket) ?? [];
     const { name, directory, owner, madeDirectory, files, createdSeconds, versioning = null } = bucket;
     const path = paths.get(directory);
     return {
@@ -189,6 +216,8 @@ async function bucketReports(context: OperationContext, buckets: readonly Bucket
       versioning,
       object_lock: lockReport(bucket),
       public: must(exposures.get(bucket), 'each bucket has an exposure'),
+      ...(isAccessHeld(bucket) && { held: true }),
+      ...(protections.length > 0 && { missing_protections: protections }),
     };
   });
 }
@@ -205,7 +234,7 @@ export const bucketOperations = [
     answer: bucketReportSchema,
     // A directory means something only in the partition that was asked.
     route: { bucket: ({ name, directory }) => (directory === undefined ? name : undefined), creates: true },
-    audit: { fields: ['name', 'directory', 'owner', 'uid', 'gid', 'versioning'] },
+    audit: { fields: ['name', 'directory', 'owner', 'uid', 'gid', 'group', 'versioning'] },
     run: async (context, request) => bucketReport(context, await createBucket(context.pool, request)),
   }),
   operation({
@@ -276,7 +305,22 @@ export const bucketOperations = [
     request: setFields,
     answer: bucketReportSchema,
     route: byName,
-    audit: { fields: ['name', 'owner', 'versioning', 'policy', 'private', 'acls', 'uid', 'gid'] },
+    audit: {
+      fields: [
+        'name',
+        'owner',
+        'versioning',
+        'policy',
+        'private',
+        'acls',
+        'uid',
+        'gid',
+        'group',
+        'filePermissions',
+        'release',
+        'secure',
+      ],
+    },
     run: async (context, request) => bucketReport(context, await setBucket(context, request)),
   }),
   operation({

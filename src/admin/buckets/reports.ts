@@ -3,6 +3,10 @@ import * as v from 'valibot';
 import { text, about, count, flag, type Infer, texts } from '../../base/data/schemas.js';
 import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 
+/** What a new bucket has. `hold` concerns only a bucket in a mirror, and the others only one outside. */
+const protectionSchema = v.picklist(['closed-directory', 'file-permissions', 'no-public-acls', 'hold']);
+export type AccessProtection = Infer<typeof protectionSchema>;
+
 export const bucketReportSchema = v.object({
   bucket: text,
   partition: about(
@@ -28,6 +32,14 @@ export const bucketReportSchema = v.object({
   ),
   /** `objects` means that the bucket is not public, but that the ACLs of some of its objects may be. */
   public: v.picklist(['yes', 'objects', 'no']),
+  held: about(
+    'Present if the bucket has arrived in a copy, and gives nothing to the public or to namesakes until its release.',
+    v.optional(v.literal(true)),
+  ),
+  missing_protections: about(
+    'Present if `secure` of `bucket-set` would add any.',
+    v.optional(v.array(protectionSchema)),
+  ),
 });
 export type BucketReport = Infer<typeof bucketReportSchema>;
 
@@ -37,6 +49,11 @@ export const bucketAccessReportSchema = v.object({
   /** A grantee is `user NAME`, `bucket-owner`, `everyone`, `authenticated` or `log-delivery`. */
   acl: v.array(v.object({ grantee: text, permission: text })),
   acls_ignored: about('Requests cannot set an ACL, and an upload that names one stays private.', v.optional(flag)),
+  public_acls_ignored: about('A grant to the public has no effect.', v.optional(flag)),
+  file_permissions: about(
+    'Whether the permissions of the files bind the users, and the public.',
+    v.optional(v.object({ users: flag, public: flag })),
+  ),
   ownership: v.nullable(text),
   public_access_blocks: about('The Block Public Access settings that are on, for the bucket or for the server.', texts),
   own_public_access_blocks: about(

@@ -22,6 +22,7 @@ import { DEFAULT_BUDGET } from '../../pool/jobs/snapshot-budget.js';
 import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
 import type { BootState } from '../../pool/config/units.js';
 import { HEADROOM_TEXT, type RebuildObstacle } from '../../pool/members/rebuild-obstacles.js';
+import type { AccessProtection } from '../buckets/reports.js';
 import type { DoctorCheck } from './report.js';
 import type { Threat } from './threats.js';
 
@@ -69,6 +70,10 @@ export interface DoctorEvidence {
   readonly uncovered?: readonly string[] | undefined;
   /** A sentence for each backup whose exclusions no other makes up for. */
   readonly excluded?: readonly string[];
+  /** The names of the buckets that lack each protection. */
+  readonly unprotectedBuckets?: ReadonlyMap<AccessProtection, readonly string[]>;
+  /** The buckets outside mirrors whose grants wait for the operator. */
+  readonly heldBuckets?: readonly string[];
 }
 
 /** The result of one check, with its cause. A dismissal lasts while the check has the same `cause`. */
@@ -489,6 +494,35 @@ function strayFiles({ strayFolders = [], hidesFiles, status }: DoctorEvidence): 
   return strayFolders.length > 0 ? open(strayFolders.join('\n'), message) : undefined;
 }
 
+const OPENINGS: Readonly<Record<AccessProtection, string>> = {
+  'closed-directory': 'Every local user can enter these buckets in the mount',
+  'file-permissions': 'The users of these buckets can read and change files whatever their permissions',
+  'no-public-acls': 'A client can publish objects with an ACL in these buckets',
+  hold: "These buckets of a mirror give the public, and this pool's users, what they give at their source",
+};
+
+function nameBuckets(names: readonly string[]): string {
+  const more = names.length > NAMED_PATHS_MAX ? ` and ${names.length - NAMED_PATHS_MAX} more` : '';
+  return names.slice(0, NAMED_PATHS_MAX).join(', ') + more;
+}
+
+function bucketAccess({ status, cluster, unprotectedBuckets }: DoctorEvidence): Verdict | undefined {
+  const found = [...(unprotectedBuckets ?? [])];
+  if (found.length === 0) return undefined;
+  const sentences = found.map(([protection, names]) => `${OPENINGS[protection]}: ${nameBuckets(names)}.`);
+  const message = `${sentences.join(' ')} The command ends that, also for programs that rely on it.`;
+  return open(JSON.stringify(found), message, `bucket secure ${cluster?.name ?? status.pool}`);
+}
+
+function heldAccess({ status, cluster, heldBuckets = [] }: DoctorEvidence): Verdict | undefined {
+  const [first] = heldBuckets;
+  if (first === undefined) return undefined;
+  const message =
+    'These buckets have come from a copy, and give nothing to the public or to users who did not come with them: ' +
+    `${nameBuckets(heldBuckets)}. Check the owner and the policy of each, and release it.`;
+  return open(heldBuckets.join(), message, `bucket set ${cluster?.name ?? status.pool} ${first} --release`);
+}
+
 export function examinePool(evidence: DoctorEvidence): DoctorFinding[] {
   const backups = evidence.status.backups ?? [];
   const findings: DoctorFinding[] = [];
@@ -505,6 +539,8 @@ export function examinePool(evidence: DoctorEvidence): DoctorFinding[] {
   add('deletion', 'snapshot-budget', budget(evidence));
   add('ransomware', 'history', history(evidence));
   add('ransomware', 'intruder', intruder(evidence));
+  add('ransomware', 'bucket-access', bucketAccess(evidence));
+  add('ransomware', 'held-buckets', heldAccess(evidence));
   for (const backup of backups) add('ransomware', `mass-change:${backup.name}`, massChange(evidence, backup));
 
   add('fire', 'backup', coverage(evidence));

@@ -19,6 +19,7 @@ import type { OperationContext } from '../api/operation-context.js';
 import { isInOwnMount } from '../api/own-mount.js';
 import { operation } from '../api/operation.js';
 import { fleetingDirectories } from '../disks/bare-directories.js';
+import { bucketEvidence } from './bucket-access.js';
 import type { DoctorEvidence, DoctorFinding } from './examine.js';
 import { keyFileFlaw } from './key-files.js';
 import { isOnOtherMachine } from './machines.js';
@@ -136,6 +137,7 @@ async function findings(context: OperationContext): Promise<DoctorFinding[]> {
     excluded: excludedEverywhere(definitions),
     ...(await backupEvidence(context, definitions)),
     ...(await mountEvidence(context, status)),
+    ...(await bucketEvidence(context)),
   });
 }
 

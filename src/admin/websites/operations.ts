@@ -3,12 +3,11 @@ import * as v from 'valibot';
 import { about, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 import { asOperatingError, refuse } from '../../base/errors.js';
 import { validWebsite, readWebsite, websiteSchema } from '../../frontend/s3/website/configuration.js';
-import { WEBSITE_SETTING, PRIVATE_FILES_SETTING } from '../../engine/namespace/api/access-settings.js';
-import type { Bucket } from '../../engine/namespace/api/object-store.js';
+import { ACCESS_SETTINGS, obeysFilePermissions, WEBSITE_SETTING } from '../../engine/namespace/api/access-settings.js';
+import { isFileForbidden, type Bucket } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { ofBucket, operation } from '../api/operation.js';
-import { ignoreAsUnknown } from '../../base/expected-errors.js';
 
 /** A report looks at this many keys, and names this many private ones. */
 const EXAMINED_KEYS_MAX = 10_000;
@@ -35,10 +34,11 @@ async function privateFilesOf(
   bucket: Bucket,
 ): Promise<Infer<typeof privateFilesSchema>> {
   const found = {
-    served: bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse',
+    served: !obeysFilePermissions(bucket, 'public'),
     keys: [] as string[],
     complete: true,
   };
+  const asVisitor = { ...bucket, requester: 'public' } as const;
   let after: string | undefined = '';
   let examined = 0;
   while (after !== undefined) {
@@ -46,9 +46,9 @@ async function privateFilesOf(
     for (const { key } of page.objects) {
       examined++;
       if (examined > EXAMINED_KEYS_MAX || found.keys.length === NAMED_KEYS_MAX) return { ...found, complete: false };
-      const info = await store.head(bucket, key).catch(ignoreAsUnknown);
-      if (info?.isPrivate === true) found.keys.push(key);
-      found.complete &&= info !== undefined;
+      const answer = await store.head(asVisitor, key).catch(asOperatingError);
+      if (isFileForbidden(answer)) found.keys.push(key);
+      else found.complete &&= answer !== undefined && !(answer instanceof Error);
     }
     after = page.next;
     await clock.yield();
@@ -115,7 +115,11 @@ export const websiteOperations = [
       const { store } = context;
       const stored = document === undefined ? undefined : JSON.stringify(validWebsite(parseJson(document)));
       if (serves !== undefined) {
-        await store.buckets.configure(bucketNamed(store, bucket), PRIVATE_FILES_SETTING, serves ? 'serve' : 'refuse');
+        await store.buckets.configure(
+          bucketNamed(store, bucket),
+          ACCESS_SETTINGS.privateFiles,
+          serves ? 'serve' : 'refuse',
+        );
       }
       if (stored !== undefined || serves === undefined) {
         await store.buckets.configure(bucketNamed(store, bucket), WEBSITE_SETTING, stored);

@@ -34,8 +34,8 @@ export function keyCalls(context: RangeContext): KeyCalls {
   const own =
     <Wanted extends OnBucket, T>(run: (bucket: Bucket, wanted: Wanted) => Promise<T>) =>
     async (wanted: Wanted): Promise<T> => {
-      const { name, owner } = wanted.bucket;
-      const attempt = async (): Promise<T> => run({ ...localBucket(context, name), owner }, wanted);
+      const { name, owner, requester } = wanted.bucket;
+      const attempt = async (): Promise<T> => run({ ...localBucket(context, name), owner, requester }, wanted);
       return attempt().catch(async (thrown: unknown) => {
         if (!(thrown instanceof ObjectError) || !['KeyMoved', 'NoSuchBucket'].includes(thrown.reason)) throw thrown;
         await context.layouts.read(name);

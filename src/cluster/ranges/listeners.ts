@@ -22,10 +22,11 @@ export class RemoteListeners {
     const { dependencies, clock } = this.context;
     const id = `${dependencies.epoch}.${this.#count++}`;
     const listener = { events: [] as EventRow[], wasAsked: false };
-    const stop = await dependencies.outbox.listen(bucket, (event) => {
+    const hear = (event: EventRow): void => {
       if (listener.events.length < LISTEN_EVENTS_MAX) listener.events.push(event);
       else this.#listeners.delete(id);
-    });
+    };
+    const stop = await dependencies.outbox.listen(bucket, hear, bucket.requester);
     const stopChecking = repeatEvery(clock, LISTEN_IDLE_MS, () => {
       if (!listener.wasAsked) {
         for (const end of [stop, stopChecking, () => this.#listeners.delete(id)]) end();
@@ -55,7 +56,7 @@ async function listen(
   const ids = new Map(
     await Promise.all(others().map(async (each) => [each, await call(each, 'listen', { bucket })] as const)),
   );
-  const stop = await dependencies.outbox.listen(bucket, hear);
+  const stop = await dependencies.outbox.listen(bucket, hear, bucket.requester);
   const stopPolling = repeatEvery(clock, LISTEN_POLL_MS, async () => {
     const batches = await Promise.all([...ids].map(([each, id]) => call(each, 'events', id).catch(ignoreAsUnknown)));
     for (const event of batches.flat()) hear(event);
@@ -73,6 +74,7 @@ export function wholeOutbox(context: RangeContext): EventOutbox {
     setRules: (bucket, change) => own.setRules(bucket, change),
     replicationStatus: (...version) => own.replicationStatus(...version),
     awaitsCopy: (...version) => own.awaitsCopy(...version),
-    listen: (bucket, hear) => (bucket === undefined ? own.listen(bucket, hear) : listen(context, bucket, hear)),
+    listen: (bucket, hear, requester) =>
+      bucket === undefined ? own.listen(bucket, hear, requester) : listen(context, { ...bucket, requester }, hear),
   };
 }

@@ -70,7 +70,7 @@ export interface MoveCalls {
 
 /** The part of a call that names its bucket. */
 export interface OnBucket {
-  readonly bucket: Pick<api.Bucket, 'name' | 'owner'>;
+  readonly bucket: Pick<api.Bucket, 'name' | 'owner' | 'requester'>;
 }
 type OnKey = OnBucket & { readonly key: string };
 /** The content of an object that is not published yet, as the partition `from` sends it to the owner of the key. */

@@ -17,7 +17,7 @@ import { wholeOutbox } from './listeners.js';
 import { joinObjects, joinUploads, joinVersions } from './listings.js';
 import type { OnBucket, RangeContext, SentDraft } from './protocol.js';
 
-const on = ({ name, owner }: api.Bucket): OnBucket => ({ bucket: { name, owner } });
+const on = ({ name, owner, requester }: api.Bucket): OnBucket => ({ bucket: { name, owner, requester } });
 
 /** Returns undefined if the condition is a function that cannot go to another process. */
 function withTerms<T extends { readonly precondition?: api.Precondition | undefined }>(
@@ -164,6 +164,7 @@ function wholeBuckets({ dependencies, layouts, call, partition }: RangeContext):
     create: (bucket) => own.create(bucket),
     delete: (bucket, keepFiles) => own.delete(bucket, keepFiles),
     setOwner: (bucket, owner, files) => own.setOwner(bucket, owner, files),
+    closeDirectory: (bucket, group) => own.closeDirectory(bucket, group),
     setVersioning: (bucket, change) => own.setVersioning(bucket, change),
     // The first object with an ACL changes a setting, in whichever partition it is.
     configure: (bucket, setting, value) => {

@@ -271,6 +271,7 @@ export class ServedSession {
     if (reader.accounts !== undefined) {
       const accountNotes = await backupContext.importAccounts(transfer.source, reader.accounts, takesSecrets);
       notes.push(...accountNotes);
+      if (takesSecrets) await backupContext.trustImportedUsers(path, transfer.source, reader.accounts);
     }
     if (request.definitions !== undefined) {
       const definitionNotes = await keepDefinitions(

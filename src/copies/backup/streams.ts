@@ -240,6 +240,9 @@ export async function receive(
     },
   );
   const accountNotes = await backupContext.importAccounts(transfer.source, reader.accounts, accounts);
+  if (accounts && reader.accounts !== undefined) {
+    await backupContext.trustImportedUsers(into, transfer.source, reader.accounts);
+  }
   const lacks = describeIncomplete(into, [await backupContext.mirrors.knownMissing(stored(into), snapshot)]);
   return {
     into: shown(into),

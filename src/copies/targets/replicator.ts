@@ -20,6 +20,8 @@ import { MESSAGE_CHARACTERS_MAX, NEWER_VERSIONS, SCAN_VERSIONS } from './limits.
 import { lacksCopy } from './scan.js';
 import type { EventSender } from './sender.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
+import { actingAsOwner } from '../../engine/objects/file-access.js';
+import { isFileForbidden } from '../../engine/namespace/api/object-store.js';
 
 /** With these, a server refuses one version rather than all. */
 const REFUSALS: ReadonlySet<number | undefined> = new Set([400, 409, 411, 413, 414, 431, 501]);
@@ -27,6 +29,7 @@ const REFUSALS: ReadonlySet<number | undefined> = new Set([400, 409, 411, 413, 4
 function isFinal(error: OperatingError): boolean {
   return (
     error instanceof VersionFailure ||
+    isFileForbidden(error) ||
     (error.code === 'EIO' && !isTransient(error) && REFUSALS.has(errorHttpStatus(error)))
   );
 }
@@ -179,8 +182,11 @@ export class Replicator implements EventSender {
     return this.#attempt(name, id, true);
   }
 
-  async #transfer({ bucket, key, version }: VersionName, id: string | undefined): Promise<Sent> {
+  async #transfer(name: VersionName, id: string | undefined): Promise<Sent> {
     const { store, destination, target } = this.#options;
+    const { key, version } = name;
+    // The permissions of a file do not travel with its copy.
+    const bucket = actingAsOwner(store.accounts, name.bucket);
     if (version === REMOVAL) return (await store.head(bucket, key)) === undefined ? this.#sendRemoval(key) : { id };
     const reader = await store.open(bucket, key, version);
     if (reader === undefined) {

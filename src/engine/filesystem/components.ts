@@ -154,6 +154,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     stopped,
     checkWritable,
     beforeFeature,
+    operatorUid: options.operatorUid ?? 0,
   });
   const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
   writeBack.commit = (active) => committer.commit(active);
@@ -196,7 +197,15 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     objects,
     outbox,
     snapshots,
-    mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, ownerQuotas, windows, checkWritable }),
+    mirrors: new PoolMirrors({
+      ...restoring,
+      snapshots,
+      oldState,
+      ownerQuotas,
+      windows,
+      checkWritable,
+      hasUser: (name) => objects.accounts.user(name) !== undefined,
+    }),
     paths: new PoolPathStore({
       ...objects.contentOptions,
       changes,

@@ -30,6 +30,8 @@ export interface NamespaceOptions {
    * none.
    */
   readonly backedUpBelow?: BlobId;
+  /** The user who runs the pool, and whom the directory of a new bucket admits. The default is root. */
+  readonly operatorUid?: number;
   /** If true, every change fails with EROFS and nothing is cleaned up. */
   readonly readOnly: boolean;
   /** Called when the kernel's cached content and attributes of an inode are no longer valid. */

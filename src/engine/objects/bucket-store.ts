@@ -6,13 +6,13 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { deletedUserKey } from '../../metadata/index/schema/account-rows.js';
 import { bucketKey, encodeBucket, layoutKey } from '../../metadata/index/schema/bucket-rows.js';
 import { decodeDirent } from '../../metadata/index/schema/dirent-row.js';
-import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
+import { changedInode, ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { uploadRange } from '../../metadata/index/schema/object-rows.js';
 import { direntRange } from '../../metadata/index/schema/tables.js';
 import { bucketOriginRange } from '../../metadata/index/schema/origin-rows.js';
 import { parseReplicationKey, replicationRange } from '../../metadata/index/schema/outbox-rows.js';
 import { bucketVersionRange } from '../../metadata/index/schema/version-rows.js';
-import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
+import { ACCESS_SETTINGS, markFirstAcl } from '../namespace/api/access-settings.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import {
@@ -25,18 +25,20 @@ import {
 import { REPLICATION_SETTING } from '../namespace/api/outbox.js';
 import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../namespace/limits.js';
 import { BUCKET_SETTINGS_CHARS, EMPTY_DIRECTORIES_MAX, SMALL_SETTING_CHARS } from './limits.js';
-import { mayRemoveDirectory } from '../namespace/transactions/lock-changes.js';
+import { exemptFromLocks, mayRemoveDirectory } from '../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { bucketAround, bucketWithin } from '../namespace/tree/bucket-directories.js';
 import { directory } from '../namespace/tree/directories.js';
 import { makeDirectory } from '../namespace/tree/entries.js';
+import type { Xattrs } from '../namespace/tree/xattrs.js';
 import type { WriteBack } from '../namespace/write/write-back.js';
 import type { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { listBucketKeys } from './listing.js';
 import type { MountVersions } from './mount-versions.js';
 import type { Multipart } from './multipart.js';
+import { closedDirectory } from './new-permissions.js';
 import type { ObjectChanges } from './object-changes.js';
 import { withVersioning } from './versioning-rules.js';
 import { ignoreInCleanup } from '../../base/expected-errors.js';
@@ -50,6 +52,9 @@ export interface BucketStoreOptions {
   readonly mountVersions: MountVersions;
   readonly writeBack: Pick<WriteBack, 'room'>;
   readonly clock: Pick<Clock, 'yield'>;
+  readonly xattrs: Pick<Xattrs, 'changedBy'>;
+  /** See `NamespaceOptions`. */
+  readonly operatorUid: number;
 }
 
 /** Reserves the names of buckets in a cluster, whose partitions share them. */
@@ -81,6 +86,24 @@ function settingsChars({ settings }: Bucket): number {
     if (text.length > SMALL_SETTING_CHARS) chars += text.length;
   }
   return chars;
+}
+
+/** Returns the settings with which a bucket begins. */
+function initialSettings({ settings: given, madeDirectory, directory, group }: NewBucket): Map<string, string> {
+  const settings = new Map(given);
+  if (madeDirectory !== undefined) return settings;
+  markFirstAcl(new Map(), settings);
+  // Other local users can keep files in such a directory.
+  if (directory !== undefined || group !== undefined) settings.set(ACCESS_SETTINGS.filePermissions, 'on');
+  return settings;
+}
+
+/** @throws OperatingError EINVAL if the bucket's directory was published */
+export function checkOwnsDirectory({ madeDirectory }: Pick<Bucket, 'madeDirectory'>): void {
+  if (madeDirectory) return;
+  throw new OperatingError('EINVAL', 'a published directory keeps its own permissions', {
+    hint: 'Change them through the mount, with chgrp and chmod.',
+  });
 }
 
 interface Named {
@@ -139,9 +162,11 @@ export class BucketStore implements Buckets {
   }
 
   async create(wanted: NewBucket): Promise<Bucket> {
-    const { name, owner, files, settings = new Map<string, string>(), versioning = {} } = wanted;
+    const { name, owner, files, versioning = {} } = wanted;
     checkBucketName(name);
+    const settings = initialSettings(wanted);
     const { madeDirectory = wanted.directory === undefined } = wanted;
+    if (wanted.group !== undefined) checkOwnsDirectory({ madeDirectory });
     const plain = { name, directory: 0, owner, createdSeconds: 0, madeDirectory, files, settings };
     const versioned = withVersioning(plain, versioning);
     await this.#options.writeBack.room();
@@ -195,7 +220,22 @@ export class BucketStore implements Buckets {
         'To publish an existing directory, name it with --path.',
       );
     }
-    return (await makeDirectory(change, { parent: ROOT_INO, name }, wanted.files ?? wanted.creator, now)).ino;
+    const made = await makeDirectory(change, { parent: ROOT_INO, name }, wanted.files ?? wanted.creator, now);
+    change.putInode(await closedDirectory(change, made, this.#options.operatorUid, wanted.group));
+    return made.ino;
+  }
+
+  async closeDirectory(bucket: Bucket, group: number | undefined): Promise<void> {
+    const { changes, metadataStore, operatorUid, xattrs } = this.#options;
+    checkOwnsDirectory(bucket);
+    await changes.run(async (change, ctime) => {
+      const row = await directory(change, changes.checkBucket(bucket).directory);
+      change.skipVersioning();
+      // The mount cannot change a split bucket, but its directory is no key.
+      if (metadataStore.splitBuckets.get(row.ino) !== undefined) exemptFromLocks(change, 'own-key');
+      change.putInode(changedInode(await closedDirectory(change, row, operatorUid, group), { ctime }));
+      xattrs.changedBy(change, row.ino);
+    });
   }
 
   /** Writes a bucket's row in the caller's transaction. The caller has checked its name and its directory. */
@@ -288,10 +328,11 @@ export class BucketStore implements Buckets {
     await this.change(bucket, async (change) => {
       const current = changes.checkBucket(bucket);
       const settings = new Map(current.settings);
-      const isNewWebsite = name === WEBSITE_SETTING && value !== undefined && !settings.has(name);
-      if (isNewWebsite && !settings.has(PRIVATE_FILES_SETTING)) settings.set(PRIVATE_FILES_SETTING, 'refuse');
       if (value === undefined) settings.delete(name);
       else settings.set(name, value);
+      markFirstAcl(current.settings, settings);
+      // The hold is the one setting of a mirror's bucket that belongs to this pool.
+      if (name === ACCESS_SETTINGS.hold) exemptFromLocks(change, 'replica');
       this.putIn(change, { ...current, settings });
     });
   }

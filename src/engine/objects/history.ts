@@ -78,7 +78,7 @@ export async function newestOlder(from: RowReader, bucket: Ino, key: string): Pr
 
 /** Returns the inode of a key's newest older version that is no delete marker. */
 export async function newestContent(
-  change: MetadataTransaction,
+  change: Pick<MetadataTransaction, 'inode' | 'scan'>,
   bucket: Ino,
   key: string,
 ): Promise<InodeRow | undefined> {

@@ -12,7 +12,6 @@ import {
   INODE_IMMUTABLE,
   INODE_LEGAL_HOLD,
   type InodeRow,
-  INODE_ORDINARY_PATH,
 } from '../../metadata/index/schema/inode-row.js';
 import { parseEtag } from '../../metadata/index/schema/object-rows.js';
 import { toMs } from '../namespace/api/locks.js';
@@ -162,18 +161,4 @@ export async function ownerOfKey(tree: TreeReader, bucket: Bucket, key: string, 
   const owner = newFileOwner(bucket, sender);
   const above = await nearestDirectory(tree, bucket.directory, key);
   return above !== undefined && (above.mode & S_ISGID) !== 0 ? { ...owner, gid: above.gid } : owner;
-}
-
-/** Returns true if the mode of a version, or of a directory between it and the bucket, keeps other users out. */
-export async function isPrivate(
-  tree: TreeReader,
-  bucket: Ino,
-  key: string,
-  { mode, flags }: InodeRow,
-): Promise<boolean> {
-  if ((mode & 0o004) === 0 || (flags & (INODE_HIDDEN | INODE_ORDINARY_PATH)) === INODE_HIDDEN) return true;
-  for (const ino of (await findAtPath(tree, bucket, key))?.parents.slice(1) ?? []) {
-    if ((((await tree.inode(ino))?.mode ?? 0) & 0o001) === 0) return true;
-  }
-  return false;
 }

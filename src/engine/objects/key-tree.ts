@@ -17,7 +17,6 @@ import {
 } from '../../metadata/index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../../metadata/index/schema/object-rows.js';
 import { versionRange, type VersionRow } from '../../metadata/index/schema/version-rows.js';
-import { PRIVATE_FILES_SETTING } from '../namespace/api/access-settings.js';
 import { hasLock, withLock, type LockChange, explainProtection } from '../namespace/api/locks.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
@@ -66,6 +65,7 @@ import {
 } from './key-lookup.js';
 import { ESCAPED_KEYS_DIRECTORY, escapedKeyPath, keyToPath } from './keys.js';
 import { replaceMetadata, writeMetadata, readMetadata } from './metadata.js';
+import { readKeptPermissions, withKeptPermissions } from './new-permissions.js';
 import { lockOfPut, withSoftRetention } from './versioning-rules.js';
 
 /** Makes the missing directories for the first `count` names of a path, and returns the last directory. */
@@ -181,14 +181,12 @@ export class KeyTree {
     }
     const lock = lockOfPut(bucket, options.lock, change.clockWatch.retentionStartMs(now));
     const owner = newFileOwner(bucket, options.owner);
-    // A copy onto itself, with which clients change a header, must not publish a private file of a website.
-    const old =
-      bucket.settings.get(PRIVATE_FILES_SETTING) === 'refuse'
-        ? await findObject(change, bucket.directory, at.key)
-        : undefined;
-    const mode = S_IFREG | (old !== undefined && (old.row.mode & 0o004) === 0 ? 0o600 : 0o666);
+    const found = await this.#find(at, options.precondition);
+    const old = found[0] ?? found[1];
+    const kept =
+      old === undefined || isDirectory(old.row.mode) ? undefined : await readKeptPermissions(change, old.row);
     // A lock on a directory would also affect the other objects in it.
-    const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, options.precondition);
+    const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, found);
     const version = await this.history.nextId(at);
     const etag = storedEtag(options.etag, options.encryption);
     const row = isDir
@@ -201,7 +199,8 @@ export class KeyTree {
         })
       : await this.#putFile(at, path, owner, async (parent) => {
           const { ino, size, allocatedBytes, generation } = await content();
-          const inherited = await newRow(change, parent, mode, owner, now, ino);
+          const fresh = await newRow(change, parent, S_IFREG | 0o666, owner, now, ino);
+          const inherited = kept === undefined ? fresh : await withKeptPermissions(change, fresh, kept);
           const made = withClass(
             inherited,
             change.classes.get(options.storageClass ?? inodeStorageClass(inherited)).number,
@@ -456,10 +455,15 @@ export class KeyTree {
   /**
    * Retires the key's current version, and returns the place for the next one. An entry that is there stays for the
    * caller to replace.
+   * @param found the result of `#find`, if the caller has it
    */
-  async #vacate(at: KeyTransaction, mayBeDirectory: boolean, precondition?: Precondition): Promise<VersionPlace> {
+  async #vacate(
+    at: KeyTransaction,
+    mayBeDirectory: boolean,
+    found?: (FoundObject | undefined)[],
+  ): Promise<VersionPlace> {
     const { change, bucket, key } = at;
-    const [atPath, escaped] = await this.#find(at, precondition);
+    const [atPath, escaped] = found ?? (await this.#find(at, undefined));
     const type = key.endsWith('/') ? S_IFDIR : S_IFREG;
     const names = type === S_IFREG || mayBeDirectory ? keyToPath(bucket.directory, key) : undefined;
     const fits = names !== undefined && takes(await walk(change, bucket.directory, names), type);

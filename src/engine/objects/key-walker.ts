@@ -33,6 +33,12 @@ export interface WalkedKey {
 /** Yields the keys from `from` (inclusive) to `end` (exclusive). */
 export type Keys = (from: string, end: string) => AsyncGenerator<WalkedKey, void, undefined>;
 
+/** Decides which directories a walk enters, and which files it yields. */
+interface Visibility {
+  mayListDirectory(ino: Ino): Promise<boolean>;
+  mayListFile(row: InodeRow): Promise<boolean>;
+}
+
 interface Entry extends DirentRow {
   readonly name: string;
 }
@@ -40,6 +46,7 @@ interface Entry extends DirentRow {
 export class KeyWalker {
   #rowsSinceYield = 0;
   #yieldsAll = false;
+  #visibility: Visibility | undefined;
 
   /**
    * @param isBucket false for another directory, in which no name is reserved
@@ -54,6 +61,12 @@ export class KeyWalker {
       throw error;
     },
   ) {}
+
+  /** Leaves out what a requester may not see. */
+  visibleTo(visibility: Visibility | undefined): this {
+    this.#visibility = visibility;
+    return this;
+  }
 
   /** The keys that are paths. */
   readonly paths: Keys = (from, end) => this.#paths(this.bucket, '', from, end);
@@ -124,6 +137,7 @@ export class KeyWalker {
       ? base + name !== ESCAPED_KEYS_DIRECTORY
       : this.#isListed(base, name) && key.length <= KEY_BYTES_MAX;
     if (key >= end || !isWanted) return;
+    if (this.#visibility !== undefined && !(await this.#visibility.mayListDirectory(ino))) return;
     const rest = from.startsWith(step) ? from.slice(step.length) : '';
     let row: InodeRow | undefined;
     try {
@@ -155,6 +169,7 @@ export class KeyWalker {
     from: string,
     end: string,
   ): AsyncGenerator<WalkedKey, void, undefined> {
+    if (this.#visibility !== undefined && !(await this.#visibility.mayListDirectory(directory))) return;
     const base = above.map((name) => name.slice(0, -CONTINUED.length)).join('');
     for await (const entries of this.#scan(directory, from.slice(0, ESCAPED_NAME_BYTES))) {
       for (const entry of entries) {
@@ -177,13 +192,15 @@ export class KeyWalker {
     }
   }
 
-  /** Returns the file that has this name now. It may have been replaced since the scan. */
+  /** Returns the file that has this name now, if it is visible. It may have been replaced since the scan. */
   async #file(directory: Ino, { name, ino }: Entry): Promise<InodeRow | undefined> {
     const { metadataStore } = this;
     for (let at = ino; ;) {
       try {
         const row = await metadataStore.inode(at);
-        if (row !== undefined && hasName(row)) return row;
+        if (row !== undefined && hasName(row)) {
+          return this.#visibility === undefined || (await this.#visibility.mayListFile(row)) ? row : undefined;
+        }
         const entry = await metadataStore.dirent(directory, name);
         if (entry?.type !== S_IFREG || entry.ino === at) return undefined;
         at = entry.ino;

@@ -38,6 +38,7 @@ import type { MetadataTransaction } from '../namespace/transactions/metadata-tra
 import type { Directories } from '../namespace/tree/directories.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { classOfKey, ownerOfKey, quotaOfKey, summariseObject } from './key-lookup.js';
+import { FileAccess } from './file-access.js';
 import type { KeyTree } from './key-tree.js';
 import { keyBytes, toText } from './keys.js';
 import { collect, inBytes, keysInSpans } from './listing.js';
@@ -157,7 +158,9 @@ export class Multipart implements api.MultipartUploads {
     checkMetadataSize(upload.metadata);
     await writeBack.room();
     return this.#run(async (change, created) => {
-      const lock = checkedLock(changes.checkKey(bucket, key, change), upload.lock);
+      const current = changes.checkKey(bucket, key, change);
+      await FileAccess.of(change, current, bucket.requester)?.checkPut(key);
+      const lock = checkedLock(current, upload.lock);
       // Inode numbers are never reused, so they serve as ids too.
       const row = { ...upload, lock, bucket: bucket.directory, key, id: change.newPublicId(), created };
       change.put(uploadKey(row.bucket, key, row.id), encodeUpload(row));
@@ -314,6 +317,7 @@ export class Multipart implements api.MultipartUploads {
         const { key, metadata, lock, id, storageClass } = upload;
         if (change.quotas.any || change.ownerQuotas.any) await this.#exemptParts(change, uploadPartsId(upload));
         const at = { change, now, bucket: changes.checkBucket(bucket), key };
+        await FileAccess.of(change, at.bucket, bucket.requester)?.checkPut(key);
         const row = await tree.put(
           at,
           () => draft.take(change),

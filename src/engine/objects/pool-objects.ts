@@ -4,13 +4,13 @@
  */
 import type { StoreSpace } from '../../base/data/store-space.js';
 import type { Cancel, Clock, Random } from '../../base/async/clock.js';
+import type { KeySpan } from '../../base/data/bucket-layout.js';
 import { UseCounts } from '../../base/data/use-counts.js';
 import { refuse } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import { inodeStorageClass, withClass } from '../../metadata/index/schema/class-rows.js';
 import { changedInode, type InodeRow } from '../../metadata/index/schema/inode-row.js';
 import { decodeObject, objectKey, parseEtag } from '../../metadata/index/schema/object-rows.js';
-import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
 import type { PoolSpace } from '../namespace/content/space.js';
 import type { Storage } from '../../data/storage/api/storage.js';
 import { AccountStore, type AccountStoreOptions } from './accounts/account-store.js';
@@ -28,8 +28,9 @@ import type { Xattrs } from '../namespace/tree/xattrs.js';
 import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
+import { committedRows, FileAccess, type AccessReader } from './file-access.js';
 import { VersionHistory } from './history.js';
-import { classOfKey, ownerOfKey, quotaOfKey, summariseObject, isPrivate } from './key-lookup.js';
+import { classOfKey, ownerOfKey, quotaOfKey, summariseObject } from './key-lookup.js';
 import { KeyMover } from './key-mover.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
@@ -59,6 +60,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers' | 'sharedBlobs'> &
     readonly tasks: Supervisor;
     readonly outbox: EventOutbox;
     readonly stopped: () => boolean;
+    readonly operatorUid: number;
   };
 
 function eventOf(changes: MetadataChanges): EventName {
@@ -80,6 +82,7 @@ export class PoolObjects implements api.ObjectStore {
   readonly #options: PoolObjectsOptions & DraftOptions & OpenObjectOptions;
   readonly keyTree: KeyTree;
   readonly #mountVersions: MountVersions;
+  readonly #committed: AccessReader;
   readonly #watchers = { commits: new Set<() => void>(), settings: new Set<() => void>() };
 
   constructor(options: PoolObjectsOptions) {
@@ -92,6 +95,7 @@ export class PoolObjects implements api.ObjectStore {
     };
     this.classes = options.metadataStore.classes;
     this.outbox = options.outbox;
+    this.#committed = committedRows(options.metadataStore);
     const history = new VersionHistory(directories, activeInodes);
     this.keyTree = new KeyTree(directories, activeInodes, xattrs, history);
     this.#mountVersions = new MountVersions(this.#options, history);
@@ -207,6 +211,8 @@ export class PoolObjects implements api.ObjectStore {
     const found = await metadataStore.exclusively(async () => {
       const bucket = this.changes.checkKey(given, key);
       const row = await findVersion(metadataStore, metadataStore.index, bucket, key, version);
+      const access = FileAccess.of(this.#committed, bucket, given.requester);
+      if (access !== undefined) await access.check('read', key, row);
       if (row === undefined) return undefined;
       if (bucket.versioning !== undefined) {
         this.#mountVersions.shown(row);
@@ -220,12 +226,7 @@ export class PoolObjects implements api.ObjectStore {
       const customerKey = encryption && { check: encryption.check, storedBytes: isDirectory(row.mode) ? 0 : row.size };
       // A spread that gains properties would take a tenth of the call's time.
       const details = { version: shown, checksum, upload, metadata, lock: { retention, legalHold }, customerKey };
-      const info = Object.assign(summariseObject(key, row), details);
-      const isSite = bucket.settings.has(WEBSITE_SETTING) || bucket.settings.has(PRIVATE_FILES_SETTING);
-      return use(
-        row,
-        isSite ? { ...info, isPrivate: await isPrivate(metadataStore, bucket.directory, key, row) } : info,
-      );
+      return use(row, Object.assign(summariseObject(key, row), details));
     });
     if (shown !== 0) await this.#mountVersions.settled(shown);
     return found;
@@ -233,10 +234,12 @@ export class PoolObjects implements api.ObjectStore {
 
   async list(bucket: api.Bucket, options: api.ObjectListOptions): Promise<api.ObjectListing> {
     const { metadataStore, clock } = this.#options;
+    const list = (spans: readonly KeySpan[]): Promise<api.ObjectListing> => {
+      const access = FileAccess.of(this.#committed, this.changes.checkBucket(bucket), bucket.requester);
+      return listBucketKeys(new KeyWalker(metadataStore, clock, bucket.directory).visibleTo(access), options, spans);
+    };
     return readSteadily(this.#options, listedRange(bucket, options), () =>
-      this.changes.listing(bucket, options.span, (spans) =>
-        listBucketKeys(new KeyWalker(metadataStore, clock, bucket.directory), options, spans),
-      ),
+      this.changes.listing(bucket, options.span, list),
     );
   }
 
@@ -307,6 +310,8 @@ export class PoolObjects implements api.ObjectStore {
     const content = await sealed(draft);
     return this.changes.run(async (change, now) => {
       const at = { change, now, bucket: this.changes.checkKey(bucket, key, change), key };
+      const access = FileAccess.of(change, at.bucket, bucket.requester);
+      if (access !== undefined) await access.checkPut(key);
       return summariseObject(
         key,
         await this.keyTree.put(at, () => content.take(change), content.isEmpty, {
@@ -332,6 +337,7 @@ export class PoolObjects implements api.ObjectStore {
       change.skipVersioning();
       const at = { bucket: this.changes.checkKey(bucket, key, change), key };
       const row = await findVersion(change, change, at.bucket, key, version);
+      await FileAccess.of(change, at.bucket, bucket.requester)?.check(row === undefined ? 'read' : 'modify', key, row);
       if (row === undefined) return false;
       check?.(await readMetadata(change, row));
       change.reports?.only({ ...at, name: eventOf(changes), version: row.version, row, cause });
@@ -357,6 +363,7 @@ export class PoolObjects implements api.ObjectStore {
       }
       const at = { bucket: this.changes.checkKey(bucket, key, change), key };
       const row = await findVersion(change, change, at.bucket, key, version);
+      await FileAccess.of(change, at.bucket, bucket.requester)?.check('read', key, row);
       precondition?.(row && summariseObject(key, row));
       if (row === undefined || isDirectory(row.mode)) return false;
       if (inodeStorageClass(row) === storageClass) return true;
@@ -374,9 +381,17 @@ export class PoolObjects implements api.ObjectStore {
 
   async delete(bucket: api.Bucket, text: string, options: api.DeleteOptions = {}): Promise<api.Deleted> {
     const key = keyBytes(text);
-    const deleted = await this.changes.run((change, now) =>
-      this.keyTree.delete({ change, now, bucket: this.changes.checkKey(bucket, key, change), key }, options),
-    );
+    const { version } = options;
+    const deleted = await this.changes.run(async (change, now) => {
+      const at = { change, now, bucket: this.changes.checkKey(bucket, key, change), key };
+      const access = FileAccess.of(change, at.bucket, bucket.requester);
+      if (access !== undefined) {
+        const row = version === undefined ? undefined : await findVersion(change, change, at.bucket, key, version);
+        await access.check('remove', key, row);
+        if (version === undefined) await access.checkNullVersion(key);
+      }
+      return this.keyTree.delete(at, options);
+    });
     await this.keyMover.afterDeletion(bucket);
     return deleted;
   }

@@ -25,6 +25,7 @@ import type { MetadataTransaction } from '../namespace/transactions/metadata-tra
 import { readSteadily } from '../namespace/tree/mirror-directories.js';
 import { restoreAccess } from '../namespace/tree/restored-access.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
+import { committedRows, FileAccess } from './file-access.js';
 import { fileOfDirectory, inodeOfVersion, newestContent, newestOlder, olderVersion } from './history.js';
 import { findObject, summariseObject, type TreeReader } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
@@ -77,6 +78,11 @@ export class VersionStore implements api.BucketVersions {
     this.#options = options;
   }
 
+  #accessOf(given: api.Bucket): FileAccess | undefined {
+    const { metadataStore, changes } = this.#options;
+    return given.requester && FileAccess.of(committedRows(metadataStore), changes.checkBucket(given), given.requester);
+  }
+
   list(bucket: api.Bucket, options: Parameters<api.BucketVersions['list']>[1]): Promise<api.VersionListing> {
     return readSteadily(this.#options, listedRange(bucket, options), () =>
       this.#options.changes.listing(bucket, options.span, (spans) => this.#list(bucket, options, spans)),
@@ -127,9 +133,10 @@ export class VersionStore implements api.BucketVersions {
   ): Promise<{ found: ListedKey<unknown>[]; hasMore: boolean }> {
     const { metadataStore, clock, changes } = this.#options;
     const { directory } = changes.checkBucket(bucket);
-    const walker = new KeyWalker(metadataStore, clock, directory);
+    const access = this.#accessOf(bucket);
+    const walker = new KeyWalker(metadataStore, clock, directory).visibleTo(access);
     const older = (from: string, end: string): AsyncGenerator<{ key: string; row: unknown }, void, undefined> =>
-      this.#olderKeys(directory, from, end);
+      this.#olderKeys(directory, from, end, access);
     const byKey = new Map<string, ListedKey<unknown>>();
     // A key can move between the table and the tree in both directions. In this order, one of the walks finds it.
     for (const keys of [older, walker.escaped, walker.paths, older]) {
@@ -143,6 +150,7 @@ export class VersionStore implements api.BucketVersions {
     bucket: Ino,
     from: string,
     end: string,
+    access: FileAccess | undefined,
   ): AsyncGenerator<{ key: string; row: unknown }, void, undefined> {
     const { metadataStore, clock } = this.#options;
     for (let start: Uint8Array = versionKey(bucket, from, 0), scans = 1; ; scans++) {
@@ -150,7 +158,7 @@ export class VersionStore implements api.BucketVersions {
       const keys = [...new Set(rows.map((row) => decodeVersion(row).key))];
       for (const key of keys) {
         if (key >= end) return;
-        yield { key, row: true };
+        if (access === undefined || (await access.may('list', key))) yield { key, row: true };
       }
       if (rows.length < KEY_SCAN_ROWS) return;
       start = versionRange(bucket, must(keys.at(-1), 'the scan was full'), 1).end;
@@ -182,6 +190,8 @@ export class VersionStore implements api.BucketVersions {
     const { index } = metadataStore;
     return metadataStore.exclusively(async () => {
       const { directory, versioning } = changes.checkBucket(given);
+      const access = this.#accessOf(given);
+      if (access !== undefined && !(await access.may('list', key))) return [];
       const current = (await findObject(metadataStore, directory, key))?.row;
       const previous = after === undefined ? undefined : await olderVersion(index, directory, key, after);
       const below = previous?.order ?? (after === undefined || after === 0 ? Number.MAX_SAFE_INTEGER : after);
@@ -192,7 +202,7 @@ export class VersionStore implements api.BucketVersions {
         found.push({ ...summariseObject(key, current), version: version ?? 0, isMarker: false, isLatest: true });
       }
       const latest = current === undefined ? await newestOlder(index, directory, key) : undefined;
-      const olderRows = versioning === undefined ? [] : await this.#olderRows(directory, key, below, limit);
+      const olderRows = versioning === undefined ? [] : await this.#olderRows(directory, key, below, limit, access);
       for (const row of olderRows) {
         // An older version can become the current one again.
         mountVersions.shown(row);
@@ -207,18 +217,31 @@ export class VersionStore implements api.BucketVersions {
   }
 
   /** Returns at most `limit` rows whose order is less than `below`, the newest first. */
-  async #olderRows(bucket: Ino, key: string, below: number, limit: number): Promise<VersionRow[]> {
-    const { index } = this.#options.metadataStore;
+  async #olderRows(
+    bucket: Ino,
+    key: string,
+    below: number,
+    limit: number,
+    access: FileAccess | undefined,
+  ): Promise<VersionRow[]> {
+    const { metadataStore } = this.#options;
+    const { index } = metadataStore;
+    const isHidden = async (row: VersionRow): Promise<boolean> =>
+      row.ino !== 0 && (await access?.may('list', key, await inodeOfVersion(metadataStore, row))) === false;
     const rows: VersionRow[] = [];
     const range = versionRange(bucket, key, Math.max(1, Math.min(limit, VERSION_SCAN_ROWS)));
     if (below > 1) {
       for await (const page of pages(index, { ...range, start: versionKey(bucket, key, below - 1) })) {
-        rows.push(...page.map(decodeVersion));
+        for (const row of page.map(decodeVersion)) {
+          if (access === undefined || !(await isHidden(row))) rows.push(row);
+        }
         if (rows.length >= limit) break;
       }
     }
     const nullVersion = await olderVersion(index, bucket, key, 0);
-    if (nullVersion !== undefined && nullVersion.order < below) rows.push(nullVersion);
+    if (nullVersion !== undefined && nullVersion.order < below && !(await isHidden(nullVersion))) {
+      rows.push(nullVersion);
+    }
     return rows.sort((a, b) => b.order - a.order).slice(0, limit);
   }
 
@@ -232,6 +255,7 @@ export class VersionStore implements api.BucketVersions {
     const row = await metadataStore.exclusively(async () => {
       const { directory, versioning } = changes.checkKey(bucket, key);
       if (versioning === undefined) return undefined;
+      await this.#accessOf(bucket)?.check('read', key);
       if (version !== undefined) return olderVersion(metadataStore.index, directory, key, version);
       return (await findObject(metadataStore, directory, key))
         ? undefined
@@ -300,6 +324,7 @@ export class VersionStore implements api.BucketVersions {
         const bucket = changes.checkKey(given, key, change);
         checkObjectLock(bucket);
         const row = await findVersion(change, change, bucket, key, version);
+        await FileAccess.of(change, bucket, given.requester)?.check(row === undefined ? 'read' : 'modify', key, row);
         if (row === undefined) return false;
         check?.(await readMetadata(change, row));
         mountVersions.shown(row);

@@ -57,6 +57,7 @@ export const s3SettingsSchema = v.strictObject({
   signatureV2: v.boolean(),
   compat: v.optional(v.literal('minio')),
   blockPublicAccess: v.optional(v.boolean()),
+  publicAcls: v.optional(v.boolean()),
   limits: v.optional(v.strictObject(limitEntries)),
   trustedProxies: v.optional(v.array(network)),
   workers: v.optional(integer(1, WORKERS_MAX)),

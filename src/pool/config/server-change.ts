@@ -20,6 +20,7 @@ export const serverChangeSchema = v.strictObject({
   signatureV2: v.optional(s3.signatureV2),
   compat: v.nullish(s3.compat.wrapped),
   blockPublicAccess: v.nullish(v.literal(true)),
+  publicAcls: v.nullish(v.literal(true)),
   limits: v.optional(v.strictObject(v.entriesFromList(LIMIT_NAMES, v.nullish(integer(1))))),
   trustedProxies: v.nullish(s3.trustedProxies.wrapped),
   workers: v.nullish(s3.workers.wrapped),

@@ -47,7 +47,7 @@ export function CreateDialog({ source, onClose }: Closable & { readonly source: 
           />
           <TextField
             label="Existing directory (optional)"
-            hint="Give a path from the root of the pool to publish its files as this bucket."
+            hint="Give a path from the root of the pool to publish its files, as far as their permissions allow."
             mono
             value={directory}
             onChange={setDirectory}

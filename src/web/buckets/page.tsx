@@ -27,6 +27,7 @@ import { BucketWebsite } from './website.js';
 import type { BucketReport } from '../../admin/buckets/reports.js';
 
 function Exposure({ bucket }: { readonly bucket: ListedBucket }) {
+  if (bucket.held) return <Badge tone="warning">Held</Badge>;
   if (bucket.public === 'no') return <Badge>Private</Badge>;
   return <Badge tone="warning">{bucket.public === 'yes' ? 'Public' : 'Objects may be public'}</Badge>;
 }
@@ -114,6 +115,12 @@ function Summary({ report }: { readonly report: BucketReport }) {
           ['Created', formatLocalTime(report.created_at)],
         ]}
       />
+      {report.held && (
+        <p class="muted">
+          The bucket has come in a copy. It gives nothing to the public, or to users who did not come with it, until you
+          run <code>ostraka bucket set POOL {report.bucket} --release</code>.
+        </p>
+      )}
     </Card>
   );
 }

@@ -136,6 +136,9 @@ t.test('policy test names the statement', async (t) => {
   t.match(await ask({ ...inside, context: [['s3:ExistingObjectTag/class', 'secret']] }), { allowed: false });
   await rig.configure('policy', undefined);
   await main.putObject({ Bucket: 'photos', Key: 'public', Body: '', ACL: 'public-read' });
+  t.match(await ask({ resource: 'photos/public' }), { allowed: false });
+  t.match(await ask({ resource: 'photos/public' }, { public_acls: true }), { allowed: true });
+  await rig.configure('acls', 'on');
   t.match(await ask({ resource: 'photos/public' }), { allowed: true, decided_by: 'object ACL' });
   t.match(await ask({ resource: 'photos/public' }, { block_public_access: true }), { allowed: false });
 });

@@ -272,6 +272,7 @@ test(
       OwnershipControls: { Rules: [{ ObjectOwnership: 'ObjectWriter' }] },
     });
     await s3.deletePublicAccessBlock({ Bucket });
+    await rig.at(0).store.buckets.configure(rig.at(0).bucket, 'acls', 'on');
     t.ok((await s3.putObject({ Bucket, Key: 'z', Body: 'x', ACL: 'public-read' })).VersionId);
     const status = async (): Promise<number> =>
       (await fetch(`${cluster.node(1).router.url}/${Bucket}/z`, { method: 'HEAD' })).status;
@@ -311,6 +312,25 @@ test('clients notice no move', async (t, rig) => {
     ),
   ]);
   t.same(state.wrong, []);
+});
+
+test('the permissions of files bind a request in every partition', async (t, rig) => {
+  const first = rig.at(0);
+  await first.store.buckets.configure(first.bucket, 'file-permissions', 'on');
+  for (const key of ['a', 'x', 'y']) await first.put(key);
+  await rig.pool(0).namespace.setattr(await first.existing('x'), { uid: 7, mode: 0o600 }, root);
+  await rig.split('m', 1);
+  const { s3 } = rig;
+  t.same(
+    (await s3.listObjectsV2({ Bucket })).Contents?.map(({ Key }) => Key),
+    ['a', 'y'],
+  );
+  t.equal(await codeOf(s3.copyObject({ Bucket, Key: 'b', CopySource: `${Bucket}/x` })), 'AccessDenied');
+  t.match(await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key: 'x' }] } }), { Errors: [{ Key: 'x' }] });
+  await rig.cluster.partition(2).store.buckets.create({ name: 'other', owner: first.bucket.owner, creator: root });
+  t.equal(await codeOf(s3.copyObject({ Bucket: 'other', Key: 'b', CopySource: `${Bucket}/x` })), 'AccessDenied');
+  await first.store.buckets.closeDirectory(first.bucket, 2000);
+  t.match(await rig.pool(0).namespace.getattr(first.bucket.directory), { gid: 2000 });
 });
 
 test('a listener hears all partitions, and learns when it may have missed an event', async (t, rig) => {

@@ -290,7 +290,7 @@ t.test('names of users, classes and secrets that do not fit are reported', async
 
 t.test('lifecycle rules that come back wait for the operator', async (t) => {
   const { nas, vault } = await furnished(t);
-  t.same(await vault.backupContext.mirrors.promote(['copy']), ['docs']);
+  t.same((await vault.backupContext.mirrors.promote(['copy'])).lifecycle, ['docs']);
   await vault.write('plain', 10, docsOf(vault).directory);
   const { clock, log } = vault.backupContext;
   const service = new LifecycleService({

@@ -17,7 +17,7 @@ import { Replicator } from '../../../src/copies/targets/replicator.js';
 import { scanStep } from '../../../src/copies/targets/scan.js';
 import { FaultyProxy, s3Error } from '../../data/disk/s3/faulty-proxy.js';
 import { KEY, ServerRig, until } from '../../frontend/s3/server-rig.js';
-import { rowsByTable, writeFile } from '../../engine/namespace/fixture.js';
+import { root, rowsByTable, writeFile } from '../../engine/namespace/fixture.js';
 import { contentOfReader, md5, owner } from '../../engine/objects/fixture.js';
 import { addTarget, isDrained, serviceOf } from './rig.js';
 
@@ -461,6 +461,18 @@ t.test(
     t.match((await near.service.reports())[0], { failed: 1, last_refusal: /refused/, lacks: ['locks', 'tags'] });
   },
 );
+
+t.test("a file that the bucket's owner may not read is not copied, and counts as failed", async (t) => {
+  const near = await openSite(t);
+  const far = await openSite(t);
+  await near.store.buckets.configure(near.bucket(), 'file-permissions', 'on');
+  await near.aim(far);
+  await near.rule();
+  for (const key of ['closed', 'open']) await near.objects.put(key);
+  await near.objects.pool.namespace.setattr(await near.objects.existing('closed'), { uid: 7, mode: 0o600 }, root);
+  await near.drain();
+  t.same([await far.history(), (await near.service.reports())[0]?.failed], [['open open'], 1]);
+});
 
 t.test('a permanent deletion never takes the only copy from a target without versioning', async (t) => {
   const near = await openSite(t);

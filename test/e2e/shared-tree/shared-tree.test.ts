@@ -125,7 +125,7 @@ async function ownersAndQuotas(t: Test, name: string): Promise<void> {
   const own = await TestBucket.create(served, name, alice);
   await own.put('d/file', 'text', { ContentType: 'text/plain' });
   t.same(await Promise.all(['', 'd', 'd/file'].map((key) => ownerOf(own.at(key)))), [
-    '1234:2345 755',
+    '1234:2345 700',
     '1234:2345 755',
     '1234:2345 644',
   ]);

@@ -44,6 +44,7 @@ export interface PoolSettings {
   previousEpoch?: number;
   clock?: Clock;
   readOnly?: boolean;
+  operatorUid?: number;
   settings?: Partial<NamespaceOptions['settings']>;
   unsaved?: NamespaceOptions['unsaved'];
   written?: NamespaceOptions['written'];
@@ -90,6 +91,7 @@ export async function openPool(test: typeof t | Test, options: PoolSettings = {}
     settings,
     epoch,
     readOnly: options.readOnly ?? false,
+    operatorUid: options.operatorUid ?? 0,
     onInvalidate: (ino) => invalidated.push(ino),
     ...(options.previousEpoch !== undefined && { previousEpoch: options.previousEpoch }),
     ...(options.unsaved !== undefined && { unsaved: options.unsaved }),

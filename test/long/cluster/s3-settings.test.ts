@@ -19,6 +19,7 @@ t.test('s3 set during uploads', { skip: lacksEtcd() }, async (t) => {
   const s3 = cluster.client('one', key);
   for (const Bucket of BUCKETS) {
     await cluster.json('one', 'bucket', 'create', NAME, Bucket);
+    await cluster.json('one', 'bucket', 'set', NAME, Bucket, '--acls');
     await s3.putObject({ Bucket, Key: 'page', Body: 'page', ACL: 'public-read' });
   }
   const uploads: (() => Promise<string>)[] = [];

@@ -67,6 +67,7 @@ t.test(
     const buckets = ['blog', 'shop', 'minio'];
     for (const Bucket of buckets) {
       await s3.createBucket({ Bucket });
+      await cluster.json('one', 'bucket', 'set', NAME, Bucket, '--acls');
       await s3.putObject({ Bucket, Key: 'a/index.html', Body: Bucket, ACL: 'public-read' });
       await cluster.json('one', 'website', 'set', NAME, Bucket);
     }

@@ -13,7 +13,6 @@ import type { HealResult } from '../../../engine/durability/repair/heal.js';
 import { keepsUnknown } from '../../../engine/durability/space/orphans.js';
 import { diskLevel } from '../../../engine/durability/survey/survey.js';
 import type { CopiesReport, CopiesReporter } from '../../../copies/backup/common/backup-report.js';
-import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../../../engine/namespace/api/access-settings.js';
 import type { CountedContents } from '../../../pool/jobs/disk-contents.js';
 import { activePeriods } from '../../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotScheduler } from '../../../pool/jobs/snapshot-scheduler.js';
@@ -520,14 +519,6 @@ function notes(
   }
   const doubt = pool.namespace.metadataStore.clockWatch.doubt();
   if (doubt !== undefined) found.push(`The date is in doubt: ${failureText(doubt)}`);
-  const sites = pool.namespace.objects.buckets
-    .all()
-    .filter(({ settings }) => settings.has(WEBSITE_SETTING) && !settings.has(PRIVATE_FILES_SETTING));
-  if (sites.length > 0) {
-    found.push(
-      `${plural(sites.length, 'website ignores', 'websites ignore')} the modes of files. "ostraka website show" lists the private ones, and "ostraka website private-files" decides.`,
-    );
-  }
   found.push(...drainMessages(pool, emptied));
   return found;
 }

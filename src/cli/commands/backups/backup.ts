@@ -23,6 +23,7 @@ import { set } from './set.js';
 import { sheet } from './sheet.js';
 import { serve } from './streams.js';
 import { incompleteLines, awaitTransferOutcome, progressBar, reportIncomplete } from './transfers.js';
+import { heldAccessText } from '../../../engine/namespace/api/held-access.js';
 
 const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
 
@@ -214,8 +215,11 @@ back, define a backup from it to the source's directory.`,
   examples: ['tank photos'],
 }).action(async (named, { dir }) => {
   const { session, path } = await existingPath(named, dir);
-  const { held = [] } = await session.open((client) => client.request({ verb: 'backup-promote', path }));
+  const { held = [], held_access: closed = [] } = await session.open((client) =>
+    client.request({ verb: 'backup-promote', path }),
+  );
   session.output.warnings(held.map((bucket) => `The ${heldText(bucket)}.`));
+  session.output.warnings(closed.map(heldAccessText));
   session.output.line(`${path} is writable now.`);
   session.output.result({ pool: session.pool, path });
 });

@@ -2,7 +2,7 @@
 import { stat } from 'node:fs/promises';
 import { posix, resolve } from 'node:path';
 import type { VersioningRequest } from '../../../admin/buckets/operations.js';
-import type { BucketReport } from '../../../admin/buckets/reports.js';
+import type { AccessProtection, BucketReport } from '../../../admin/buckets/reports.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
@@ -24,11 +24,19 @@ import { formatNames, noneYet, formatDay } from '../../shared/values.js';
 import { rangeCommands, rangeLines } from './bucket-ranges.js';
 import { readDocument } from './document.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
+import { heldAccessText } from '../../../engine/namespace/api/held-access.js';
 
 const EXPOSURES: Readonly<Record<BucketReport['public'], string>> = {
   yes: "The bucket's policy or ACL gives access to the public.",
   objects: 'The bucket is not public, but the ACLs of some of its objects may be.',
   no: 'Nothing in the bucket is public.',
+};
+
+const PROTECTIONS: Readonly<Record<AccessProtection, string>> = {
+  'closed-directory': 'its directory is closed to other local users',
+  'file-permissions': 'the permissions of its files bind its users',
+  'no-public-acls': 'public ACLs have no effect',
+  hold: 'it is held, so the public and namesakes of its users get nothing',
 };
 
 const BUCKET = { ...POOL, '<BUCKET>': 'the name of the bucket' } as const;
@@ -60,11 +68,16 @@ export const bucket = noun('bucket', 'manage the buckets of the S3 API', {
         parse: parseUidOrGid,
       },
       '--gid <NUMBER>': { about: 'the group of those files', parse: parseUidOrGid },
+      '--group <GID>': {
+        ...onlyOne('let the local users of this group use it through the mount'),
+        parse: parseUidOrGid,
+      },
       ...VERSIONING,
     },
     help: `
-Without --path, the bucket is the new directory /BUCKET in the pool. With it,
-the bucket's users can read and change every file below DIR, whatever its mode.
+Without --path, the bucket is the new directory /BUCKET in the pool, which is
+closed to other local users. With it, the bucket's users can do with the files
+below DIR what their uid may, or the one of --uid.
 DIR is a path in the pool's mount, or else a path from the root of the pool.
 Buckets cannot be nested.`,
     examples: [
@@ -72,10 +85,10 @@ Buckets cannot be nested.`,
       'photos raw --path /srv/photos/raw --uid 1000 --gid 1000',
       'photos vault --object-lock --retention 30d',
     ],
-  }).action(async ({ context, output, pool }, { bucket: name, path, owner, uid, gid, ...given }) => {
+  }).action(async ({ context, output, pool }, { bucket: name, path, owner, uid, gid, group, ...given }) => {
     const versioning = versioningOf(given);
     const { session, directory } = path === undefined ? { session: context } : await locate(context, path);
-    const request = { verb: 'bucket-create', name, directory, owner, uid, gid, versioning } as const;
+    const request = { verb: 'bucket-create', name, directory, owner, uid, gid, group, versioning } as const;
     const made = await session.open((client) => client.request(request));
     const cluster = await clusterOfBucket(context, made);
     output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of ${holderText(pool, cluster, made)}.`);
@@ -84,6 +97,9 @@ Buckets cannot be nested.`,
     if (mountPath) output.line(`A mount of cluster "${cluster}" shows it as ${mountPath}.`);
     if (made.owner === null) {
       output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
+    }
+    if (made.published && made.uid === null) {
+      output.remark('Its users get only what the permissions of the files allow their uid, or that of --uid.');
     }
     printVersioning(output, made);
     output.result({ pool, ...made, mount_path: mountPath });
@@ -97,10 +113,17 @@ Buckets cannot be nested.`,
       '--no-policy': "remove the bucket's policy",
       '--private': "remove the bucket's ACL, and switch all of Block Public Access on",
       '--no-private': "switch the bucket's Block Public Access off",
-      '--acls': 'apply ACLs, also in a bucket from MinIO',
+      '--acls': 'apply ACLs, also public ones, and also in a bucket from MinIO',
       '--no-acls': 'ignore all ACLs, as MinIO does',
       '--uid <NUMBER>': { about: 'the owner of all files that are stored in it from now on', parse: parseUidOrGid },
       '--gid <NUMBER>': { about: 'the group of those files', parse: parseUidOrGid },
+      '--group <GID|none>': {
+        ...onlyOne('close its directory to other local users, except to those of this group'),
+        parse: (text: string, option: string) => (text === 'none' ? null : parseUidOrGid(text, option)),
+      },
+      '--file-permissions': 'let its users do only what the permissions of the files allow their uid',
+      '--no-file-permissions': 'let its users read and change every file, whatever its permissions',
+      '--release': 'apply the owner, policy and ACLs with which it has come in a mirror or a restore',
       ...VERSIONING,
       '--governance': { about: 'with --retention: return from compliance mode', conflicts: ['compliance'] },
       '--suspend-versioning': {
@@ -129,7 +152,12 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
       let policy: string | null | undefined;
       if (typeof given.policy === 'string') policy = await readDocument(given.policy);
       else if (given.policy === false) policy = null;
-      if ([versioning, owner, policy, isPrivate, acls, uid, gid].every((each) => each === undefined)) {
+      const { group, filePermissions, release } = given;
+      if (
+        [versioning, owner, policy, isPrivate, acls, uid, gid, group, filePermissions, release].every(
+          (each) => each === undefined,
+        )
+      ) {
         usage('give an option to change, such as --versioning');
       }
 
@@ -147,6 +175,9 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
           acls,
           uid,
           gid,
+          group,
+          filePermissions,
+          release,
         });
       });
       output.result({ pool, ...changed });
@@ -164,9 +195,44 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
       if (acls !== undefined) {
         output.line(acls ? 'ACLs apply, including those that were stored earlier.' : 'ACLs are ignored.');
       }
-      if (policy !== undefined || isPrivate !== undefined || acls !== undefined) output.line(EXPOSURES[changed.public]);
+      if (group !== undefined) {
+        output.line(
+          `Its directory is ${group === null ? 'closed to other local users' : `shared with group ${group}`}.`,
+        );
+      }
+      if (filePermissions !== undefined) {
+        output.line(`The permissions of its files ${filePermissions ? 'bind' : 'do not bind'} its users.`);
+      }
+      if (release) output.line("Its owner, policy and ACLs apply to this pool's users.");
+      if ([policy, isPrivate, acls, release].some((each) => each !== undefined)) output.line(EXPOSURES[changed.public]);
+      if (changed.held) output.warning(heldAccessText(name));
       if (versioning !== undefined) printVersioning(output, changed);
     },
+  ),
+  remoteCommand('secure', 'give the buckets of an earlier release the protections that new ones have', {
+    takes: { ...POOL, '[BUCKET]': 'the bucket (default: all)' },
+    help: `
+It closes the directories that were made for buckets to other local users,
+applies the permissions of the files in published directories, ends public ACLs
+and holds the buckets of mirrors. Policies stay, and so does what "bucket set"
+has allowed. "ostraka doctor" shows beforehand which buckets it changes.`,
+    examples: ['photos', 'photos backups'],
+  }).action(({ output, pool, open }, { bucket: only }) =>
+    open(async (client) => {
+      const found =
+        only === undefined
+          ? await allPages(client, 'bucket-list')
+          : [await client.request({ verb: 'bucket-show', name: only })];
+      const secured = [];
+      for (const { bucket: name, missing_protections: added } of found) {
+        if (added === undefined) continue;
+        await client.request({ verb: 'bucket-set', name, secure: true });
+        output.line(`Bucket "${name}": ${added.map((each) => PROTECTIONS[each]).join('; ')}.`);
+        secured.push({ bucket: name, added });
+      }
+      if (secured.length === 0) output.line('No protection is missing.');
+      output.result({ pool, buckets: secured });
+    }),
   ),
   remoteCommand('show', "show a bucket's policy, ACL, ownership, Block Public Access and uploads", {
     takes: BUCKET,
@@ -192,6 +258,10 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
     output.field('ownership', ownership ?? '-');
     output.field('acl', ownership === 'BucketOwnerEnforced' ? 'disabled' : formatNames(grants));
     if (found.acls_ignored === true) output.field('new acls', 'ignored');
+    const hasPublicGrant = found.acl.some(({ grantee }) => grantee === 'everyone' || grantee === 'authenticated');
+    if (hasPublicGrant && found.public_acls_ignored === true) output.field('public acls', 'ignored');
+    if (found.file_permissions?.users === true) output.field('files', 'their permissions bind the users');
+    if (found.held) output.field('held', heldAccessText(name));
     output.field('policy', policy === null ? '-' : 'as follows');
     if (policy !== null) output.fileText(policy.replaceAll('\r\n', '\n').trimEnd());
     if (found.policy_unreadable) {

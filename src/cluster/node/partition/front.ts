@@ -57,6 +57,7 @@ import type { BackupCluster } from '../../../copies/backup/common/backup-context
 import { readPartition } from './read-partition.js';
 import { LenderStores } from './lender-stores.js';
 import { OPERATOR_SERVICE } from '../../../admin/servers/console-runner.js';
+import { summariseBucket } from '../../../frontend/s3/api/partition.js';
 
 export interface PartitionFrontOptions extends Pick<NodeDependencies, 'kv' | 'peers' | 'log'> {
   /** The name of the cluster. */
@@ -503,8 +504,7 @@ export class PartitionFront implements RestOfCluster, BackupCluster {
 
   #methods({ store, control, templates }: OpenPartition): Methods {
     const source = sourceMethods(this.ranges.store);
-    const summaries = (): BucketSummary[] =>
-      store.buckets.all().map(({ name, owner, createdSeconds }) => ({ name, owner, createdSeconds }));
+    const summaries = (): BucketSummary[] => store.buckets.all().map(summariseBucket);
     return {
       // What `open` has confirmed does not change, so its parts and ranges need no confirmation.
       ...source,

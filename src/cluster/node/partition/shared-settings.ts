@@ -44,8 +44,9 @@ const S3 = 's3';
 const ALERTS = 'alerts';
 const SCHEDULE = 'snapshot-schedule';
 
-const { domain, region, signatureV2, compat, blockPublicAccess, limits, workers } = s3SettingsSchema.entries;
-const sharedSchema = v.object({ domain, region, signatureV2, compat, blockPublicAccess, limits, workers });
+const { domain, region, signatureV2, compat, blockPublicAccess, publicAcls, limits, workers } =
+  s3SettingsSchema.entries;
+const sharedSchema = v.object({ domain, region, signatureV2, compat, blockPublicAccess, publicAcls, limits, workers });
 
 function decodeShared(stored: StoredValue | undefined): v.InferOutput<typeof sharedSchema> {
   return stored === undefined

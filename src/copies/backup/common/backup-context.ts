@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import type { Uuid } from '../../../base/data/ids.js';
-import { asOperatingError, isErrno } from '../../../base/errors.js';
+import { asOperatingError, orElse, isErrno } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { storedName } from '../../../base/printable.js';
 import { pathText } from '../../../engine/history/mirrors/tree-states.js';
@@ -158,6 +158,16 @@ export class BackupContext implements BackupContextOptions {
         return unrelated.length === 0 ? notes : [...notes, UNMANAGED_ACCOUNTS];
       })
       .catch((thrown: unknown) => [`The accounts were not imported: ${asOperatingError(thrown).message}.`]);
+  }
+
+  /** Lets the users that were imported from a mirror's source use its buckets. No other user of those names can. */
+  async trustImportedUsers(mirror: readonly string[], source: Uuid, sent: Buffer): Promise<void> {
+    const { ownUsers } = await import('../transfer/accounts.js');
+    const { namespace, index, secrets } = this.pool;
+    const { accounts } = namespace.objects;
+    const users = new Set(accounts.users().map(({ name }) => name));
+    const strangers = await ownUsers({ accounts, index, secrets }, source, sent).catch(orElse([...users]));
+    await this.mirrors.trust(stored(mirror), users.difference(new Set(strangers)));
   }
 
   /**

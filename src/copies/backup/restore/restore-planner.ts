@@ -138,6 +138,7 @@ export class RestorePlanner {
     const settings = isCopy ? undefined : await this.#define(strangers);
     return {
       isCopy,
+      isExact: options.exact,
       original,
       strangers,
       publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,

@@ -10,6 +10,7 @@ import { uploadRange } from '../../../metadata/index/schema/object-rows.js';
 import { orderRange } from '../../../metadata/index/schema/tables.js';
 import { bucketVersionRange } from '../../../metadata/index/schema/version-rows.js';
 import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
+import { HELD, HOLD_SETTING, IDLE, withHold } from '../../namespace/api/held-access.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
@@ -125,8 +126,9 @@ export class Application {
         if (present === undefined) await this.#checkNewBucket(step, directory, name);
         else if (carried.versioning === undefined) await this.#checkNoVersions(step, present);
         const settings = keepOutboxRules(metadataStore.buckets.get(directory), carried.settings);
+        const hold = this.#holdOf(carried, metadataStore.buckets.get(directory));
         // A change of nothing applies the rules for Object Lock.
-        buckets.putIn(step.change, withVersioning({ ...carried, name, directory, settings }, {}));
+        buckets.putIn(step.change, withVersioning(withHold({ ...carried, name, directory, settings }, hold), {}));
         step.pass(bytes);
       });
     if (present !== undefined) return put(present.name);
@@ -154,6 +156,14 @@ export class Application {
       return;
     }
     refuse('EEXIST', `no name is free for the bucket "${carried.name}"`);
+  }
+
+  /** A bucket arrives held. The changes of a bucket that both sides had leave its hold as it is. */
+  #holdOf(carried: CarriedBucket, present: Bucket | undefined): string | undefined {
+    if (this.#restoring !== undefined) return this.#restoring.holdOf(carried);
+    if (present === undefined || this.plan.base === undefined) return HELD;
+    const hold = present.settings.get(HOLD_SETTING);
+    return hold === IDLE ? HELD : hold;
   }
 
   /**

@@ -19,6 +19,7 @@ import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
 import type { UnreadableData } from '../../namespace/read/unreadable-data.js';
 import { listKnownMissing } from './missing-ranges.js';
+import { endIdleHolds, trustUsers } from './held-buckets.js';
 import { holdLifecycles } from './held-lifecycles.js';
 import { MirrorPublication } from './publication.js';
 import { asReceiver, putMirror, type ReceiverDependencies } from './receipts.js';
@@ -234,8 +235,15 @@ export class PoolMirrors implements api.MirrorStore {
     }
   }
 
-  async promote(path: readonly string[]): Promise<string[]> {
-    let held: string[] = [];
+  async trust(path: readonly string[], users: ReadonlySet<string>): Promise<void> {
+    const { metadataStore, changes } = this.#dependencies;
+    const top = (await findPathRow(metadataStore, path)) ?? refuse('ENOENT', `${pathText(path)} does not exist`);
+    await trustUsers(this.#dependencies, top.ino, users);
+    await changes.settled();
+  }
+
+  async promote(path: readonly string[]): Promise<api.HeldBuckets> {
+    const held = { lifecycle: [] as string[], access: [] as string[] };
     const dependencies = this.#dependencies;
     const { metadataStore, changes } = dependencies;
     const wasMirror = await this.#command(path, async (directory) => {
@@ -243,7 +251,10 @@ export class PoolMirrors implements api.MirrorStore {
       if (metadataStore.mirrors.stored(directory)?.receipt !== undefined) {
         await discardReceipt(dependencies, directory, false);
       }
-      if (metadataStore.mirrors.get(directory) !== undefined) held = await holdLifecycles(dependencies, directory);
+      if (metadataStore.mirrors.get(directory) !== undefined) {
+        held.lifecycle = await holdLifecycles(dependencies, directory);
+        held.access = await endIdleHolds(dependencies, directory);
+      }
       await changes.run(async (change) => {
         asReceiver(change);
         putMirror(change, metadataStore, directory, undefined);

@@ -28,6 +28,7 @@ export interface ReceiverDependencies extends ReadDependencies {
   readonly clock: Clock;
   readonly changes: ObjectChanges;
   readonly buckets: BucketStore;
+  readonly hasUser: (name: string) => boolean;
   readonly snapshots: PoolSnapshots;
   readonly oldState: OldState;
   readonly activeInodes: ActiveInodes;

@@ -12,6 +12,13 @@ import {
 } from '../../../metadata/index/schema/inode-row.js';
 import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
+import {
+  heldAccessText,
+  holdTrusting,
+  listNamedUsers,
+  withHold,
+  withholdsAccess,
+} from '../../namespace/api/held-access.js';
 import { heldText } from '../../namespace/api/lifecycle.js';
 import { fileType, isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -25,6 +32,7 @@ import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { accessFingerprint, madePrivate } from '../../namespace/tree/private-paths.js';
 import { restoreAccess } from '../../namespace/tree/restored-access.js';
 import type { ApplyPlan, ApplyStep } from './apply-step.js';
+import { endIdleHolds } from './held-buckets.js';
 import { holdLifecycles } from './held-lifecycles.js';
 import type { ReceiverDependencies } from './receipts.js';
 import { holdingName } from './mirror-links.js';
@@ -169,12 +177,16 @@ export class Restoring {
     return { path: `${above.path}/${name}`, ino: (await step.change.dirent(above.ino, name))?.ino ?? 0 };
   }
 
-  /** A policy or an ACL is JSON, in which the name of a user is a whole text, or ends the ARN of a user. */
-  #namesStranger(json = ''): boolean {
-    if (this.#strangers.size === 0) return false;
-    return [...json.matchAll(/(?:"|:user\\?\/)([\w+=,.@-]+)"(?!\s*:)/g)].some(([, name = '']) =>
-      this.#strangers.has(name),
-    );
+  #namesStranger(json: string | undefined): boolean {
+    return this.#strangers.size > 0 && listNamedUsers(json).some((name) => this.#strangers.has(name));
+  }
+
+  /** Returns the hold on a restored bucket. It trusts the users that this pool and the source have in common. */
+  holdOf(carried: CarriedBucket): string | undefined {
+    const isCommon = (name: string): boolean => !this.#strangers.has(name) && this.dependencies.hasUser(name);
+    const hold = holdTrusting(withHold(carried, undefined), isCommon);
+    if (this.plan.isExact === true || !withholdsAccess(withHold(carried, hold))) return undefined;
+    return hold;
   }
 
   /** Returns the bucket as it comes back, if it does. */
@@ -209,6 +221,7 @@ export class Restoring {
   async finish(): Promise<void> {
     const { dependencies, applying, plan } = this;
     for (const name of await holdLifecycles(dependencies, applying.directory)) applying.note(`The ${heldText(name)}.`);
+    for (const name of await endIdleHolds(dependencies, applying.directory)) applying.note(heldAccessText(name));
     if (plan.settings !== undefined) await applySettings(dependencies, applying, plan.settings);
   }
 }

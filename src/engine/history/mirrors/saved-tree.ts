@@ -32,6 +32,7 @@ import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { type Included, includedNames } from '../../namespace/api/included-paths.js';
 import { type FilterOptions, LinkFilter } from './link-filter.js';
+import { withHold } from '../../namespace/api/held-access.js';
 
 /** The links that are visited between two yields. Each takes about ten reads. */
 const YIELD_LINKS = 64;
@@ -103,7 +104,7 @@ export class SavedTree {
   ): Promise<SavedTree> {
     const tree = new SavedTree(source, clock, snapshot, top, filter);
     for await (const bucket of tableRows(tree.state, 'bucket', clock)) {
-      tree.buckets.set(bucket.directory, withAclId(bucket));
+      tree.buckets.set(bucket.directory, withHold(withAclId(bucket), undefined));
     }
     await tree.#limit(top, [], included);
     return tree;

@@ -8,7 +8,7 @@ import { deletedUserKey } from '../../../metadata/index/schema/account-rows.js';
 import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { savedRowRange } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
-import { withAclId, PRIVATE_FILES_SETTING } from '../../namespace/api/access-settings.js';
+import { keepRestrictions, withAclId } from '../../namespace/api/access-settings.js';
 import {
   heldText,
   isLifecycleHeld,
@@ -172,7 +172,7 @@ export class BucketMatcher {
     const { buckets } = dependencies;
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
     const settings = keepOutboxRules(found, withAclId(saved).settings);
-    if (found?.settings.get(PRIVATE_FILES_SETTING) === 'refuse') settings.set(PRIVATE_FILES_SETTING, 'refuse');
+    if (found !== undefined) keepRestrictions(found, settings);
     // The name of a deleted user may belong to a new one by now.
     const wasDeleted =
       (await dependencies.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length >

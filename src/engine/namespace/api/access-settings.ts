@@ -21,14 +21,62 @@ export const ACCESS_SETTINGS = {
    * the bucket has another directory in each partition.
    */
   aclId: 'acl-id',
+  /**
+   * Marks a bucket whose public ACLs have no effect, unless the operator allows them. It is set together with the first
+   * ACL, so only a bucket that had ACLs in release 0.6.0 lacks it.
+   */
+  ignoresPublicAcls: 'ignores-public-acls',
+  /**
+   * `on` if the permissions of the files bind the bucket's users. `off` is the operator's choice, and a directory that
+   * release 0.6.0 has published has neither.
+   */
+  filePermissions: 'file-permissions',
+  /** `serve` if the operator exempts the public from the permissions of the files. */
+  privateFiles: 'private-files',
+  /** See `held-access.ts`. */
+  hold: 'access-hold',
 } as const;
 
 export const WEBSITE_SETTING = 'website';
+
 /**
- * The setting for a website's private files. If it is `refuse`, anonymous requests get no private file. It is `serve`
- * by the operator's choice, and absent in websites of release 0.3.0.
+ * On whose behalf a call uses a bucket's files: a user, or the public. The uid and gid of a bucket take the place of a
+ * user's.
  */
-export const PRIVATE_FILES_SETTING = 'private-files';
+export type FileRequester = { readonly uid: number; readonly gid: number } | 'public';
+
+type Settings = BucketRow['settings'];
+
+export const checksUsers = ({ settings }: BucketRow): boolean => settings.get(ACCESS_SETTINGS.filePermissions) === 'on';
+
+/** Returns true if the permissions of the bucket's files bind the requester. */
+export function obeysFilePermissions(bucket: BucketRow, requester: FileRequester): boolean {
+  return requester === 'public' ? bucket.settings.get(ACCESS_SETTINGS.privateFiles) !== 'serve' : checksUsers(bucket);
+}
+
+const hasAcls = (settings: Settings): boolean =>
+  settings.has(ACCESS_SETTINGS.acl) || settings.has(ACCESS_SETTINGS.objectAcls);
+
+/** Returns true for a bucket of an earlier release whose public ACLs are still in force, without anybody's choice. */
+export function keepsOldPublicAcls(settings: Settings): boolean {
+  return hasAcls(settings) && !settings.has(ACCESS_SETTINGS.ignoresPublicAcls);
+}
+
+/** Marks the settings of a bucket that gets its first ACL. */
+export function markFirstAcl(before: Settings, after: Map<string, string>): void {
+  if (hasAcls(after) && !hasAcls(before)) after.set(ACCESS_SETTINGS.ignoresPublicAcls, '');
+}
+
+/** Carries the operator's present restrictions over to the earlier settings to which a bucket returns. */
+export function keepRestrictions(present: BucketRow, settings: Map<string, string>): void {
+  const { privateFiles, filePermissions, ignoresPublicAcls, hold } = ACCESS_SETTINGS;
+  if (obeysFilePermissions(present, 'public') && settings.get(privateFiles) === 'serve') settings.delete(privateFiles);
+  if (checksUsers(present)) settings.set(filePermissions, 'on');
+  for (const name of [ignoresPublicAcls, hold]) {
+    const value = present.settings.get(name);
+    if (value !== undefined) settings.set(name, value);
+  }
+}
 
 /**
  * Returns the id by which ACLs name their bucket. An ACL names its bucket, so that it grants nothing once its file was

@@ -103,6 +103,34 @@ function entriesOf({ mode, acl }: Grants): PosixAcl {
   return acl ?? [plain(Tag.USER_OBJ, 6), plain(Tag.GROUP_OBJ, 3), plain(Tag.OTHER, 0)];
 }
 
+/** Returns the ACL of a mode. It may also give one user all permissions. */
+export function buildAcl(mode: number, uid?: number): PosixAcl {
+  const plain = entriesOf({ mode, gid: 0, acl: undefined });
+  if (uid === undefined) return plain;
+  const user = { tag: Tag.USER, permissions: 7, id: uid };
+  const mask = { tag: Tag.MASK, permissions: 7, id: NO_ID };
+  return [...plain, user, mask].sort((a, b) => a.tag - b.tag);
+}
+
+/** Decides, as in acl(5), whether a user with one group has all of the `wanted` permissions. */
+export function aclPermits(
+  file: Grants & { readonly uid: number },
+  { uid, gid }: { readonly uid: number; readonly gid: number },
+  wanted: number,
+): boolean {
+  const covers = (permissions: number): boolean => (permissions & wanted) === wanted;
+  if (uid === file.uid) return covers(file.mode >> 6);
+  if (file.acl === undefined) return covers(gid === file.gid ? file.mode >> 3 : file.mode);
+  const ofUser = file.acl.filter(({ tag, id }) => tag === Tag.USER && id === uid);
+  const ofGroup = file.acl.filter(({ tag, id }) =>
+    tag === Tag.GROUP_OBJ ? gid === file.gid : tag === Tag.GROUP && id === gid,
+  );
+  const matching = ofUser.length > 0 ? ofUser : ofGroup;
+  if (matching.length === 0) return covers(file.mode);
+  const mask = find(file.acl, Tag.MASK) ?? 7;
+  return matching.some(({ permissions }) => covers(permissions & mask));
+}
+
 /** Returns to whom an entry applies, or undefined for the owner and the mask. */
 function granteeOf({ tag, id }: AclEntry, { gid }: Grants): string | undefined {
   if (tag === Tag.USER_OBJ || tag === Tag.MASK) return undefined;

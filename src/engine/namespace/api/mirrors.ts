@@ -129,6 +129,12 @@ export interface Received {
   readonly notes: readonly string[];
 }
 
+/** The buckets of a promoted mirror whose lifecycle rules, and whose grants, wait for the operator. */
+export interface HeldBuckets {
+  readonly lifecycle: string[];
+  readonly access: string[];
+}
+
 /** A mirror's row, with its path and its last failure. */
 export interface Mirror extends MirrorRow {
   readonly path: readonly string[];
@@ -161,11 +167,10 @@ export interface MirrorStore {
   at(path: readonly string[]): Promise<Mirror | undefined>;
   /** Returns the states of a directory, oldest first. Two pools can continue from any state whose id both list. */
   states(pool: Uuid, path: readonly string[]): Promise<KeptState[]>;
-  /**
-   * Makes a mirror writable, and discards an interrupted transfer. Returns the buckets whose lifecycle rules it has
-   * held.
-   */
-  promote(path: readonly string[]): Promise<string[]>;
+  /** Gives these users what the held buckets of a mirror grant them, because they are the sender's. */
+  trust(path: readonly string[], users: ReadonlySet<string>): Promise<void>;
+  /** Makes a mirror writable, and discards an interrupted transfer. */
+  promote(path: readonly string[]): Promise<HeldBuckets>;
   /** Discards an interrupted transfer, and frees its space. Returns false if there is none. */
   abort(path: readonly string[]): Promise<boolean>;
   /**

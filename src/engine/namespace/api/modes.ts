@@ -7,6 +7,7 @@ export const S_IFREG = 0o100000;
 export const S_IFLNK = 0o120000;
 export const S_ISUID = 0o4000;
 export const S_ISGID = 0o2000;
+export const S_ISVTX = 0o1000;
 export const S_IXGRP = 0o0010;
 /** Permission bits, set-id and sticky bits. */
 export const PERMISSION_BITS = 0o7777;

@@ -1,7 +1,7 @@
 /**
  * The interface that the S3 front end uses: the files of the namespace, addressed by bucket and key. Every change is
  * durable, and known to the mount, when its promise resolves (I11). So is the state for which a change is refused. The
- * store checks no permissions.
+ * store checks no policies, and the permissions of files only if the bucket of a call has a `requester`.
  *
  * Keys are well-formed strings of 1 to KEY_BYTES_MAX bytes in UTF-8, and are ordered by those bytes. A method fails
  * with an `ObjectError`, or with another `OperatingError`: EDQUOT, ENOSPC, EROFS, EIO, or EAGAIN if too many requests
@@ -15,13 +15,21 @@ import type { Checksum, CustomerEncryption, Metadata, ObjectPart } from '../../.
 import type { DirectDraft, DirectReader } from '../../../data/storage/api/direct.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import type { DraftSizes } from './draft-sizes.js';
+import type { FileRequester } from './access-settings.js';
 import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
 import type { Cause, EventOutbox } from './outbox.js';
 
-export type { Checksum, DefaultRetention, Metadata, ObjectPart };
-export type Bucket = BucketRow;
+export type { Checksum, DefaultRetention, Metadata, ObjectPart, FileRequester };
+
+export interface Bucket extends BucketRow {
+  /**
+   * A caller adds this to act for somebody else, if `obeysFilePermissions` says so (I24). Listings then leave out what
+   * the permissions of the files keep from the requester, and other calls fail with FileForbidden.
+   */
+  readonly requester?: FileRequester | undefined;
+}
 
 /**
  * Identifies a version or a delete marker of a key. 0 is the null version, which is all that a bucket without
@@ -55,6 +63,8 @@ const ERRNOS = {
   InvalidPart: 'EINVAL',
   /** A file made through the mount is in the way of the directory `.s3-keys`. */
   KeyConflict: 'EEXIST',
+  /** The permissions of the key's file, or of a directory above it, keep the requester out. */
+  FileForbidden: 'EACCES',
   /** The file was changed in place, through the mount, after it was opened. The caller may start again. */
   ObjectChanged: 'ESTALE',
   /** The bucket cannot get the wanted versioning or Object Lock, or cannot lose it. The message gives the reason. */
@@ -81,6 +91,11 @@ export class ObjectError extends OperatingError {
     super(ERRNOS[reason], message, { hint });
   }
 }
+
+export const FILE_FORBIDDEN_TEXT = 'the permissions of the file, or of a directory above it, do not allow that';
+
+export const isFileForbidden = (thrown: unknown): boolean =>
+  thrown instanceof ObjectError && thrown.reason === 'FileForbidden';
 
 /** Refuses access to the content of an object with a customer key, for all but the S3 front end. */
 export function needsCustomerKey(): OperatingError {
@@ -144,8 +159,6 @@ export interface ObjectInfo extends ObjectSummary {
   /** The multipart upload that made the content, or 0. */
   readonly upload: number;
   readonly lock: ObjectLock;
-  /** Only in a website: the mode of the file, or of a directory above it in the bucket, keeps other users out. */
-  readonly isPrivate?: boolean;
   /**
    * Set if the content is encrypted with a customer key. `size` is then that of the plaintext, but a reader yields the
    * stored bytes.
@@ -447,8 +460,13 @@ export interface NewBucket {
   readonly creator: FileOwner;
   /** An existing directory to publish. By default the directory /NAME is made, and must not exist. */
   readonly directory?: Ino | undefined;
-  /** True if the existing directory was made for this bucket, and is removed with it. */
+  /**
+   * Given for a bucket that returns from a snapshot, which gets no settings but its own. It is true if the directory
+   * was made for the bucket, and is removed with it.
+   */
   readonly madeDirectory?: boolean | undefined;
+  /** The group that may use a new directory through the mount. */
+  readonly group?: number | undefined;
   /** The owner of all files made in the bucket. */
   readonly files?: FileOwner | undefined;
   readonly settings?: Bucket['settings'] | undefined;
@@ -485,6 +503,11 @@ export interface Buckets {
    * @param owner the name of a user, or empty for none
    */
   setOwner(bucket: Bucket, owner: string, files?: Bucket['files']): Promise<Bucket>;
+  /**
+   * Closes a directory that was made for its bucket to other local users, except for the members of `group`.
+   * @throws OperatingError EINVAL if the directory was published
+   */
+  closeDirectory(bucket: Bucket, group: number | undefined): Promise<void>;
   /** Stores a setting such as the CORS rules, or removes it. The front end defines the names and their contents. */
   configure(bucket: Bucket, name: string, value: string | undefined): Promise<void>;
   /**

@@ -7,6 +7,7 @@ import type { Cancel } from '../../../base/async/clock.js';
 import { about, count, flag, type Infer, text, texts } from '../../../base/data/schemas.js';
 import type { BucketRow } from '../../../metadata/index/schema/bucket-rows.js';
 import type { EventRow, TargetRow } from '../../../metadata/index/schema/outbox-rows.js';
+import type { FileRequester } from './access-settings.js';
 
 export type { EventRow, TargetRow };
 
@@ -104,8 +105,8 @@ export interface OutboxRules {
   readonly replication: readonly ReplicationRule[];
 }
 
-/** A change of its settings replaces a bucket's object. */
-const parsedRules = new WeakMap<BucketRow, OutboxRules>();
+/** A change of a bucket's settings replaces their map. */
+const parsedRules = new WeakMap<BucketRow['settings'], OutboxRules>();
 
 function parse<Schema extends v.GenericSchema>(schema: Schema, json = '[]'): v.InferOutput<Schema>[] {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), v.array(schema)), json);
@@ -113,11 +114,11 @@ function parse<Schema extends v.GenericSchema>(schema: Schema, json = '[]'): v.I
 }
 
 export function readOutboxRules(bucket: BucketRow): OutboxRules {
-  const rules = parsedRules.get(bucket) ?? {
+  const rules = parsedRules.get(bucket.settings) ?? {
     notification: parse(notificationRuleSchema, bucket.settings.get(NOTIFICATION_SETTING)),
     replication: parse(replicationRuleSchema, bucket.settings.get(REPLICATION_SETTING)),
   };
-  parsedRules.set(bucket, rules);
+  parsedRules.set(bucket.settings, rules);
   return rules;
 }
 
@@ -189,7 +190,8 @@ export interface EventOutbox {
   /**
    * Calls `hear` with each event of a bucket, or of all buckets, when it is committed. The event is not durable yet. A
    * call without an event means that some were missed.
+   * @param requester hears only of the keys that it could list
    * @throws OperatingError EAGAIN if there are too many listeners
    */
-  listen(bucket: BucketRow | undefined, hear: (event?: EventRow) => void): Promise<Cancel>;
+  listen(bucket: BucketRow | undefined, hear: (event?: EventRow) => void, requester?: FileRequester): Promise<Cancel>;
 }

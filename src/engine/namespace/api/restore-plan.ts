@@ -50,6 +50,8 @@ export type TreeSettings = Infer<typeof treeSettingsSchema>;
 export const restorePlanSchema = v.object({
   /** A plain copy has no locks, buckets, older versions or S3 ACLs. */
   isCopy: flag,
+  /** The operator wants everything as it was, so no bucket is held. */
+  isExact: v.optional(flag),
   /** The new place may admit users whom the originals keep out, so the top directory is closed. */
   isExposed: flag,
   /** The users who may own a closed top. It goes to the first, unless it belongs to one of them. */

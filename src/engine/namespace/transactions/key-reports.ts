@@ -15,6 +15,8 @@ export interface KeyEvent extends KeyVersion {
   readonly name: EventName;
   /** The inode of the object. Undefined for a removal. */
   readonly row?: InodeRow | undefined;
+  /** The file of a key that is gone because a directory above it has moved. */
+  readonly moved?: InodeRow | undefined;
   readonly cause?: Cause | undefined;
   /**
    * The permanent removal of the current version, or of a delete marker, has left the key without a current version.

@@ -20,14 +20,13 @@ import {
   type Grants,
 } from '../api/acl.js';
 import { sameTime } from '../api/file-times.js';
-import { fileType, isDirectory, S_IFLNK, S_ISGID, S_ISUID } from '../api/modes.js';
+import { fileType, isDirectory, S_IFLNK, S_ISGID, S_ISUID, S_ISVTX } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
 import type { Omission } from '../api/snapshots.js';
 import { withXattr } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { readStoredXattr } from './private-paths.js';
 
-const STICKY = 0o1000;
 /** The extended attributes that grant access. They are written together with the mode. */
 export const ACCESS_XATTRS: readonly string[] = [ACCESS_ACL, DEFAULT_ACL, CAPABILITY, S3_ACL_XATTR];
 
@@ -99,7 +98,7 @@ function limit(access: Access, present: Access, keepsOwner: boolean): void {
   if (keepsOwner) Object.assign(access, { uid: present.uid, gid: present.gid });
   access.mode &= ~((S_ISUID | S_ISGID) & (hasOwner ? ~present.mode : ~0));
   if (isDirectory(access.mode)) {
-    access.mode |= present.mode & STICKY;
+    access.mode |= present.mode & S_ISVTX;
     // Without its default ACL, a directory could give new files more permissions than with it.
     if (keepsOwner || present.xattrs.get(DEFAULT_ACL) !== undefined) {
       access.xattrs.set(DEFAULT_ACL, present.xattrs.get(DEFAULT_ACL));

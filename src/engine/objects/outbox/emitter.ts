@@ -10,17 +10,22 @@ import {
   REMOVAL,
 } from '../../../metadata/index/schema/outbox-rows.js';
 import { tryDecode } from '../../../base/data/bytes.js';
+import { obeysFilePermissions } from '../../namespace/api/access-settings.js';
+import type { AccountView } from '../../namespace/api/accounts.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import type { Bucket, Metadata } from '../../namespace/api/object-store.js';
+import type { Bucket, Metadata, FileRequester } from '../../namespace/api/object-store.js';
 import { findReplicationRule, readOutboxRules, selects } from '../../namespace/api/outbox.js';
+import { actingAsOwner, FileAccess, type AccessReader } from '../file-access.js';
 import { summariseObject } from '../key-lookup.js';
 import { toText } from '../keys.js';
 import { readMetadata } from '../metadata.js';
+import { findVersion } from '../version-store.js';
 import type { KeyEvent, KeyVersion } from '../../namespace/transactions/key-reports.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { EVENT_METADATA_BYTES_MAX } from './limits.js';
 import type { QueueChange } from './queues.js';
 import { admits } from './rules.js';
+import { orElse } from '../../../base/errors.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** A subscriber to the events of one bucket, or of all. */
@@ -28,6 +33,7 @@ export interface Listener {
   /** The directory of the bucket to listen to. Undefined for all buckets. */
   readonly directory: Ino | undefined;
   readonly hear: (event: EventRow) => void;
+  readonly requester: FileRequester | undefined;
 }
 
 /** The replication row of a version that is no replica and has no copies. */
@@ -56,6 +62,8 @@ export class Emitter {
     private readonly listeners: ReadonlySet<Listener>,
     private readonly timeMs: number,
     private readonly storesMetadata: boolean,
+    private readonly committed: AccessReader,
+    private readonly accounts: Pick<AccountView, 'user'>,
   ) {
     this.change = queues.change;
   }
@@ -73,7 +81,9 @@ export class Emitter {
     const row = this.#rowOf(event);
     const metadata = notification.length + this.listeners.size > 0 ? await this.#metadataOf(event) : undefined;
     const notified = new Set<string>();
-    for (const rule of notification) {
+    const owner = notification.length > 0 ? actingAsOwner(this.accounts, bucket).requester : undefined;
+    const isShownToOwner = owner === undefined || (await this.#isShown(event, owner));
+    for (const rule of isShownToOwner ? notification : []) {
       if (!notified.has(rule.target) && selects(rule, row) && this.#takes(rule.target, bucket, false)) {
         notified.add(rule.target);
         this.queues.append(rule.target, { ...row, rule: rule.id, ...(this.storesMetadata && { metadata }) });
@@ -82,13 +92,29 @@ export class Emitter {
     if (replication.length > 0 && bucket.versioning !== undefined && cause?.isReplica !== true) {
       await this.#replicate(event, row);
     }
-    if (this.listeners.size > 0) {
+    for (const listener of this.listeners) {
+      const { directory = bucket.directory, hear, requester } = listener;
+      if (directory !== bucket.directory || !(await this.#isShown(event, requester))) continue;
       this.change.onCommit(() => {
-        for (const { directory = bucket.directory, hear } of this.listeners) {
-          if (directory === bucket.directory) hear({ ...row, metadata });
-        }
+        if (this.listeners.has(listener)) hear({ ...row, metadata });
       });
     }
+  }
+
+  /** Returns true if the requester could list the version, or could before its removal. Damage hides the event. */
+  async #isShown(
+    { bucket, key, version, row, moved }: KeyEvent,
+    requester: FileRequester | undefined,
+  ): Promise<boolean> {
+    const { change, committed } = this;
+    if (requester === undefined || !obeysFilePermissions(bucket, requester)) return true;
+    const access = FileAccess.of(row === undefined ? committed : change, bucket, requester);
+    if (access === undefined) return true;
+    const judge = async (): Promise<boolean> => {
+      if (moved !== undefined && !(await access.mayListMoved(moved))) return false;
+      return access.may('list', key, row ?? (await findVersion(committed, committed, bucket, key, version)));
+    };
+    return judge().catch(orElse(false));
   }
 
   /** Deletes the replication row of a version that is removed. */

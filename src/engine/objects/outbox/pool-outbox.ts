@@ -31,6 +31,9 @@ import { checkedNotification, checkedReplication, rulesForScan } from './rules.j
 import { TargetQueues } from './target-queues.js';
 import { Walks } from './walks.js';
 import { WrittenFiles } from './written-files.js';
+import type { FileRequester } from '../../namespace/api/access-settings.js';
+import { committedRows } from '../file-access.js';
+import type { AccountView } from '../../namespace/api/accounts.js';
 
 export interface PoolOutboxOptions extends Pick<
   NamespaceDependencies,
@@ -38,7 +41,11 @@ export interface PoolOutboxOptions extends Pick<
 > {
   readonly nodesKnow: ((feature: 'event-metadata') => Promise<boolean>) | undefined;
   /** The object store is created after the outbox. */
-  readonly objects: () => { readonly changes: ObjectChanges; readonly buckets: BucketStore };
+  readonly objects: () => {
+    readonly changes: ObjectChanges;
+    readonly buckets: BucketStore;
+    readonly accounts: AccountView;
+  };
 }
 
 export class PoolOutbox implements EventOutbox {
@@ -204,12 +211,16 @@ export class PoolOutbox implements EventOutbox {
     });
   }
 
-  async listen(bucket: Bucket | undefined, hear: (event: EventRow) => void): Promise<Cancel> {
+  async listen(
+    bucket: Bucket | undefined,
+    hear: (event: EventRow) => void,
+    requester?: FileRequester,
+  ): Promise<Cancel> {
     await this.enable();
     if (this.#listeners.size >= LISTENERS_MAX) {
       refuse('EAGAIN', `a pool has at most ${LISTENERS_MAX} listeners for events`);
     }
-    const listener = { directory: bucket?.directory, hear };
+    const listener = { directory: bucket?.directory, hear, requester };
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
@@ -258,7 +269,9 @@ export class PoolOutbox implements EventOutbox {
     const queues = new QueueChange(this.#queues, change);
     const { clock, metadataStore } = this.#options;
     const nowMs = Math.floor(toMs(clock.now()));
-    await body(new Emitter(queues, this.#listeners, nowMs, metadataStore.features.has('event-metadata')));
+    const storesMetadata = metadataStore.features.has('event-metadata');
+    const { accounts } = this.#options.objects();
+    await body(new Emitter(queues, this.#listeners, nowMs, storesMetadata, committedRows(metadataStore), accounts));
     queues.finish();
   }
 

@@ -190,7 +190,7 @@ export class Walks {
       oldKey !== undefined &&
       (await findObject(emitter.change, origin.bucket.directory, oldKey)) === undefined
     ) {
-      await emitter.raise({ name: 'ObjectRemoved:Delete', bucket: origin.bucket, key: oldKey, version: 0 });
+      await emitter.raise({ name: 'ObjectRemoved:Delete', bucket: origin.bucket, key: oldKey, version: 0, moved: row });
     }
     if (place && newKey !== undefined) {
       await emitter.raise({ name: 'ObjectCreated:Put', bucket: place.bucket, key: newKey, version: row.version, row });

@@ -66,12 +66,20 @@ export interface ConsoleBackend {
   /** Returns the SHA-256 of the token for /metrics, in hexadecimal. */
   metricsTokenSha256(): string | undefined;
   /** Returns the S3 server's present settings, which also apply to a user's requests through the console. */
-  s3Settings(): Pick<S3ServerOptions, 'region' | 'blockPublicAccess' | 'compat'>;
+  s3Settings(): Pick<S3ServerOptions, 'region' | 'blockPublicAccess' | 'publicAcls' | 'compat'>;
 }
 
 type SharedOptions = Omit<
   S3ServerOptions,
-  'store' | 'domain' | 'region' | 'blockPublicAccess' | 'signatureV2' | 'compat' | 'limits' | 'application'
+  | 'store'
+  | 'domain'
+  | 'region'
+  | 'blockPublicAccess'
+  | 'publicAcls'
+  | 'signatureV2'
+  | 'compat'
+  | 'limits'
+  | 'application'
 >;
 
 export interface ConsoleOptions extends SharedOptions {

@@ -6,9 +6,9 @@
  * 2. If the access key has a policy, that must allow it. If the session has policies, one of them must allow it.
  * 3. An identity policy, the bucket policy, an ACL or a role's trust must allow it.
  */
-import type { Bucket } from '../../../engine/namespace/api/object-store.js';
+import { isWithheld } from '../../../engine/namespace/api/held-access.js';
+import type { Bucket, FileRequester } from '../../../engine/namespace/api/object-store.js';
 import { trusts } from '../api/role-trust.js';
-import type { S3ServerOptions } from '../api/server.js';
 import type { ServedAccounts } from '../api/store.js';
 import { evaluate } from '../policy/evaluate.js';
 import {
@@ -20,7 +20,7 @@ import {
   type S3Acl,
   type Permission,
 } from './acl.js';
-import { BucketRuleCache, type BucketAccessRules } from './bucket-rules.js';
+import { BucketRuleCache, findExposure, type BucketAccessRules, type ServerAccessSettings } from './bucket-rules.js';
 import { IdentityPolicies } from './identity-policies.js';
 import { AskedRequest, type Environment } from './question.js';
 import type { Decision, RequestSender, Wanted } from './request.js';
@@ -41,7 +41,7 @@ function grants(
     const { to, permission } = grant;
     if (permission !== needed && permission !== 'FULL_CONTROL') return false;
     if (isPublicGrant(grant)) {
-      return !rules.blocks.has('IgnorePublicAcls') && (to === 'everyone' || principal !== undefined);
+      return !rules.ignoresPublicAcls && (to === 'everyone' || principal !== undefined);
     }
     return typeof to === 'object' && to.user === user;
   });
@@ -50,6 +50,7 @@ function grants(
 /** Returns what allows an action in a bucket although no policy does. */
 function grantIn(bucket: Bucket, rules: BucketAccessRules, asked: AskedRequest): Decision['by'] | undefined {
   const { action, user } = asked;
+  if (isWithheld(bucket, user)) return undefined;
   const isPartOfWrite =
     asked.wanted.isNew === true && (action === 's3:PutObjectAcl' || action === 's3:PutObjectTagging');
   if (grants(rules.acl, isPartOfWrite ? 'WRITE' : BUCKET_PERMISSIONS[action], asked, rules)) return 'bucket ACL';
@@ -74,10 +75,7 @@ function grantOutside({ action, principal, sender, user, wanted: { role } }: Ask
   return sender.identity !== undefined && trusts(role, sender.identity.user) ? 'role trust' : undefined;
 }
 
-type AuthoriserSettings = Environment & Pick<S3ServerOptions, 'blockPublicAccess' | 'compat'>;
-
-const rulesUnder = ({ blockPublicAccess, compat }: AuthoriserSettings): BucketRuleCache =>
-  new BucketRuleCache(blockPublicAccess === true, compat);
+type AuthoriserSettings = Environment & ServerAccessSettings;
 
 export class Authoriser {
   readonly #identities: IdentityPolicies;
@@ -88,13 +86,13 @@ export class Authoriser {
     private environment: AuthoriserSettings,
   ) {
     this.#identities = new IdentityPolicies(accounts);
-    this.#buckets = rulesUnder(environment);
+    this.#buckets = new BucketRuleCache(environment);
   }
 
   /** Applies to all later decisions, also to those for a stream of events that is open already. */
   update(environment: AuthoriserSettings): void {
     this.environment = environment;
-    this.#buckets = rulesUnder(environment);
+    this.#buckets = new BucketRuleCache(environment);
   }
 
   rulesOf(bucket: Bucket): BucketAccessRules {
@@ -105,6 +103,18 @@ export class Authoriser {
   cameFromMinio({ identity }: RequestSender): boolean {
     const policies = identity === undefined ? [] : this.#identities.of(identity);
     return !('unreadable' in policies) && policies.some(({ policy }) => policy.isMinio);
+  }
+
+  /**
+   * Returns as whom a request uses the bucket's files. A signature alone gives no more than the public has, so in a
+   * public bucket a request acts as its user only if that user's own policies allow it.
+   */
+  requesterOf(sender: RequestSender, wanted: Wanted & { readonly bucket: Bucket }): FileRequester {
+    if (sender.identity === undefined) return 'public';
+    const { uid, gid } = sender.identity.user;
+    if (findExposure(this.#buckets.of(wanted.bucket)) === 'no') return { uid, gid };
+    const own = this.#byIdentity(new AskedRequest(this.environment, sender, wanted));
+    return own?.allowed === true ? { uid, gid } : 'public';
   }
 
   authorise(sender: RequestSender, wanted: Wanted): Decision {
@@ -119,7 +129,7 @@ export class Authoriser {
     const rules = bucket && this.#buckets.of(bucket);
     const identity = this.#byIdentity(asked);
     if (identity?.allowed === false) return identity;
-    const resource = rules && this.#byBucket(rules, asked);
+    const resource = rules && this.#byBucket(bucket, rules, asked);
     if (resource?.allowed === false) return resource;
     const session = this.#byKey(asked) ?? this.#bySession(asked);
     if (session !== undefined) return session;
@@ -144,14 +154,14 @@ export class Authoriser {
   }
 
   /** Returns undefined if no statement matches, or if the one that allows the request does not count. */
-  #byBucket({ policy, hasPublicPolicy, blocks }: BucketAccessRules, asked: AskedRequest): Decision | undefined {
+  #byBucket(bucket: Bucket, rules: BucketAccessRules, asked: AskedRequest): Decision | undefined {
+    const { policy, hasPublicPolicy, ignoresPublicPolicy } = rules;
     if (policy === 'unreadable') return unreadable('the bucket policy');
     const statement = policy && evaluate(policy, asked);
     if (statement === undefined) return undefined;
     const allowed = statement.effect === 'Allow';
-    if (allowed && (!asked.isOwnersToGrant || (hasPublicPolicy && blocks.has('RestrictPublicBuckets')))) {
-      return undefined;
-    }
+    const isIgnored = (hasPublicPolicy && ignoresPublicPolicy) || isWithheld(bucket, asked.user);
+    if (allowed && (isIgnored || !asked.isOwnersToGrant)) return undefined;
     return { allowed, by: 'bucket policy', statement };
   }
 

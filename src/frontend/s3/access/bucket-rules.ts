@@ -7,11 +7,12 @@ import * as v from 'valibot';
 import { asOperatingError } from '../../../base/errors.js';
 import { MIGRATION_SETTING } from '../../../engine/namespace/api/migration-marks.js';
 import type { Bucket } from '../../../engine/namespace/api/object-store.js';
-import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
-import type { Compat } from '../api/exchange.js';
+import { ACCESS_SETTINGS, keepsOldPublicAcls } from '../../../engine/namespace/api/access-settings.js';
+import { isAccessHeld } from '../../../engine/namespace/api/held-access.js';
+import type { S3ServerOptions } from '../api/server.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';
-import { decodeBucketAcl, PRIVATE_ACL, type S3Acl } from './acl.js';
+import { decodeBucketAcl, isPublicGrant, PRIVATE_ACL, type S3Acl } from './acl.js';
 import { BUCKET_RULES_CHARS_KEPT } from './limits.js';
 
 /** The values of a bucket's Object Ownership. */
@@ -44,6 +45,21 @@ export interface BucketAccessRules {
   readonly ownership: Ownership | undefined;
   /** The Block Public Access settings of both the bucket and the server. */
   readonly blocks: ReadonlySet<PublicBlock>;
+  /** True if a grant to the public has no effect, whether by a block, by a hold or by default. */
+  readonly ignoresPublicAcls: boolean;
+  /** True if a public policy allows nothing, because of a block or a hold. */
+  readonly ignoresPublicPolicy: boolean;
+}
+
+/** The settings of the server on which the rules of every bucket depend. */
+export type ServerAccessSettings = Pick<S3ServerOptions, 'blockPublicAccess' | 'publicAcls' | 'compat'>;
+
+/** Returns whether the public gets anything. `objects` means that only the ACLs of objects may give it something. */
+export function findExposure(rules: BucketAccessRules): 'yes' | 'objects' | 'no' {
+  if (rules.hasPublicPolicy && !rules.ignoresPublicPolicy) return 'yes';
+  if (rules.ignoresPublicAcls) return 'no';
+  if (rules.acl.grants.some(isPublicGrant)) return 'yes';
+  return rules.usesObjectAcls ? 'objects' : 'no';
 }
 
 /** Returns the bucket's own Block Public Access configuration, if it has one. */
@@ -78,24 +94,21 @@ function hasAclsOff({ settings }: Bucket): boolean | undefined {
 
 export class BucketRuleCache {
   /**
-   * A change of a bucket replaces its object, so an entry is never outdated. An entry keeps all of the bucket's
-   * settings in memory.
+   * A change of a bucket's settings replaces their map, so an entry is never outdated. An entry keeps all of them in
+   * memory.
    */
-  readonly #rules = new LRUCache<Bucket, BucketAccessRules>({
+  readonly #rules = new LRUCache<Bucket['settings'], BucketAccessRules>({
     maxSize: BUCKET_RULES_CHARS_KEPT,
-    sizeCalculation: (_, { settings }) => [...settings.values()].reduce((sum, text) => sum + text.length, 100),
+    sizeCalculation: (_, settings) => [...settings.values()].reduce((sum, text) => sum + text.length, 100),
   });
 
-  constructor(
-    private readonly blocksAll: boolean,
-    private readonly compat?: Compat,
-  ) {}
+  constructor(private readonly server: ServerAccessSettings) {}
 
   of(bucket: Bucket): BucketAccessRules {
-    let rules = this.#rules.get(bucket);
+    let rules = this.#rules.get(bucket.settings);
     if (rules === undefined) {
       rules = this.#read(bucket);
-      this.#rules.set(bucket, rules);
+      this.#rules.set(bucket.settings, rules);
     }
     return rules;
   }
@@ -107,14 +120,20 @@ export class BucketRuleCache {
     // Only the bucket's own settings disable stored ACLs, which would otherwise return in a copy on another server.
     const isOff = hasAclsOff(bucket);
     const usesAcls = isOff !== true && ownership !== 'BucketOwnerEnforced';
+    const { blockPublicAccess, publicAcls, compat } = this.server;
+    const blocks = new Set(blockPublicAccess === true ? PUBLIC_BLOCKS : storedBlocks(bucket));
+    const allowsPublicAcls = publicAcls === true || isOff === false || keepsOldPublicAcls(settings);
+    const isHeld = isAccessHeld(bucket);
     return {
       policy,
       hasPublicPolicy: typeof policy === 'object' && isPublic(policy),
       acl: usesAcls ? decodeBucketAcl(settings.get(ACCESS_SETTINGS.acl)) : PRIVATE_ACL,
       usesObjectAcls: usesAcls && settings.has(ACCESS_SETTINGS.objectAcls),
-      ignoresAcls: isOff ?? this.compat === 'minio',
+      ignoresAcls: isOff ?? compat === 'minio',
       ownership,
-      blocks: new Set(this.blocksAll ? PUBLIC_BLOCKS : storedBlocks(bucket)),
+      blocks,
+      ignoresPublicAcls: !allowsPublicAcls || isHeld || blocks.has('IgnorePublicAcls'),
+      ignoresPublicPolicy: isHeld || blocks.has('RestrictPublicBuckets'),
     };
   }
 }

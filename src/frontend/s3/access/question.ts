@@ -18,6 +18,7 @@ import { decodeCopySource } from '../protocol/request-uri.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
 import { OWNERSHIPS } from './bucket-rules.js';
 import type { RequestSender, Wanted } from './request.js';
+import { effectiveOwner } from '../../../engine/namespace/api/held-access.js';
 
 /** What condition keys need to know about the server: its region and its clock. */
 export interface Environment {
@@ -159,7 +160,8 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   'sts:externalid': () => undefined,
   'jwt:': ({ sender }, claim) => sender.identity?.person?.claims.get(claim),
   claim: () => undefined,
-  'ostraka:bucketowner': ({ wanted, isOwnersToGrant }) => (isOwnersToGrant && wanted.bucket?.owner) || undefined,
+  'ostraka:bucketowner': ({ wanted: { bucket }, isOwnersToGrant }) =>
+    (isOwnersToGrant && bucket && effectiveOwner(bucket)) || undefined,
 };
 
 /**

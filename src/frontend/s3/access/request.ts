@@ -1,6 +1,11 @@
 /** What `Authoriser.authorise` is asked, and what it answers. */
 import type { Role } from '../../../engine/namespace/api/accounts.js';
-import type { Bucket, Metadata, VersionId } from '../../../engine/namespace/api/object-store.js';
+import {
+  FILE_FORBIDDEN_TEXT,
+  type Bucket,
+  type Metadata,
+  type VersionId,
+} from '../../../engine/namespace/api/object-store.js';
 import type { S3Request } from '../api/exchange.js';
 import type { PolicyAction } from '../policy/actions.js';
 import type { PolicyStatement } from '../policy/document.js';
@@ -63,6 +68,7 @@ export interface Decision {
     | 'object owner'
     | 'upload initiator'
     | 'role trust'
+    | 'file permissions'
     | 'unreadable'
     | 'default';
   /** The name of the identity policy, or of what is unreadable. */
@@ -79,6 +85,7 @@ export interface Decision {
 /** Returns the reason for a decision, for the operator. */
 export function explain({ allowed, by, name, statement }: Decision, action: PolicyAction): string {
   if (by === 'unreadable') return `${name} is missing or cannot be read`;
+  if (by === 'file permissions') return FILE_FORBIDDEN_TEXT;
   if (by === 'default') return allowed ? `every user may use ${action}` : `no policy or ACL allows ${action}`;
   if (statement === undefined) {
     return allowed ? `${action} is allowed by the ${by}` : `the ${by} does not allow ${action}`;

@@ -1,5 +1,6 @@
 /** What the S3 server needs if its pool is a partition of a cluster. `node/partition/` supplies it. */
 import { OperatingError, type ErrnoName, type ErrorDetail } from '../../../base/errors.js';
+import { effectiveOwner } from '../../../engine/namespace/api/held-access.js';
 import type { Bucket, BucketVersions } from '../../../engine/namespace/api/object-store.js';
 import type { ServedStore } from './store.js';
 
@@ -31,6 +32,11 @@ export function findClusterSummary(thrown: unknown): string | undefined {
 }
 
 export type BucketSummary = Pick<Bucket, 'name' | 'owner' | 'createdSeconds'>;
+
+/** A held bucket is not among those of a user who only has the name of its owner. */
+export function summariseBucket(bucket: Bucket): BucketSummary {
+  return { name: bucket.name, owner: effectiveOwner(bucket), createdSeconds: bucket.createdSeconds };
+}
 
 /** What a copy reads of its source. */
 export interface SourceStore extends Pick<ServedStore, 'head' | 'open'> {

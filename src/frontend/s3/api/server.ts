@@ -41,6 +41,8 @@ export interface S3ServerOptions {
   readonly compat?: Compat | undefined;
   /** Whether public ACLs and bucket policies are refused and ignored in all buckets. */
   readonly blockPublicAccess?: boolean | undefined;
+  /** Whether public ACLs take effect in all buckets that nothing blocks. */
+  readonly publicAcls?: boolean | undefined;
   /** The limits that differ from the defaults. */
   readonly limits?: GivenLimits | undefined;
   /** The addresses and networks from which X-Forwarded-For and X-Forwarded-Proto are believed. */
@@ -66,14 +68,40 @@ export type ListenerSettings = Pick<S3ServerOptions, 'tls' | 'limits' | 'trusted
 
 /** What an S3 server can change while it runs. */
 export type ChangeableSettings = ListenerSettings &
-  Pick<S3ServerOptions, 'domain' | 'region' | 'signatureV2' | 'compat' | 'blockPublicAccess' | 'websites'>;
+  Pick<
+    S3ServerOptions,
+    'domain' | 'region' | 'signatureV2' | 'compat' | 'blockPublicAccess' | 'publicAcls' | 'websites'
+  >;
 
 /** Returns the options with all changeable settings replaced. A setting that is not given is removed. */
 export function withSettings<Options extends ChangeableSettings>(
   options: Options,
-  { tls, limits, trustedProxies, domain, region, signatureV2, compat, blockPublicAccess, websites }: ChangeableSettings,
+  {
+    tls,
+    limits,
+    trustedProxies,
+    domain,
+    region,
+    signatureV2,
+    compat,
+    blockPublicAccess,
+    publicAcls,
+    websites,
+  }: ChangeableSettings,
 ): Options {
-  return { ...options, tls, limits, trustedProxies, domain, region, signatureV2, compat, blockPublicAccess, websites };
+  return {
+    ...options,
+    tls,
+    limits,
+    trustedProxies,
+    domain,
+    region,
+    signatureV2,
+    compat,
+    blockPublicAccess,
+    publicAcls,
+    websites,
+  };
 }
 
 export type ListenAddress = Pick<S3ServerOptions, 'host' | 'port' | 'tls' | 'socket'> & {

@@ -61,7 +61,7 @@ const NO_CONTENT: WrittenContent = { headers: new Map() };
  * Returns what the request's own headers write. A client can add any header, so one without an effect must not satisfy
  * a condition.
  */
-function ownContent({ request }: ReadingCall, action: PolicyAction): WrittenContent {
+export function ownContent({ request }: ReadingCall, action: PolicyAction): WrittenContent {
   if (action === 's3:PutObject') return request;
   const effective = EFFECTIVE_HEADERS[action];
   return effective === undefined

@@ -11,6 +11,7 @@ import type { S3Response } from '../api/exchange.js';
 import { Keyring } from '../auth/keyring.js';
 import { decideCall, demand } from '../calls/access.js';
 import { readIntegerParameter, invalidArgument, notImplemented, type BucketCall, type S3Call } from '../calls/call.js';
+import { findRequester } from '../calls/requester.js';
 import { buildEventRecord } from './message.js';
 
 /** A listener that falls this far behind is disconnected, so that it can tell that it has missed events. */
@@ -55,11 +56,16 @@ async function listen(call: S3Call, bucket: Bucket | undefined): Promise<S3Respo
   const keyring = new Keyring(store.accounts);
   const heard: EventRow[] = [];
   const state = { hasMissed: false };
-  const stop = await store.outbox.listen(bucket, (event) => {
+  // Only a user's own policies can allow it to listen to all buckets.
+  const user = request.identity?.user;
+  const ofUser = user === undefined ? 'public' : { uid: user.uid, gid: user.gid };
+  const requester = bucket === undefined ? ofUser : findRequester(call, 's3:ListenBucketNotification', bucket, '');
+  const hear = (event?: EventRow): void => {
     if (state.hasMissed || (event !== undefined && !selects(filter, event))) return;
     if (event !== undefined && heard.length < BUFFERED_EVENTS_MAX) heard.push(event);
     else state.hasMissed = true;
-  });
+  };
+  const stop = await store.outbox.listen(bucket, hear, requester);
   // A policy may deny a listener of all buckets the events of one.
   const isShown = (event: EventRow): boolean => {
     const own = bucket === undefined ? store.buckets.get(event.bucket) : undefined;

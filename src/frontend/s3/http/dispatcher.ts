@@ -36,6 +36,7 @@ import { RequestRecord } from './request-record.js';
 import { applicationRequest } from './application-request.js';
 import { ConnectionTunnel } from './tunnel.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
+import { FILE_FORBIDDEN_TEXT, isFileForbidden } from '../../../engine/namespace/api/object-store.js';
 
 const KNOWN_MINIO_HEADERS = ['x-minio-force-delete', 'x-minio-extract'];
 const IGNORED_HEADERS_MAX = 32;
@@ -188,6 +189,7 @@ export class RequestDispatcher {
     } catch (thrown) {
       const error = outgoing.started ? asS3Error(thrown) : await this.#refuse(thrown, ticket, outgoing, record.target);
       record.error = error.s3Code;
+      if (isFileForbidden(error.cause)) record.notes.refusal = FILE_FORBIDDEN_TEXT;
       resent = HOP_HEADERS.resend in error.headers;
       if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, resource: path });
       if (outgoing.started) {

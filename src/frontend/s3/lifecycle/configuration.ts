@@ -212,15 +212,15 @@ export function parseConfiguration(json: string, classes?: readonly string[]): C
   return validConfiguration(given, classes);
 }
 
-/** A change of its settings replaces a bucket's object. */
-const parsedOf = new WeakMap<Bucket, Configuration>();
+/** A change of a bucket's settings replaces their map. */
+const parsedOf = new WeakMap<Bucket['settings'], Configuration>();
 
 /**
  * Returns a bucket's parsed lifecycle configuration, if it has one.
  * @throws S3Error if the stored configuration is damaged
  */
-export function readLifecycleConfiguration(bucket: Bucket): Configuration | undefined {
-  const json = storedLifecycleJson(bucket.settings);
-  if (json !== undefined && !parsedOf.has(bucket)) parsedOf.set(bucket, parseConfiguration(json));
-  return parsedOf.get(bucket);
+export function readLifecycleConfiguration({ settings }: Bucket): Configuration | undefined {
+  const json = storedLifecycleJson(settings);
+  if (json !== undefined && !parsedOf.has(settings)) parsedOf.set(settings, parseConfiguration(json));
+  return parsedOf.get(settings);
 }

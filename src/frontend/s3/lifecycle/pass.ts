@@ -23,6 +23,7 @@ import { objectTags } from '../protocol/tags.js';
 import { ruleFilter, type Configuration } from './configuration.js';
 import { idleUpload, KeyRules, type Due } from './due.js';
 import { STEP_ITEMS } from './limits.js';
+import { actingAsOwner } from '../../../engine/objects/file-access.js';
 
 const CAUSE = { way: 'lifecycle' } as const;
 
@@ -275,7 +276,8 @@ async function uploadsStep(pass: LifecyclePass, cursor: LifecycleCursor): Promis
  * If the configuration changes between two steps, the pass may skip keys.
  * @throws OperatingError if the bucket cannot be listed
  */
-export async function passStep(pass: LifecyclePass, cursor: LifecycleCursor): Promise<LifecyclePassStep> {
+export async function passStep(given: LifecyclePass, cursor: LifecycleCursor): Promise<LifecyclePassStep> {
+  const pass = { ...given, bucket: actingAsOwner(given.store.accounts, given.bucket) };
   // The rules apply at the source of a mirror, whose changes bring their results.
   const prefix = (await pass.store.isInMirror(pass.bucket, ''))
     ? undefined

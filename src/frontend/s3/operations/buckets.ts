@@ -4,7 +4,7 @@ import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
 import { ObjectError, type Bucket } from '../../../engine/namespace/api/object-store.js';
 import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
-import type { BucketSummary } from '../api/partition.js';
+import { summariseBucket, type BucketSummary } from '../api/partition.js';
 import { accessDenied, decideCall, demand } from '../calls/access.js';
 import {
   readChoiceParameter,
@@ -29,8 +29,9 @@ import { deleteAllVersions, isForced } from './forced-deletion.js';
 const FIRST_REGION = 'us-east-1';
 
 async function allBuckets({ store, others }: S3Call): Promise<BucketSummary[]> {
-  if (others === undefined) return store.buckets.all();
-  return [...(await others.buckets()), ...store.buckets.all()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  const own = store.buckets.all().map(summariseBucket);
+  if (others === undefined) return own;
+  return [...(await others.buckets()), ...own].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /** Returns what policies see of a bucket that is new, or whose settings are not at hand. */

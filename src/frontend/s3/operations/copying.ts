@@ -36,6 +36,7 @@ import { parseCopyRange, type RequestedRange } from './ranges.js';
 import { withObject } from './reading.js';
 import { keyOfUpload, parsePartNumber, parseUploadName } from './uploads.js';
 import { checkedCondition, createdHeaders, describeContent, startDraft, type ObjectStorageOptions } from './writing.js';
+import { withRequester } from '../calls/requester.js';
 
 export const COPY_SOURCE = 'x-amz-copy-source';
 
@@ -56,7 +57,8 @@ async function sourceOf(call: BucketCall): Promise<Source> {
   const own = call.store.buckets.get(source.bucket);
   const { bucket: found = own, store = call.store } =
     (own === undefined ? await call.others?.source(source.bucket) : undefined) ?? {};
-  const bucket = checkBucket(call, source.bucket, found, headers.get('x-amz-source-expected-bucket-owner'));
+  const named = checkBucket(call, source.bucket, found, headers.get('x-amz-source-expected-bucket-owner'));
+  const bucket = withRequester(call, 's3:GetObject', named, source.key);
   const id = await ownId(store, bucket, source.key, source.versionId);
   const name = { bucket, key: source.key, version: namedVersion(id) };
   const recheck = await demandOnObject(

@@ -22,6 +22,7 @@ import {
 } from '../versions/naming.js';
 import { DELETE_CONDITIONS, deleteCondition, permitConditions } from './conditions.js';
 import { deleteAllVersions, isForced } from './forced-deletion.js';
+import { withRequester } from '../calls/requester.js';
 
 export async function deleteObject(call: BucketCall): Promise<S3Response> {
   const { store, request } = call;
@@ -84,7 +85,8 @@ async function permit(call: BucketCall, { key, versionId, conditions }: Deletion
   try {
     if (key === '') throw invalidArgument('Key', key, 'must not be empty');
     const id = await ownId(call.store, call.bucket, key, versionId);
-    const name = { bucket: call.bucket, key, version: namedVersion(id) };
+    const bucket = withRequester(call, 's3:DeleteObject', call.bucket, key);
+    const name = { bucket, key, version: namedVersion(id) };
     await demandOnObject(call, name.version === undefined ? 's3:DeleteObject' : 's3:DeleteObjectVersion', name);
     await permitConditions(call, name, conditions);
     return {

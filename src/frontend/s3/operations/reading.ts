@@ -1,7 +1,6 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import { Buffer } from 'node:buffer';
 import { UNCACHED_HEADER } from '../../../base/data/store-protocol.js';
-import { PRIVATE_FILES_SETTING } from '../../../engine/namespace/api/access-settings.js';
 import {
   ObjectError,
   type Checksum,
@@ -73,10 +72,6 @@ export async function withObject(
     let response: S3Response | undefined;
     try {
       recheck?.(reader.info);
-      if (reader.info.isPrivate === true && isOnlyVisitor(call, name, reader.info)) {
-        call.request.notes.refusal = 'other users may not read the file in the mount';
-        throw new S3Error('AccessDenied');
-      }
       const key = CustomerKey.open(
         parseCustomerKey(call.request, keyHeaders),
         reader.info.customerKey?.check,
@@ -93,23 +88,6 @@ export async function withObject(
       if (response?.close === undefined) await reader.close();
     }
   }
-}
-
-/**
- * Returns true if the bucket refuses private files to the public, and the sender has no right of its own to the object.
- */
-function isOnlyVisitor(call: ReadingCall, name: ObjectName, object: ObjectInfo): boolean {
-  if (name.bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse') return false;
-  if (call.request.identity === undefined) return true;
-  const wanted = {
-    ...name,
-    object,
-    action: name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion',
-  } as const;
-  return (
-    decideCall(call, wanted).by !== 'identity policy' &&
-    decideCall({ ...call, request: { ...call.request, identity: undefined } }, wanted).allowed
-  );
 }
 
 /** What a request selects of an object. */

@@ -7,6 +7,7 @@ import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type S3Context } from '../calls/call.js';
+import { withRequester } from '../calls/requester.js';
 import { checkEncryption, withEncryptionHeaders } from '../encryption/headers.js';
 import { S3Error } from '../protocol/errors.js';
 import { isSubResource } from '../protocol/parameters.js';
@@ -78,7 +79,8 @@ export async function route(context: S3Context, received: S3Request): Promise<S3
     refuseAbsentFeatures(request.headers);
     return found.run(outer);
   }
-  const bucket = findBucket(outer, request.bucket, request.headers.get('x-amz-expected-bucket-owner'));
+  const named = findBucket(outer, request.bucket, request.headers.get('x-amz-expected-bucket-owner'));
+  const bucket = withRequester(outer, action, named, request.key);
   const call: BucketCall = {
     store,
     region,

@@ -3,6 +3,7 @@ import type { S3Request, S3Response } from '../api/exchange.js';
 import { demandOnOpening, findBucket } from '../calls/access.js';
 import type { BucketCall, S3Context } from '../calls/call.js';
 import { metadataHeaders, REDIRECT_HEADER } from '../calls/metadata.js';
+import { withRequester } from '../calls/requester.js';
 import { answerRead, withObject } from '../operations/reading.js';
 import { asS3Error, type S3Error } from '../protocol/errors.js';
 import { errorHeaders } from '../protocol/website.js';
@@ -64,7 +65,8 @@ async function answerError(call: BucketCall, website: Website, error: S3Error): 
  */
 export async function servePage(context: S3Context, request: S3Request): Promise<S3Response> {
   const outer = { ...context, request };
-  const call = { ...outer, bucket: findBucket(outer, request.bucket, undefined) };
+  const named = findBucket(outer, request.bucket, undefined);
+  const call = { ...outer, bucket: withRequester(outer, 's3:GetObject', named, request.key) };
   const website = requiredWebsite(call.bucket);
   const redirect = redirectByRule(request, website);
   if (redirect !== undefined) return redirect;

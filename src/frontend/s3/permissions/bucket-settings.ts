@@ -58,8 +58,9 @@ export async function putBucketPolicy(call: BucketCall): Promise<S3Response> {
 }
 
 export function getBucketPolicyStatus({ authoriser, bucket }: BucketCall): S3Response {
-  const { hasPublicPolicy, acl } = authoriser.rulesOf(bucket);
-  return { xml: xmlDocument('PolicyStatus', element('IsPublic', hasPublicPolicy || acl.grants.some(isPublicGrant))) };
+  const { hasPublicPolicy, acl, ignoresPublicAcls } = authoriser.rulesOf(bucket);
+  const hasPublicAcl = !ignoresPublicAcls && acl.grants.some(isPublicGrant);
+  return { xml: xmlDocument('PolicyStatus', element('IsPublic', hasPublicPolicy || hasPublicAcl)) };
 }
 
 export function getPublicAccessBlock(call: BucketCall): S3Response {

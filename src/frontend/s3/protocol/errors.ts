@@ -4,7 +4,7 @@ import { LOST_OBJECT_MESSAGE, SUBCODES } from '../../../base/subcodes.js';
 import { LockError } from '../../../engine/namespace/api/locks.js';
 import { QuotaError } from '../../../engine/namespace/api/quota-error.js';
 import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
-import { ObjectError } from '../../../engine/namespace/api/object-store.js';
+import { isFileForbidden, ObjectError } from '../../../engine/namespace/api/object-store.js';
 
 /** The HTTP status and the default message of each code. */
 const CODES = {
@@ -157,6 +157,7 @@ const BY_REASON: Readonly<Record<ObjectError['reason'], S3ErrorCode>> = {
   MetadataTooLarge: 'MetadataTooLarge',
   InvalidPart: 'InvalidPart',
   KeyConflict: 'KeyConflict',
+  FileForbidden: 'AccessDenied',
   InvalidBucketState: 'InvalidBucketState',
   NoObjectLock: 'InvalidRequest',
   MountedExclusively: 'ServiceUnavailable',
@@ -188,6 +189,8 @@ const BY_ERRNO: Readonly<Partial<Record<ErrnoName, readonly [S3ErrorCode, string
  */
 export function asS3Error(thrown: unknown): S3Error {
   if (thrown instanceof S3Error) return thrown;
+  // Every denial looks the same to the client.
+  if (isFileForbidden(thrown)) return new S3Error('AccessDenied', undefined, { cause: thrown });
   if (thrown instanceof ObjectError) return new S3Error(BY_REASON[thrown.reason], thrown.message, { cause: thrown });
   if (thrown instanceof LockError || thrown instanceof MirrorError) {
     return new S3Error('AccessDenied', `Access Denied: ${thrown.message}.`, { cause: thrown });

@@ -3,8 +3,9 @@
  *
  * The owner counts all commits of the namespace in shared memory, before anyone can see or acknowledge them. An answer
  * is kept only if that count was the same before its call and after it, and is used only while the count stays the same
- * (I11). Any commit thus empties the cache, and no kind of change needs a rule of its own. The cache holds no decision:
- * each request is authenticated and authorised again.
+ * (I11). Any commit thus empties the cache, and no kind of change needs a rule of its own. Each request is
+ * authenticated and authorised again, and an answer that the permissions of a file have admitted serves only the same
+ * requester.
  */
 import { Buffer } from 'node:buffer';
 import type { ObjectInfo, VersionId } from '../../../engine/namespace/api/object-store.js';
@@ -30,7 +31,9 @@ export function answerCacheKey(
   key: string,
   version: VersionId | undefined,
 ): string {
-  return `${call}\0${bucket[0]}\0${bucket[1]}\0${bucket[2]}\0${version ?? ''}\0${key}`;
+  const [name, directory, owner, requester = ''] = bucket;
+  const asker = typeof requester === 'string' ? requester : `${requester.uid}:${requester.gid}`;
+  return `${call}\0${name}\0${directory}\0${owner}\0${asker}\0${version ?? ''}\0${key}`;
 }
 
 /**

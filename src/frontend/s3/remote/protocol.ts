@@ -12,7 +12,13 @@ import type { SharedMemoryRange } from './shared-memory.js';
  * Names the bucket that a request was authorised for. `isElsewhere` marks the source of a copy in another partition of
  * a cluster.
  */
-export type BucketName = readonly [name: string, directory: number, owner: string, isElsewhere?: true];
+export type BucketName = readonly [
+  name: string,
+  directory: number,
+  owner: string,
+  requester?: store.FileRequester | undefined,
+  isElsewhere?: true,
+];
 
 /** Names a draft, a reader, a range or a listener in the owner. The worker chooses it. */
 export type WorkerHandle = number;
@@ -155,7 +161,11 @@ export interface StoreCalls {
     key: string,
     version: store.VersionId,
   ) => Promise<ReplicationStatus | undefined>;
-  listen: (bucket: BucketName | undefined, listener: WorkerHandle) => Promise<void>;
+  listen: (
+    bucket: BucketName | undefined,
+    listener: WorkerHandle,
+    requester: store.FileRequester | undefined,
+  ) => Promise<void>;
 
   /** Resolves with true if other partitions exist. This call and the next two are called only in a cluster. */
   othersExist: () => Promise<boolean>;

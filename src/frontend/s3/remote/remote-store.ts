@@ -31,7 +31,7 @@ export interface RemoteStoreOptions extends LinkOptions {
   readonly commits: (() => number) | undefined;
 }
 
-const nameOf = ({ name, directory, owner }: api.Bucket): BucketName => [name, directory, owner];
+const nameOf = ({ name, directory, owner, requester }: api.Bucket): BucketName => [name, directory, owner, requester];
 /** The caller may give a user with all of its policies, or an upload with all of its metadata. */
 const ownerOf = ({ uid, gid, name }: api.FileOwner): api.FileOwner =>
   name === undefined ? { uid, gid } : { uid, gid, name };
@@ -137,7 +137,7 @@ export class RemoteStore implements ServedStore {
       setRules: (bucket, change) => channel.call('setRules', nameOf(bucket), change()),
       enable: () => channel.call('enableOutbox'),
       replicationStatus: (bucket, key, version) => this.#replicationStatus(nameOf(bucket), key, version),
-      listen: (bucket, hear) => this.#listen(bucket, hear),
+      listen: (bucket, hear, requester) => this.#listen(bucket, hear, requester),
     };
     this.others = {
       exist: () => channel.call('othersExist'),
@@ -281,11 +281,15 @@ export class RemoteStore implements ServedStore {
     return replication;
   }
 
-  async #listen(bucket: api.Bucket | undefined, hear: (event?: EventRow) => void): Promise<() => void> {
+  async #listen(
+    bucket: api.Bucket | undefined,
+    hear: (event?: EventRow) => void,
+    requester: api.FileRequester | undefined,
+  ): Promise<() => void> {
     const handle = this.#link.newHandle();
     this.#listeners.set(handle, hear);
     try {
-      await this.#channel.call('listen', bucket && nameOf(bucket), handle);
+      await this.#channel.call('listen', bucket && nameOf(bucket), handle, requester);
     } catch (error) {
       this.#listeners.delete(handle);
       throw error;
@@ -300,13 +304,13 @@ export class RemoteStore implements ServedStore {
     const channel = this.#channel;
     const bucket = await channel.call('otherBucket', name);
     if (bucket === undefined) return undefined;
-    const named: BucketName = [bucket.name, bucket.directory, bucket.owner, true];
+    const named = ({ requester }: api.Bucket): BucketName => [name, bucket.directory, bucket.owner, requester, true];
     const store: SourceStore = {
-      head: (_bucket, key, version) => channel.call('head', named, key, version),
-      open: (_bucket, key, version) => this.#open(named, key, version),
+      head: (given, key, version) => channel.call('head', named(given), key, version),
+      open: (given, key, version) => this.#open(named(given), key, version),
       versions: {
-        marker: (_bucket, key, version) => channel.call('marker', named, key, version),
-        bySourceId: (_bucket, key, id) => channel.call('bySourceId', named, key, id),
+        marker: (given, key, version) => channel.call('marker', named(given), key, version),
+        bySourceId: (given, key, id) => channel.call('bySourceId', named(given), key, id),
       },
     };
     return { bucket, store };

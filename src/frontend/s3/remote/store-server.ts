@@ -149,16 +149,16 @@ export class StoreServer {
 
   /** @throws ObjectError NoSuchBucket */
   #bucket(named: BucketName, found = this.#options.store.buckets.get(named[0])): api.Bucket {
-    const [name, directory, owner] = named;
+    const [name, directory, owner, requester] = named;
     if (found?.directory !== directory || found.owner !== owner) {
       throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
     }
-    return found;
+    return requester === undefined ? found : { ...found, requester };
   }
 
   #onSource<T>(named: BucketName, read: (store: SourceStore, bucket: api.Bucket) => Promise<T>): Promise<T> {
     const { store, others } = this.#options;
-    if (named[3] !== true || others === undefined) return read(store, this.#bucket(named));
+    if (named[4] !== true || others === undefined) return read(store, this.#bucket(named));
     return others.source(named[0]).then((source) => read(source?.store ?? store, this.#bucket(named, source?.bucket)));
   }
 
@@ -248,7 +248,7 @@ export class StoreServer {
     return {
       open: async (named, key, version, handle, wanted) => {
         const reader = await this.#onSource(named, (source, bucket) => source.open(bucket, key, version));
-        if (reader !== undefined && named[3] === true) this.#foreign.add(reader);
+        if (reader !== undefined && named[4] === true) this.#foreign.add(reader);
         return reader && this.#open(reader, handle, wanted);
       },
       partsOfObject: (reader) => this.#reader(reader).parts(),
@@ -273,10 +273,14 @@ export class StoreServer {
         this.#publish(content, (draft) => store.put(this.#bucket(bucket), key, draft, withCondition(options))),
       putPart: (bucket, name, content, part) =>
         this.#publish(content, (draft) => store.uploads.putPart(this.#bucket(bucket), name, draft, part)),
-      listen: async (bucket, handle) => {
+      listen: async (bucket, handle, requester) => {
         this.#listeners.set(
           handle,
-          await store.outbox.listen(bucket && this.#bucket(bucket), (event) => channel.notify('event', handle, event)),
+          await store.outbox.listen(
+            bucket && this.#bucket(bucket),
+            (event) => channel.notify('event', handle, event),
+            requester,
+          ),
         );
       },
       release: (handle) => this.#release(handle),

@@ -25,6 +25,7 @@ export interface WorkerSettings extends Pick<
   | 'signatureV2'
   | 'compat'
   | 'blockPublicAccess'
+  | 'publicAcls'
   | 'trustedProxies'
 > {
   /** The daemon's `ownBuild`. After an upgrade of the installed files, a new worker has another. */

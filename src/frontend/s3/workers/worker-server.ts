@@ -278,6 +278,7 @@ class WorkerServer implements S3Server {
       signatureV2,
       compat,
       blockPublicAccess,
+      publicAcls,
       trustedProxies,
       workers,
       ...rest
@@ -299,6 +300,7 @@ class WorkerServer implements S3Server {
       signatureV2,
       compat,
       blockPublicAccess,
+      publicAcls,
       trustedProxies,
       keyPair: this.#keyPair,
       websites: websites && { domain: websites.domain, reserved: websites.reserved() },

@@ -5,6 +5,7 @@ import { parse } from 'valibot';
 import { must } from '../../../../src/base/assert.js';
 import { uuid } from '../../../../src/base/data/schemas.js';
 import type { TreeTransfer } from '../../../../src/metadata/index/schema/mirror-rows.js';
+import { withHold } from '../../../../src/engine/namespace/api/held-access.js';
 import type { OutgoingTransfer, Received, ReceiveOptions } from '../../../../src/engine/namespace/api/mirrors.js';
 import { type Change, type ChangePosition, START } from '../../../../src/engine/namespace/api/tree-changes.js';
 import type { PoolNamespace } from '../../../../src/engine/filesystem/pool-namespace.js';
@@ -52,7 +53,7 @@ export async function describeTree(
     if ((flags & 0x1f0) !== 0 || lockedUntilMs !== 0) found[`lock of ${at}`] = [flags & 0x1f0, lockedUntilMs];
     const bucket = metadataStore.buckets.get(attributes.ino);
     if (bucket === undefined) continue;
-    found[`bucket at ${at}`] = { ...bucket, directory: 0 };
+    found[`bucket at ${at}`] = { ...withHold(bucket, undefined), directory: 0 };
     const { versions } = await objects.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 100_000 });
     for (const [number, listed] of versions.entries()) {
       const reader = await objects.open(bucket, listed.key, listed.version);

@@ -290,10 +290,13 @@ void t.test(
     const restored = () => must(store.buckets.get('photos'), 'the bucket');
     test.same(
       [restored().owner, Object.fromEntries(restored().settings)],
-      ['', { policy: JSON.stringify({ Statement: [deny] }), tags: 'a=b' }],
+      ['', { policy: JSON.stringify({ Statement: [deny] }), tags: 'a=b', 'ignores-public-acls': '' }],
     );
     await restore(pool, '/', { oldPermissions: true });
-    test.same([restored().owner, Object.fromEntries(restored().settings)], ['', settings]);
+    test.same(
+      [restored().owner, Object.fromEntries(restored().settings)],
+      ['', { ...settings, 'ignores-public-acls': '' }],
+    );
   },
 );
 

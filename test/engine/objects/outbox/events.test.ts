@@ -170,3 +170,15 @@ t.test('an event keeps the type and the metadata of its object, also once that i
   );
   t.same(objects[0]?.userMetadata, { 'content-type': 'image/png', 'X-Amz-Meta-Job-Id': '7' });
 });
+
+t.test("a rule sends nothing about a file that the bucket's owner could not list", async (t) => {
+  const rig = await OutboxRig.open(t);
+  await rig.store.buckets.configure(rig.bucket, 'file-permissions', 'on');
+  await rig.namespace.mkdir(rig.bucket.directory, 'mine', 0o700, root);
+  for (const path of ['photos/mine/key', 'photos/open']) await rig.write(path, 'text');
+  t.same(await rig.lines(), ['Put open 4']);
+  await rig.rename('photos/mine', 'photos/ours');
+  t.same(await rig.lines(), []);
+  for (const path of ['photos/ours/key', 'photos/open']) await rig.unlink(path);
+  t.same(await rig.lines(), ['Delete open']);
+});

@@ -1,6 +1,6 @@
 /**
  * Provides an in-process S3 server with the bucket "photos" of the user "main", and clients for users with any
- * policies.
+ * policies. Public ACLs take effect, unless a test gives other settings.
  */
 import { DeleteObjectCommand, S3, S3ServiceException, type S3ClientConfig } from '@aws-sdk/client-s3';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
@@ -48,7 +48,7 @@ export class AccessRig {
       for (const close of closing.reverse()) await close();
     });
     const objects = await BucketRig.open({ teardown: (close) => closing.push(close) });
-    const address = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
+    const address = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false, publicAcls: true };
     const environment = { clock: systemClock, random: systemRandom, log: () => undefined };
     const link = new LinkedStore(objects.store, systemClock);
     closing.push(() => link.kill());

@@ -72,6 +72,7 @@ export class ServedRig {
       port: 0,
       region,
       signatureV2: false,
+      publicAcls: true,
       ...environment,
     });
     closing.push(() => server.close());

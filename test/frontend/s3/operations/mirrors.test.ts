@@ -1,5 +1,6 @@
 /** Tests what S3 clients and lifecycle rules can do with a mirror. */
 import t from 'tap';
+import { must } from '../../../../src/base/assert.js';
 import { passStep, START } from '../../../../src/frontend/s3/lifecycle/pass.js';
 import { setMirror } from '../../../engine/namespace/mirror-rows.js';
 import { changesOf, encodeStream, outgoing, receiveStream, streamOf } from '../../../engine/history/mirrors/support.js';
@@ -61,8 +62,18 @@ t.test('the ACL of an object holds in a copy of a copy, and after a rollback has
   const heads = (client: AccessRig, name: string) =>
     Promise.all(['open', 'closed'].map((Key) => codeOf(client.anonymous.headObject({ Bucket: name, Key }))));
   await receiveStream(to, await streamOf(await outgoing(from, 'one')), ['copy']);
+  const release = (name: string) =>
+    to.namespace.objects.buckets.configure(
+      must(to.namespace.objects.buckets.get(name), name),
+      'access-hold',
+      'released',
+    );
+  t.same(await heads(target, 'photos-2'), ['403', '403']);
+  await release('photos-2');
   t.same(await heads(target, 'photos-2'), ['none', '403']);
   await receiveStream(to, await streamOf(await outgoing(to, 'one', undefined, ['copy'])), ['again']);
+  t.same(await heads(target, 'photos-2-2'), ['403', '403'], 'a release does not travel');
+  await release('photos-2-2');
   t.same(await heads(target, 'photos-2-2'), ['none', '403']);
   for (const Key of ['open', 'closed']) await main.deleteObject({ Bucket, Key });
   await main.deleteBucket({ Bucket });

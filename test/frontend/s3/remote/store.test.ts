@@ -220,7 +220,7 @@ t.test('a dead worker is released although its copies from another partition wai
     buckets: async () => [],
     source: async () => source,
   });
-  const named: BucketName = [rig.bucket.name, rig.bucket.directory, rig.bucket.owner, true];
+  const named: BucketName = [rig.bucket.name, rig.bucket.directory, rig.bucket.owner, undefined, true];
   await Promise.race([1, 2, 3].map((handle) => link.channel.call('open', named, 'large', undefined, handle, 'handle')));
   await link.kill();
   t.equal(await slots.run(async () => link.host.handles), 0);

@@ -16,6 +16,7 @@ const server = await startS3Server({
   port: 0,
   region: 'us-east-1',
   signatureV2: false,
+  publicAcls: true,
   limits: { failures: 1_000_000 },
   clock: systemClock,
   random: systemRandom,
@@ -85,7 +86,7 @@ t.test('pages, folders, ranges and conditions', async (t) => {
   }
 });
 
-t.test('a new website refuses what others may not read in the mount, and an earlier one names it', async (t) => {
+t.test('a website refuses what others may not read in the mount, unless the operator has it served', async (t) => {
   const keys = ['.env', 'closed/page'];
   for (const key of keys) await publish(key);
   for (const path of ['.env', 'closed']) {
@@ -107,7 +108,7 @@ t.test('a new website refuses what others may not read in the mount, and an earl
     ACL: 'public-read',
   });
   t.same(await statuses(), [403, 403]);
-  await objects.store.buckets.configure(objects.bucket, 'private-files', undefined);
+  await objects.store.buckets.configure(objects.bucket, 'private-files', 'serve');
   await configure({ IndexDocument });
   t.same(await statuses(), [200, 200]);
   t.same((await askHost({ store: objects.store }, { verb: 'website-show', bucket: Bucket })).private_files, {
