@@ -1,6 +1,7 @@
 /** A small simulated pool with the daemon's snapshot schedule, a calendar that the test moves, and equal files. */
 import { assert, must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
+import { ignoreCodes } from '../../src/base/expected-errors.js';
 import { DAY_MS, GiB, KiB } from '../../src/base/limits.js';
 import type { PoolNamespace } from '../../src/engine/filesystem/pool-namespace.js';
 import type { GivingWay } from '../../src/pool/jobs/snapshot-budget-keeper.js';
@@ -114,7 +115,7 @@ export class ScheduledPool {
         force: false,
       } as const;
       await ask(pool, request, { clock, checkNewDisk: async () => [] });
-      await this.round();
+      await this.round().catch(ignoreCodes('ENOSPC'));
       while (pool.jobs.isActive('heal')) await clock.sleep(1000);
       await ask(pool, { verb: 'disk-remove', disk: String(number), force: false }, { clock });
       while (pool.jobs.isActive('heal')) await clock.sleep(1000);

@@ -28,8 +28,11 @@ for (const [limit, code] of [
     const filling = mounts.map(async (mount, number) => {
       const file = await mount.create(`file-${number}`, O_RDWR | O_APPEND);
       let accepted = '';
-      let outcome: string;
-      while ((outcome = await codeOf(() => mount.write(file, 'end', BLOCK))) === 'none') accepted += BLOCK;
+      let outcome = 'none';
+      while (outcome === 'none') {
+        outcome = await codeOf(() => mount.write(file, 'end', BLOCK));
+        if (outcome === 'none') accepted += BLOCK;
+      }
       t.equal(outcome, code);
       t.equal(await codeOf(() => mount.namespace.fsync(...file)), 'none', 'the descriptor is unharmed');
       t.equal((await mount.read(file)).length, accepted.length);

@@ -116,7 +116,11 @@ t.test('older versions count in a quota, also in one that is set later', async (
   t.equal(namespace.metadataStore.quotas.get(bucket.directory)?.usedBytes, 3000);
   t.equal(await codeOf(() => rig.s3.put('k', pattern(1000, 2))), 'EDQUOT');
   t.equal(await codeOf(() => rig.write('k', 'x'.repeat(1000))), 'EDQUOT');
-  t.same(await rig.history('k'), ['', ...Array(2).fill(pattern(1000, 1).toString('latin1'))], 'it was truncated');
+  t.same(
+    await rig.history('k'),
+    ['', ...Array<string>(2).fill(pattern(1000, 1).toString('latin1'))],
+    'it was truncated',
+  );
   await checkRows(rig.s3.pool.index);
 });
 

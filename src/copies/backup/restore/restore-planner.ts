@@ -217,6 +217,7 @@ export class RestorePlanner {
     return {
       isCopy,
       ...(options.joins !== undefined && { isStaged: true }),
+      isExact: options.exact,
       original,
       strangers,
       publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,

@@ -15,6 +15,7 @@ import { decodePurge, purgeKey } from '../../../metadata/index/schema/purge-rows
 import { owedPurgesKey, readOwedPurges } from '../../../metadata/index/schema/revocation-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { withAccessOf } from '../../namespace/api/access-settings.js';
+import { heldAfterDeletion } from '../../namespace/api/held-access.js';
 
 const ACCOUNT_TABLES: readonly number[] = [
   TABLES.user,
@@ -41,7 +42,7 @@ export class LaterAccess {
   readonly #purges: Row[] = [];
 
   /** @throws OperatingError if the backup is damaged */
-  static async read(reader: ExportReader): Promise<LaterAccess> {
+  static async read(reader: Pick<ExportReader, 'rows'>): Promise<LaterAccess> {
     const access = new LaterAccess();
     for await (const rows of reader.rows()) {
       for (const row of rows) access.#add(row);
@@ -78,9 +79,8 @@ export class LaterAccess {
         const bucket = tryDecode(() => decodeBucket(row));
         if (bucket === undefined) continue;
         const namesake = later.get(bucket.name);
-        const value = encodeBucket(
-          withAccessOf(bucket, namesake?.directory === bucket.directory ? namesake : undefined),
-        );
+        const isSame = namesake?.directory === bucket.directory;
+        const value = encodeBucket(isSame ? withAccessOf(bucket, namesake) : heldAfterDeletion(bucket));
         await index.transact(async (tx) => tx.put(row.key, value));
       }
     }

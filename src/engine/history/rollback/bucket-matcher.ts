@@ -9,6 +9,7 @@ import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-ro
 import { savedRowRange } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
 import { hasSameAccess, withAccessOf, withAclId } from '../../namespace/api/access-settings.js';
+import { heldAccessText, heldAfterDeletion, isAccessHeld } from '../../namespace/api/held-access.js';
 import {
   heldText,
   isLifecycleHeld,
@@ -142,6 +143,7 @@ export class BucketMatcher {
     const { run } = this;
     let saved = this.#saved.get(source.ino);
     let live = run.dependencies.metadataStore.buckets.get(directory);
+    const present = live?.name === saved?.name ? live : undefined;
     if (live !== undefined && !canBecome(live, saved)) {
       // A bucket with Object Lock can only be deleted when it is empty.
       const reason = await run.attempt(() =>
@@ -151,8 +153,11 @@ export class BucketMatcher {
       live = undefined;
     }
     if (saved === undefined) return;
-    if (live !== undefined && !hasSameAccess(saved, live)) {
-      saved = withAccessOf(saved, live);
+    if (present === undefined) {
+      saved = heldAfterDeletion(saved);
+      if (isAccessHeld(saved)) run.omit(path, 'bucket-setting', heldAccessText(saved.name));
+    } else if (!hasSameAccess(saved, present)) {
+      saved = withAccessOf(saved, present);
       run.omit(path, 'bucket-setting', `the bucket "${saved.name}" keeps its present owner and permissions`);
     }
     const isInForce =

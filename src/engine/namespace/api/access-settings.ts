@@ -21,14 +21,51 @@ export const ACCESS_SETTINGS = {
    * the bucket has another directory in each partition.
    */
   aclId: 'acl-id',
+  /**
+   * Marks a bucket whose public ACLs have no effect, unless the operator allows them. It is set together with the first
+   * ACL, so only a bucket that had ACLs in release 0.6.0 lacks it.
+   */
+  ignoresPublicAcls: 'ignores-public-acls',
+  /**
+   * `on` if the permissions of the files bind the bucket's users. `off` is the operator's choice, and a directory that
+   * release 0.6.0 has published has neither.
+   */
+  filePermissions: 'file-permissions',
+  /** `serve` if the operator exempts the public from the permissions of the files. */
+  privateFiles: 'private-files',
+  /** See `held-access.ts`. */
+  hold: 'access-hold',
 } as const;
 
 export const WEBSITE_SETTING = 'website';
+
 /**
- * The setting for a website's private files. If it is `refuse`, anonymous requests get no private file. It is `serve`
- * by the operator's choice, and absent in websites of release 0.3.0.
+ * On whose behalf a call uses a bucket's files: a user, or the public. The uid and gid of a bucket take the place of a
+ * user's.
  */
-export const PRIVATE_FILES_SETTING = 'private-files';
+export type FileRequester = { readonly uid: number; readonly gid: number } | 'public';
+
+type Settings = BucketRow['settings'];
+
+export const checksUsers = ({ settings }: BucketRow): boolean => settings.get(ACCESS_SETTINGS.filePermissions) === 'on';
+
+/** Returns true if the permissions of the bucket's files bind the requester. */
+export function obeysFilePermissions(bucket: BucketRow, requester: FileRequester): boolean {
+  return requester === 'public' ? bucket.settings.get(ACCESS_SETTINGS.privateFiles) !== 'serve' : checksUsers(bucket);
+}
+
+const hasAcls = (settings: Settings): boolean =>
+  settings.has(ACCESS_SETTINGS.acl) || settings.has(ACCESS_SETTINGS.objectAcls);
+
+/** Returns true for a bucket of an earlier release whose public ACLs are still in force, without anybody's choice. */
+export function keepsOldPublicAcls(settings: Settings): boolean {
+  return hasAcls(settings) && !settings.has(ACCESS_SETTINGS.ignoresPublicAcls);
+}
+
+/** Marks the settings of a bucket that gets its first ACL. */
+export function markFirstAcl(before: Settings, after: Map<string, string>): void {
+  if (hasAcls(after) && !hasAcls(before)) after.set(ACCESS_SETTINGS.ignoresPublicAcls, '');
+}
 
 /**
  * Returns the id by which ACLs name their bucket. An ACL names its bucket, so that it grants nothing once its file was
@@ -52,20 +89,21 @@ const PERMISSIONS: readonly string[] = [
   ACCESS_SETTINGS.acls,
   ACCESS_SETTINGS.ownership,
   ACCESS_SETTINGS.publicBlocks,
+  ACCESS_SETTINGS.ignoresPublicAcls,
+  ACCESS_SETTINGS.filePermissions,
+  ACCESS_SETTINGS.privateFiles,
+  ACCESS_SETTINGS.hold,
   WEBSITE_SETTING,
-  PRIVATE_FILES_SETTING,
 ];
 
 export const hasSameAccess = (one: BucketRow, other: BucketRow): boolean =>
   one.owner === other.owner && PERMISSIONS.every((name) => one.settings.get(name) === other.settings.get(name));
 
-/**
- * Returns an earlier state of a bucket with the owner and the permissions of a later one (I24).
- * @param later undefined if the bucket was deleted, which leaves it to the administrators
- */
-export function withAccessOf(earlier: BucketRow, later: BucketRow | undefined): BucketRow {
-  const given = later?.settings ?? new Map([[ACCESS_SETTINGS.acls, 'off']]);
+/** Returns an earlier state of a bucket with the owner and the permissions of a later one (I24). */
+export function withAccessOf(earlier: BucketRow, later: BucketRow): BucketRow {
   const others = [...earlier.settings].filter(([name]) => !PERMISSIONS.includes(name));
-  const permissions = [...given].filter(([name]) => PERMISSIONS.includes(name));
-  return { ...earlier, owner: later?.owner ?? '', settings: new Map([...others, ...permissions]) };
+  const permissions = [...later.settings].filter(([name]) => PERMISSIONS.includes(name));
+  const settings = new Map([...others, ...permissions]);
+  markFirstAcl(later.settings, settings);
+  return { ...earlier, owner: later.owner, settings };
 }

@@ -7,13 +7,13 @@ export const S_IFREG = 0o100000;
 export const S_IFLNK = 0o120000;
 export const S_ISUID = 0o4000;
 export const S_ISGID = 0o2000;
+export const S_ISVTX = 0o1000;
 export const S_IXGRP = 0o0010;
 /** Permission bits, set-id and sticky bits. */
 export const PERMISSION_BITS = 0o7777;
 
 const O_ACCMODE = 0o3;
 const O_RDONLY = 0;
-const O_WRONLY = 1;
 export const O_TRUNC = 0o1000;
 const O_EXCL = 0o200;
 const O_APPEND = 0o2000;
@@ -27,7 +27,6 @@ export const isRegular = (mode: number): boolean => fileType(mode) === S_IFREG;
 
 /** Returns true if these open flags allow writing. */
 export const opensForWrite = (flags: number): boolean => (flags & O_ACCMODE) !== O_RDONLY;
-export const opensWriteOnly = (flags: number): boolean => (flags & O_ACCMODE) === O_WRONLY;
 /** Returns true if a file created with O_TMPFILE and these flags may never be given a name. */
 export const staysUnnamed = (flags: number): boolean => (flags & O_EXCL) !== 0;
 

@@ -44,9 +44,8 @@ export class UnsavedFiles {
     if (written === undefined || writeBuffer.unnoted) return;
     const end = start + data.length;
     // The bytes of a restored file are in the journal already.
-    if (!active.restoring && this.journal?.add(active, writeBuffer, start, data) === false) {
-      return this.#giveUp(active, writeBuffer);
-    }
+    const isJournalled = active.restoring || this.journal?.add(active, writeBuffer, start, data);
+    if (isJournalled === false) return this.#giveUp(active, writeBuffer);
     const { lastNote } = writeBuffer;
     if (lastNote !== NO_PLACE && written.get(lastNote, 2) === start) {
       written.change(lastNote, written.get(lastNote, 1), end);

@@ -56,6 +56,8 @@ export class LeaseBreaker {
     const mount = this.mount();
     if (mount === undefined) return;
     const leased = [...leasedInodes(await readFile('/proc/locks', 'latin1'), mount.device).intersection(changed)];
-    while (leased.length > 0) await breakLeases(mount.mountpoint, leased.splice(0, STEP_INODES));
+    for (let at = 0; at < leased.length; at += STEP_INODES) {
+      await breakLeases(mount.mountpoint, leased.slice(at, at + STEP_INODES));
+    }
   }
 }

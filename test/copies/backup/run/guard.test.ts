@@ -92,7 +92,8 @@ async function withHome({ nas, family, large }: Awaited<ReturnType<typeof withFo
 t.test('a folder at any depth is watched, also over several runs, and is reported once', async (t) => {
   const scene = await withFolders(t);
   const { nas, family, alert } = scene;
-  const [anna, ben] = [await withHome(scene, 'anna'), await withHome(scene, 'ben')];
+  const anna = await withHome(scene, 'anna');
+  const ben = await withHome(scene, 'ben');
   await dateBack(nas, ben);
   t.equal(await alert(), undefined);
   for (const file of anna.slice(0, 30)) await family.replace(file, `${file.name}.locked`);
@@ -107,7 +108,8 @@ t.test('a folder at any depth is watched, also over several runs, and is reporte
 t.test('below the top, a build and a folder that goes as a whole are ordinary work', async (t) => {
   const scene = await withFolders(t);
   const { nas, family, large, alert } = scene;
-  const [build, generation] = [await withHome(scene, 'build'), await withHome(scene, 'generation')];
+  const build = await withHome(scene, 'build');
+  const generation = await withHome(scene, 'generation');
   await dateBack(nas, generation);
   t.equal(await alert(), undefined);
   for (const file of build) await family.overwrite(file, false);

@@ -1,12 +1,12 @@
 /**
  * Provides an in-process S3 server with the bucket "photos" of the user "main", and clients for users with any
- * policies.
+ * policies. Public ACLs take effect, unless a test gives other settings.
  */
 import { DeleteObjectCommand, S3, S3ServiceException, type S3ClientConfig } from '@aws-sdk/client-s3';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import type { S3ServerOptions } from '../../../../src/frontend/s3/api/server.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
-import type { Test } from '../../../engine/namespace/fixture.js';
+import type { PoolSettings, Test } from '../../../engine/namespace/fixture.js';
 import { BucketRig, owner } from '../../../engine/objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 import type { RawRequest } from '../operations/fixture.js';
@@ -41,14 +41,14 @@ export class AccessRig {
     );
   }
 
-  static async open(t: Test, settings: Partial<S3ServerOptions> = {}): Promise<AccessRig> {
+  static async open(t: Test, settings: Partial<S3ServerOptions> = {}, pool: PoolSettings = {}): Promise<AccessRig> {
     // The pool must close last, whatever the order in which tap runs its teardowns.
     const closing: (() => Promise<void> | void)[] = [];
     t.teardown(async () => {
       for (const close of closing.reverse()) await close();
     });
-    const objects = await BucketRig.open({ teardown: (close) => closing.push(close) });
-    const address = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
+    const objects = await BucketRig.open({ teardown: (close) => closing.push(close) }, pool);
+    const address = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false, publicAcls: true };
     const environment = { clock: systemClock, random: systemRandom, log: () => undefined };
     const link = new LinkedStore(objects.store, systemClock);
     closing.push(() => link.kill());
