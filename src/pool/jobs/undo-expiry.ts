@@ -4,6 +4,7 @@ import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { TaskSpec } from '../../base/tasks/task.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
+import { nameAfter } from '../../engine/history/snapshots/undo-snapshot.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { UNDO_DAYS } from '../../engine/namespace/api/undo.js';
 import type { ClockWatch } from '../../engine/namespace/transactions/clock-watch.js';
@@ -31,7 +32,8 @@ export function undoExpiry({ namespace, needed, log }: UndoExpiryOptions): TaskS
   const isDue = (snapshot: Snapshot): boolean =>
     (undoExpirySeconds(snapshot, clockWatch) ?? Infinity) * 1000 < clockWatch.trustedMs;
   const expire = async ({ id, name }: Snapshot): Promise<void> => {
-    const isNeeded = (await needed()).has(id) || snapshots.restoring.includes(id);
+    const endsHeldRestore = snapshots.all().some((other) => other.id !== id && nameAfter(other.name) === name);
+    const isNeeded = endsHeldRestore || (await needed()).has(id) || snapshots.restoring.includes(id);
     // The operator may have deleted it meanwhile, and used the name again.
     if (isNeeded || snapshots.get(name)?.id !== id) return;
     await snapshots.delete(name);

@@ -38,7 +38,7 @@ t.test('the mount shows the snapshot at once, and the snapshot of the present un
   t.equal(await everythingIn(tree), before);
   t.equal(await readFile(pool.at('outside'), 'utf8'), '1\n');
   const [, present = ''] =
-    /run: ostraka snapshot rollback \S+ (before-rollback-\S+) --path 'tree'\n/.exec(done.stdout) ?? [];
+    /run: ostraka snapshot rollback \S+ (before-rollback-\S+) --path '\/tree'\n/.exec(done.stdout) ?? [];
   t.match(JSON.parse((await rollback(present, '-y', '--json')).stdout), {
     snapshot: present,
     path: '/',

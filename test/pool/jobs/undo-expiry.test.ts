@@ -41,6 +41,16 @@ void t.test('only undo snapshots expire, and only when nothing holds them', asyn
   t.same(await left(), [own.name]);
 });
 
+void t.test('the snapshot from after a restore stays with the one from before it', async (t) => {
+  const { time, nowSeconds, snapshots, left } = await open(t);
+  for (const name of ['before-restore-1', 'after-restore-1']) await snapshots.create(name, { undo: true });
+  await snapshots.hold('before-restore-1', nowSeconds() + 20 * DAY_SECONDS);
+  time.days = 15;
+  t.same(await left(), ['before-restore-1', 'after-restore-1']);
+  time.days = 21;
+  t.same(await left(), []);
+});
+
 void t.test('a leap ahead expires nothing', async (t) => {
   const { time, snapshots, left } = await open(t);
   await snapshots.create('undo', { undo: true });

@@ -1,4 +1,5 @@
 /** `ostraka snapshot rollback`: shows what it will undo, asks, and returns a tree to a snapshot. */
+import { pathArgument } from '../../../admin/api/undo.js';
 import type { DaemonClient } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import type { RollbackItem, RollbackState } from '../../../admin/snapshots/rollback.js';
@@ -46,7 +47,8 @@ exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
   },
 ).action(async (named, { snapshot, path: given = '/', yes }) => {
-  const source = await sourcePath(given, await listMountViews(named), snapshot);
+  const mounts = await listMountViews(named);
+  const source = await sourcePath(given, mounts, snapshot);
   const session = limitToPartitions(named, source);
   const target = { name: snapshot, path: source.names };
   const path = `/${target.path.join('/')}`;
@@ -57,7 +59,8 @@ exit code is then 1. If the command is interrupted, run it again.`,
     const { state, failures, omissions } = await rollBack(output, client, target);
     const { present, restored, removed, moved, failed, omitted } = state;
     output.line(`Rolled ${what} back to snapshot "${name}": ${totalsText(state).join(', ')}.`);
-    const only = target.path.length === 0 ? '' : ` --path ${shellWord(target.path.join('/'))}`;
+    const argument = pathArgument(path, mounts.find((mount) => mount.pool === pool)?.mountpoint);
+    const only = target.path.length === 0 ? '' : ` --path ${shellWord(argument)}`;
     // The pool of partition 0 has the name of the cluster, which may stand for all partitions.
     const own = context.partitions === 'one' && pool === named.pool ? `${pool}.0` : pool;
     output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);

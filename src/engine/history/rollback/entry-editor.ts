@@ -13,7 +13,7 @@ import { LINKS_MAX } from '../../namespace/limits.js';
 import { pathToObjectKey } from '../../objects/key-places.js';
 import { withBindingRetention } from '../../objects/versioning-rules.js';
 import { ancestors } from '../snapshots/ancestors.js';
-import { LACKS_DATA, type RestorePath } from '../snapshots/restore-run.js';
+import { STILL_OPEN, LACKS_DATA, type RestorePath } from '../snapshots/restore-run.js';
 import type { Name } from '../snapshots/state-paths.js';
 import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -98,6 +98,9 @@ export class EntryEditor {
   async #unlink(change: MetadataTransaction, place: RollbackEntry, row: InodeRow, now: Time): Promise<void> {
     const key = rollbackEntryKey(place, row);
     if (row.links === 1) await this.run.checkSaved(row);
+    if (row.links === 1 && this.run.dependencies.activeInodes.get(row.ino)?.openForWriting === true) {
+      change.onCommit(() => this.run.omit(place.path, 'open', STILL_OPEN));
+    }
     if (key !== undefined) await this.histories.openKey(change, key);
     await this.#unname(change, place, row, now);
     if (key !== undefined && (await this.histories.keep(change, key, row, now))) return;

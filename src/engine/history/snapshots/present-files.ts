@@ -12,7 +12,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { ACCESS_XATTRS, changesAccess } from '../../namespace/tree/restored-access.js';
 import { findBucketPath, pathToObjectKey } from '../../objects/key-places.js';
 import { hasSameContent, haveOtherXattrs } from './comparison.js';
-import type { RestorePath, RestoreRun } from './restore-run.js';
+import { STILL_OPEN, type RestorePath, type RestoreRun } from './restore-run.js';
 import { PRESENT, SavedState } from './saved-state.js';
 import type { Name } from './state-paths.js';
 import { refuseChangedFile, type UndoSnapshot } from './undo-snapshot.js';
@@ -29,9 +29,6 @@ export interface Clearance {
   /** Undefined if nothing is lost. */
   readonly undo: Undo | undefined;
 }
-
-const STILL_OPEN =
-  'a program still has the replaced file open, and what it writes there is lost. Restart it, so that it opens the new one';
 
 function commonPath(a: RestorePath, b: RestorePath): RestorePath {
   const differing = a.findIndex((name, depth) => name !== b[depth]);

@@ -58,24 +58,22 @@ export class RestorePreview {
 
   async #entries(source: InodeRow, ino: Ino | undefined, path: RestorePath): Promise<void> {
     const { run, parts } = this;
-    if (run.undone === undefined) run.omitIfExcluded(source, path);
-    if (ino !== undefined) await this.#attributes(source, ino, path);
+    run.omitIfExcluded(source, path);
+    if (ino !== undefined) await this.countAttributes(source, ino, path);
     for await (const entry of this.paths.entries(source.ino)) {
       const below = [...path, entry.name];
       await run.trying(below, async () => {
         const row = await parts.source(entry.ino);
-        if ((await run.undone?.covers(source.ino, entry.name, row)) === false) return;
         if (!(await parts.countMoved(row, below))) await this.#entry(row, ino, below);
       });
     }
     run.checkLive();
   }
 
-  async #attributes(source: InodeRow, ino: Ino, path: RestorePath): Promise<void> {
+  async countAttributes(source: InodeRow, ino: Ino, path: RestorePath): Promise<void> {
     const { run, presentFiles } = this;
     const present = await run.dependencies.metadataStore.inode(ino);
     if (present === undefined || presentFiles.leaves(source, present)) return;
-    if ((await run.undone?.hasChanged(source)) === false) return;
     if (await presentFiles.losesAttributes(source, present)) presentFiles.record(path, undefined);
   }
 

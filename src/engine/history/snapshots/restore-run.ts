@@ -18,12 +18,11 @@ import type { QuotaKeeper } from '../../namespace/tree/quota-keeper.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
 import { InodeCopier, type CopierDependencies, type CopyCursor } from './inode-copier.js';
 import { restoreAccess, type RestoreAccessLimits } from '../../namespace/tree/restored-access.js';
-import { PRESENT, SavedState } from './saved-state.js';
+import { SavedState } from './saved-state.js';
 import { type SnapshotFilesOptions } from './snapshot-tree.js';
 import { watchSnapshot } from './snapshot-watch.js';
 import { UnreadableFiles, type UnreadableFilesDependencies } from './unreadable-files.js';
 import { NotKept } from './undo-snapshot.js';
-import { nameAfter, UndoneChanges } from './undone-changes.js';
 import { ignoreInCleanup } from '../../../base/expected-errors.js';
 
 export interface RestoreDependencies
@@ -59,6 +58,8 @@ export const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
 ]);
 /** The message for a file whose data in the snapshot cannot all be read. */
 export const LACKS_DATA = "some of the snapshot's data of this file cannot be read";
+export const STILL_OPEN =
+  'a program still has the replaced file open, and what it writes there is lost. Restart it, so that it opens the new one';
 /** The steps between two yields. */
 const YIELD_STEPS = 8;
 
@@ -68,8 +69,6 @@ export const hasPathPrefix = (path: RestorePath, start: RestorePath): boolean =>
 export class RestoreRun {
   readonly state: SavedState;
   readonly copier: InodeCopier;
-  /** Undefined unless the restore undoes another. */
-  readonly undone: UndoneChanges | undefined;
   readonly progress = { files: 0, bytes: 0, unchanged: 0, replaced: 0, skipped: 0, failed: 0, versions: 0, omitted: 0 };
   readonly #checkSnapshot: () => void;
   readonly #unreadable: UnreadableFiles;
@@ -86,18 +85,6 @@ export class RestoreRun {
     this.copier = new InodeCopier(dependencies, this.state);
     this.#unreadable = new UnreadableFiles(dependencies);
     this.#checkSnapshot = watchSnapshot(dependencies.metadataStore, snapshot);
-    this.undone = options.undo === true ? this.#undoneChanges() : undefined;
-  }
-
-  #undoneChanges(): UndoneChanges {
-    const { metadataStore, clock } = this.dependencies;
-    const { name, undo } = this.snapshot;
-    if (undo !== true || !name.startsWith('before-restore-') || !this.inPlace) {
-      refuse('EINVAL', 'an undo needs the snapshot that a restore has taken, and the old path');
-    }
-    const after = metadataStore.snapshots.live.find((each) => each.name === nameAfter(name)) ?? PRESENT;
-    const { index } = metadataStore;
-    return new UndoneChanges(this.state, new SavedState(index, after, clock), new SavedState(index, PRESENT, clock));
   }
 
   /**

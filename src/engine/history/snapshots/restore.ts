@@ -45,7 +45,7 @@ import { RestoredVersions } from './restored-versions.js';
 import { PRESENT, SavedState } from './saved-state.js';
 import { StatePaths } from './state-paths.js';
 import type { UndoSnapshot } from './undo-snapshot.js';
-import type { UndoneChanges } from './undone-changes.js';
+import { UndoneChanges } from './undone-changes.js';
 
 /** The copy of a file with several names, some of which may still follow. */
 interface Copy {
@@ -121,15 +121,35 @@ export class Restore {
     if (to.length === 0 && !isDirectory(source.mode)) {
       refuse('ENOTDIR', "a file cannot replace the pool's root directory");
     }
-    if (run.options.undo !== true) this.#omitMissingParts();
-    if (run.options.dryRun === true) return this.#preview(source);
+    if (run.options.undo === true) return this.#undo(source, sources.at(-2) ?? source);
+    this.#omitMissingParts();
+    if (run.options.dryRun === true) return this.#preview().count(source, to);
     const place = await this.#topPlace(sources);
     await this.#restore(source, place);
-    if (place.bucket !== undefined && run.options.undo !== true) {
-      await this.#versions.restore(place.bucket, source, from, to);
-    }
+    if (place.bucket !== undefined) await this.#versions.restore(place.bucket, source, from, to);
+    await this.#settle();
+  }
+
+  async #settle(): Promise<void> {
     for (const { lock } of this.#copies.values()) await lock?.();
     await this.dependencies.changes.settled();
+  }
+
+  /** Puts back only what an earlier restore has replaced, and so no bucket, older version or quota. */
+  async #undo(top: InodeRow, parent: InodeRow): Promise<void> {
+    const preview = this.#run.options.dryRun === true ? this.#preview() : undefined;
+    const changes = new UndoneChanges(this.#run, {
+      source: (ino) => this.#source(ino),
+      restoreMoved: (row, path) => this.#restoreMoved([row], path),
+      putBack: (source, oldParent, name) => {
+        const place = { ...name, oldParent, bucket: undefined, isTop: false, isExposed: false };
+        if (!isDirectory(source.mode)) return preview?.count(source, name.path) ?? this.#file(source, place);
+        const counting = preview?.countAttributes(source, source.ino, name.path);
+        return counting ?? this.#replaceAttributes(source, source.ino, place);
+      },
+    });
+    await changes.undo(top, parent, this.paths.from);
+    if (preview === undefined) await this.#settle();
   }
 
   #omitMissingParts(): void {
@@ -147,13 +167,12 @@ export class Restore {
     }
   }
 
-  #preview(source: InodeRow): Promise<void> {
-    const preview = new RestorePreview(this.#run, this.#paths, this.#presentFiles, {
+  #preview(): RestorePreview {
+    return new RestorePreview(this.#run, this.#paths, this.#presentFiles, {
       source: (ino) => this.#source(ino),
       isUnchanged: (row) => this.#isUnchanged(row),
       countMoved: (row, path) => this.#restoreMoved([row], path),
     });
-    return preview.count(source, this.paths.to);
   }
 
   /**
@@ -393,27 +412,9 @@ export class Restore {
     if (this.dependencies.metadataStore.splitBuckets.get(ino) !== undefined) {
       throw this.dependencies.metadataStore.splitBuckets.refusal();
     }
-    if (this.#run.undone !== undefined) return this.#undoDirectory(source, ino, place, this.#run.undone);
     if (isNew) this.#run.progress.files++;
     else if (!this.#isContainer(place)) await this.#checkMergeable(source, await this.#row(ino));
     await this.#fill(source, ino, place);
-  }
-
-  /** Puts back only what the earlier restore has replaced, and so no bucket, older version, quota or lock. */
-  async #undoDirectory(source: InodeRow, ino: Ino, own: RestoreEntry, undone: UndoneChanges): Promise<void> {
-    const run = this.#run;
-    if (await undone.hasChanged(source)) await run.trying(own.path, () => this.#replaceAttributes(source, ino, own));
-    const below = { parent: ino, oldParent: source, bucket: own.bucket, isTop: false, isExposed: false };
-    for await (const entry of this.#paths.entries(source.ino)) {
-      const place = { ...below, name: entry.name, path: [...own.path, entry.name] };
-      await run.pause();
-      await run.trying(place.path, async () => {
-        const row = await this.#source(entry.ino);
-        if (!(await undone.covers(source.ino, entry.name, row))) return;
-        if (!(await this.#restoreMoved([row], place.path))) await this.#restore(row, place);
-      });
-    }
-    run.checkLive();
   }
 
   /**

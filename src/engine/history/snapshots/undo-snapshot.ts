@@ -22,7 +22,6 @@ import type { ExcludedDirectories } from './excluded-directories.js';
 import { PRESENT, SavedState } from './saved-state.js';
 import { checkLive } from './snapshot-watch.js';
 import { StatePaths } from './state-paths.js';
-import { nameAfter } from './undone-changes.js';
 
 interface UndoDependencies extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes'> {
   readonly clock: Pick<Clock, 'now' | 'yield'>;
@@ -35,6 +34,9 @@ interface UndoStore extends Pick<SnapshotStore, 'create' | 'delete'> {
 
 /** The present state of a file cannot be kept, so the file stays. A restore continues with the next one. */
 export class NotKept extends OperatingError {}
+
+/** Returns the name of the snapshot that a restore takes at its end. */
+export const nameAfter = (undoSnapshot: string): string => undoSnapshot.replace(/^before-/, 'after-');
 
 export function refuseChangedFile(): never {
   throw new NotKept('EBUSY', 'the file was written during the restore, so it stays', {

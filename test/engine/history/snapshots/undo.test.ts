@@ -73,6 +73,20 @@ void t.test('an undo puts back what the restore has replaced, and leaves later w
   await test.rejects(restore(pool, '/', { undo: true }), { code: 'EINVAL' }, 'no other snapshot undoes');
 });
 
+void t.test('an undo follows a renamed directory, and names the files of a removed one', async (test) => {
+  const pool = await changedPool(test);
+  const { namespace } = pool;
+  await restore(pool, '/');
+  const directory = await inoAt(pool, 'dir');
+  const undo = () => namespace.snapshots.restore(must(undoSnapshots(pool)[0], 'one'), ['dir'], ['dir'], { undo: true });
+  await namespace.rename(ROOT, 'dir', ROOT, 'moved', { noReplace: false, exchange: false }, root);
+  await undo();
+  test.same([await read(pool, 'moved/a'), await namespace.lookup(ROOT, 'dir')], ['newer', undefined]);
+  for (const name of ['a', 'gone', 'same', 'z']) await namespace.unlink(directory, name, root);
+  await namespace.rmdir(ROOT, 'moved', root);
+  test.match(await undo(), { files: 0, failed: 2 });
+});
+
 void t.test('a permission that was given since is kept, and an open file is named', async (test) => {
   const pool = await changedPool(test);
   const ino = await inoAt(pool, 'dir/same');
