@@ -193,7 +193,7 @@ async function recover({ t, home }: World, { entries, tree }: NonNullable<World[
     },
   });
   await later.applyTo(earlier.index);
-  const rig = await DoorsRig.empty(t, { entries: earlier.log.entries, storage, readOnly: true });
+  const rig = await DoorsRig.empty(t, { entries: [...entries, ...earlier.log.entries], storage, readOnly: true });
   const senders: Sender[] = [];
   for (const { user, client } of home.senders) {
     senders.push({ user, client: user ? rig.access.client(await client.config.credentials()) : rig.access.anonymous });
