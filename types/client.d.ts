@@ -6954,6 +6954,7 @@ export interface Operations {
         failed: number;
         ended_at: number;
       } | null;
+      warnings?: ReadonlyArray<string>;
     };
   };
   /** Let the held lifecycle rules of a bucket take effect. */

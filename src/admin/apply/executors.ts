@@ -7,6 +7,7 @@ import { keyOperations } from '../accounts/keys.js';
 import { policyOperations } from '../accounts/policies.js';
 import { userOperations } from '../accounts/users.js';
 import type { OperationContext, Origin } from '../api/operation-context.js';
+import { warnOfDeletions } from '../lifecycle/operations.js';
 import { asFields } from '../monitoring/audit/filter.js';
 import { parseEntryId, type ApplyMode, type ConfigEntryName } from './entries.js';
 import { onlyRestricts, type EntryChange } from './field.js';
@@ -93,6 +94,7 @@ export async function rehearsingExecutor(context: OperationContext, origin: Orig
     if (isReadOnly) throw readOnlyError(context.pool.index.refusalCode);
     const warnings: string[] = [];
     for (const request of requests) {
+      if (request.verb === 'lifecycle-set') warnings.push(...(await warnOfDeletions(context, request)));
       const operation = ACCOUNT_OPERATIONS.find(({ name }) => name === request.verb);
       const answer = await operation?.run(stage, request, origin);
       warnings.push(...warningsIn(answer));

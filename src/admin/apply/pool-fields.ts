@@ -8,8 +8,10 @@ import { NO_SCHEDULE, PERIODS, type Period, type Schedule } from '../../pool/job
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import { amountText } from '../monitoring/api/budget-text.js';
 import { sibling, type ConfigEntryName } from './entries.js';
-import { defineField, type EntryField, type PlanView } from './field.js';
+import { defineField, type EntryChange, type EntryField, type PlanView } from './field.js';
 import type { ApplyRequest } from './requests.js';
+
+const TOO_MANY = `the counts of a schedule may add up to at most ${SCHEDULE_COUNT_MAX}`;
 
 const scope = ({ mode }: PlanView): 'all' | 'one' => (mode.partition === 'all' ? 'all' : 'one');
 
@@ -46,6 +48,22 @@ function scheduleIn(entry: ConfigEntryName, view: PlanView, isFinal: boolean): S
 
 const total = (schedule: Schedule): number => PERIODS.reduce((sum, period) => sum + schedule[period], 0);
 
+const describeExpiry = (count: number): string =>
+  count > 0 ? `, and delete ${plural(count, 'snapshot')} for good` : '';
+
+/** A schedule that is off deletes nothing, whereas one with a part of its counts would. So all change together. */
+function switchSchedule(entry: ConfigEntryName, before: Schedule, after: Schedule, view: PlanView): EntryChange {
+  const periods = PERIODS.filter((period) => before[period] !== after[period]);
+  const counts = periods.map((period) => `${after[period]} ${period}`).join(', ');
+  return {
+    action: total(after) === 0 ? 'take none' : `keep ${counts}${describeExpiry(view.pool.countExpired(after))}`,
+    requests: changeSchedule(after, undefined, view),
+    covers: periods.map((period) => sibling(entry, period, entry.item)),
+    grants: true,
+    refusal: total(after) > SCHEDULE_COUNT_MAX && TOO_MANY,
+  };
+}
+
 function countField(period: Period): EntryField {
   return defineField({
     schema: integer(0, SCHEDULE_COUNT_MAX),
@@ -54,18 +72,15 @@ function countField(period: Period): EntryField {
     rank: (entry, count, view) => scheduleIn(entry, view, false)[period] - count,
     change(entry, count, view) {
       const before = scheduleIn(entry, view, false);
-      // A schedule that is off deletes nothing, whereas one with a part of its counts would.
-      if (total(scheduleIn(entry, view, true)) === 0) {
-        const covers = PERIODS.filter((each) => before[each] > 0).map((each) => sibling(entry, each, entry.item));
-        return { action: 'take none', requests: changeSchedule(NO_SCHEDULE, undefined, view), covers, grants: true };
-      }
+      const after = scheduleIn(entry, view, true);
+      if (total(before) === 0 || total(after) === 0) return switchSchedule(entry, before, after, view);
       const isTooMany = total({ ...before, [period]: count }) > SCHEDULE_COUNT_MAX;
       const expired = view.pool.countExpired({ ...before, [period]: count }) - view.pool.countExpired(before);
       return {
-        action: `keep ${count} ${period}${expired > 0 ? `, and delete ${plural(expired, 'snapshot')} for good` : ''}`,
+        action: `keep ${count} ${period}${describeExpiry(expired)}`,
         requests: changeSchedule({ [period]: count }, undefined, view),
         grants: count < before[period],
-        refusal: isTooMany && `the counts of a schedule may add up to at most ${SCHEDULE_COUNT_MAX}`,
+        refusal: isTooMany && TOO_MANY,
       };
     },
     effect: () => `The pool still takes and keeps ${period} snapshots.`,

@@ -1,6 +1,7 @@
 /** The operations on the lifecycle rules of buckets. */
 import * as v from 'valibot';
 import { about, text, flag, integer, texts } from '../../base/data/schemas.js';
+import { orElse } from '../../base/errors.js';
 import {
   type LifecycleStep,
   lifecycleStepSchema,
@@ -9,6 +10,7 @@ import {
 } from '../../pool/lifecycle/lifecycle-report.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { type Parsed, type Steps, ofBucket, operation } from '../api/operation.js';
+import { forecastDeletions } from './forecast.js';
 
 const change = {
   document: about('The rules, as the JSON text that the AWS CLI takes.', v.optional(text)),
@@ -62,6 +64,16 @@ async function takeStep(
     : { ...own, done: false, next: { ...(own.next ?? START), partition: following } };
 }
 
+/** Returns a warning if the rules would delete something after a change. Storing them explains what is wrong. */
+export async function warnOfDeletions(
+  context: OperationContext,
+  { bucket, document, merge }: { readonly bucket: string } & Parsed<typeof change>,
+): Promise<string[]> {
+  if (document === undefined) return [];
+  const dryRun = { document, merge };
+  return forecastDeletions((next) => takeStep(context, { bucket, dryRun, next })).catch(orElse([]));
+}
+
 export const lifecycleOperations = [
   operation({
     name: 'lifecycle-list',
@@ -89,11 +101,15 @@ export const lifecycleOperations = [
     access: 'console',
     changes: true,
     request: { bucket: text, ...change, remove: v.optional(text) },
-    answer: lifecycleReportSchema,
+    answer: v.object({ ...lifecycleReportSchema.entries, warnings: v.optional(texts) }),
     route: ofBucket,
     // A document that is refused may be another file, given by mistake.
     audit: { fields: ['bucket', 'remove'], answer: ['rules'] },
-    run: ({ lifecycle }, request) => lifecycle.rules(request.bucket, request),
+    async run(context, request) {
+      const warnings = await warnOfDeletions(context, request);
+      const report = await context.lifecycle.rules(request.bucket, request);
+      return warnings.length === 0 ? report : { ...report, warnings };
+    },
   }),
   operation({
     name: 'lifecycle-confirm',

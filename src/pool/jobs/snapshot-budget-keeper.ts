@@ -144,7 +144,12 @@ export class BudgetKeeper {
   async #mayGo(): Promise<Set<number>> {
     const { scheduler } = this;
     const { keep_days: days } = await scheduler.budget();
-    return dispensable(this.pool.namespace.snapshots.all(), days, this.#nowSeconds).difference(await scheduler.bases());
+    const { snapshots, metadataStore } = this.pool.namespace;
+    const dated = snapshots.all().map((snapshot) => {
+      const seconds = metadataStore.clockWatch.startMs(snapshot.created.seconds * 1000) / 1000;
+      return { ...snapshot, created: { seconds, nanoseconds: 0 } };
+    });
+    return dispensable(dated, days, this.#nowSeconds).difference(await scheduler.bases());
   }
 
   async #announce(): Promise<void> {

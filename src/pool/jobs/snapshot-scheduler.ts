@@ -118,7 +118,14 @@ export class SnapshotScheduler {
     await this.notes.load();
     const present = (await tryDecode(() => this.schedule())) ?? NO_SCHEDULE;
     const dated = this.notes.dated(store.all());
-    const expiredBy = (schedule: Schedule): Snapshot[] => findExpiredSnapshots(schedule, dated, clock.now().seconds);
+    const newest = this.#newest;
+    const hasChanged = newest !== undefined && !(await store.isUnchangedSince(newest));
+    const now = clock.now();
+    const expiredBy = (schedule: Schedule): Snapshot[] => {
+      // The snapshot that the schedule takes at once counts too.
+      const next = hasChanged && isSnapshotDue(schedule, dated, now.seconds) ? [{ ...newest, created: now }] : [];
+      return findExpiredSnapshots(schedule, [...dated, ...next], now.seconds).filter((each) => !next.includes(each));
+    };
     const due = expiredBy(present);
     const bases = await this.bases();
     const expired = expiredBy(changedSchedule(present, counts));

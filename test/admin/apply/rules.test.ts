@@ -48,6 +48,32 @@ await t.test('left-overs are named with what they still do, and stay until they 
   t.match(await apply(SHOP), ['changed user "shop": create', 'warning user "shop"', 'changed key "shop-key"']);
 });
 
+await t.test('a schedule comes back with all its counts, and a rule says what it deletes', async (t) => {
+  const { server, run, apply } = await scene();
+  const file = 'buckets: { data: {} }\nsnapshots: { hourly: 2, monthly: 1 }';
+  await apply(file, START);
+  const { pool, store, scheduler } = server.host;
+  const { directory } = must(store.buckets.get('data'), 'the bucket');
+  for (const name of ['a', 'b', 'c']) {
+    await server.within(writeFile(pool.namespace, directory, name, Buffer.from(name)));
+    server.world.time.shiftSeconds += DAY_SECONDS / 12;
+    await server.within(pool.namespace.metadataStore.clockWatch.trust());
+    scheduler.task.run();
+    await server.within(scheduler.task.settled());
+  }
+  const { length } = pool.namespace.snapshots.all();
+  await server.within(scheduler.change({ hourly: 0, monthly: 0 }));
+  t.notMatch((await apply(file, START)).join(), 'changed');
+  t.same(await apply(file), ['changed snapshots: keep 2 hourly, 1 monthly']);
+  await server.within(scheduler.task.settled());
+  t.equal(pool.namespace.snapshots.all().length, length);
+
+  for (const dryRun of [true, false]) {
+    const { findings } = await run('buckets: { data: { lifecycle: { old: { expire: 2020-01-01 } } } }', { dryRun });
+    t.match(findings.map(({ reason }) => reason).join(), 'the rules expire 3 objects');
+  }
+});
+
 await t.test('pruning deletes no data, and leaves the protections of a bucket that stays', async (t) => {
   const { server, apply } = await scene();
   const bucket = `{ owner: shop, versioning: true, policy: ${PUBLIC}, lifecycle: { all: { expire: 1d } } }`;

@@ -227,7 +227,11 @@ function store(
     }
     const report = await client.request({ verb: 'lifecycle-set', bucket, ...change });
     const gone = earlier.map(({ ID }) => ID).filter((id) => !report.rules.some(({ ID }) => ID === id));
-    const all = present(...warnings, gone.length > 0 && `these earlier rules were dropped: ${gone.join(', ')}.`);
+    const all = present(
+      ...warnings,
+      ...(report.warnings ?? []),
+      gone.length > 0 && `these earlier rules were dropped: ${gone.join(', ')}.`,
+    );
     output.warnings(all);
     printRules(output, report);
     output.result({ pool, ...report, warnings: all });
