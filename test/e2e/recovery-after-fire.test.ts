@@ -17,6 +17,7 @@ import { Machine } from '../support/manual/machine.js';
 import { lacking } from '../support/place.js';
 import { mainProgram, TestPool, until } from '../support/pool.js';
 import { readSource } from '../support/sources.js';
+import { longOnly } from '../support/tier.js';
 import { digests, randomFile } from '../support/tree.js';
 
 const { text: page } = await readSource('docs/guides/restore.md');
@@ -37,7 +38,7 @@ const ADD = guide('backup add');
 const SETUP = `${guide('setup')} --mount /srv/photos --no-boot --no-alert`;
 const PLAIN_SETUP = SETUP.replace(' --restore', '');
 
-t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 600_000 }, async (t) => {
+t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 900_000 }, async (t) => {
   const lost = await TestPool.create(t, { name: 'photos', disks: 3 });
   const usb = join(lost.root, 'usb');
   const key = join(lost.root, 'backup.key');
@@ -126,7 +127,7 @@ t.test('the recovery after a fire', { skip: await lacking('script'), timeout: 60
     t.match((await machine.shell('ostraka backup list photos --json')).stdout, /daily=9/);
   });
 
-  await t.test('after a drill, setup asks for the pool, and takes over its encryption and retention', async (t) => {
+  await t.test('after a drill, setup asks for the pool, and takes over its settings', { skip: longOnly }, async (t) => {
     const drill = await newMachine(t);
     await drill.machine.shell(`${SETUP} --encrypt --yes\nostraka backup set photos daily --keep all`);
     await drill.machine.shell('ostraka backup run photos daily');

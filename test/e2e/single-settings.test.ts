@@ -59,7 +59,10 @@ await t.test('a backup', async (t) => {
   const replaced = await ostraka(`${add.replace('/usb', '/away')} --replace`);
   t.has(replaced, { path: '/', keep: null, every_seconds: 52 * 7 * 86_400, accounts: true, parity_percent: 10 });
   t.match(JSON.stringify(replaced), 'dropped: --keep daily=7,monthly=12, --path /photos, --path /taxes');
-  t.has(await ostraka('backup set POOL usb --every off --no-accounts'), { every_seconds: null, accounts: false });
+  t.match(await ostraka('backup set POOL usb --every off --no-accounts'), {
+    every_seconds: null,
+    warnings: [/an encrypted repository always gets the S3 users/],
+  });
 });
 
 await t.test('names in other spellings', async (t) => {

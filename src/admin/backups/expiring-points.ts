@@ -1,4 +1,5 @@
 /** Tells the operator how many points in time the next run deletes under a backup's new settings (I23). */
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { about, count } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
@@ -7,7 +8,7 @@ import { plural } from '../../base/plural.js';
 import type { BackupSettings } from '../../copies/backup/backup-service.js';
 import { type BackupContext, shown } from '../../copies/backup/common/backup-context.js';
 import { backupExclusions, digestExclusions } from '../../copies/backup/common/definitions.js';
-import { type Holding, lastCopies } from '../../copies/backup/common/last-copies.js';
+import { type Holding, lastCopies, lastCopiesText } from '../../copies/backup/common/last-copies.js';
 import type { PointReport } from '../../copies/backup/common/results.js';
 import { expiredPoints, formatKeep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
@@ -27,15 +28,23 @@ interface ExpiryForecast {
   readonly warnings: readonly string[];
 }
 
+const scopeOf = (settings: BackupSettings): unknown => [chosenPaths(settings), backupExclusions(settings)];
+
 /** Returns true if the new settings may delete a point that the old ones keep. */
 export function mayExpireMore(old: BackupSettings, wanted: BackupSettings): boolean {
   if (old.keep === undefined || old.target.address !== wanted.target.address) return true;
   if (wanted.expiresOthers && !old.expiresOthers) return true;
+  // A point that holds more can take the place of a last copy.
+  if (!isDeepStrictEqual(scopeOf(old), scopeOf(wanted))) return true;
   return KEEP_COUNTS.some((name) => (wanted.keep?.[name] ?? 0) < (old.keep?.[name] ?? 0));
 }
 
 /** Applies the rules of a run to the points, and to the one that the run would add now. */
-function countExpiring({ id, clock }: BackupContext, settings: BackupSettings, points: readonly PointReport[]): number {
+function listExpiring(
+  { id, clock }: BackupContext,
+  settings: BackupSettings,
+  points: readonly PointReport[],
+): string[] {
   // A mirror names neither pools nor paths.
   const isMirror = points.some(({ pool }) => pool === null);
   const next: Holding & Pick<PointReport, 'at'> = {
@@ -49,7 +58,7 @@ function countExpiring({ id, clock }: BackupContext, settings: BackupSettings, p
   const own = all.filter(({ pool }) => settings.expiresOthers || pool === next.pool);
   const staying = lastCopies(all);
   const old = expiredPoints(settings.keep, own, ({ at }) => at);
-  return old.filter(({ point }) => !staying.includes(point)).length;
+  return old.map(({ point }) => point).filter((point) => !staying.includes(point));
 }
 
 function readPoints(
@@ -79,7 +88,8 @@ export async function forecastExpiry(
   // Partition 0 speaks for the backup of a whole cluster.
   if (keep === undefined || (whole !== undefined && context.cluster?.partition !== 0)) return { warnings: [] };
   const points = await readPoints(context, settings, connection);
-  const expiring = points && countExpiring(context.backups.backupContext, settings, points);
+  const names = points && listExpiring(context.backups.backupContext, settings, points);
+  const expiring = names?.length;
   const hasKeptAll = old !== undefined && old.keep === undefined;
   if (expiring === 0 && !hasKeptAll) return { expiring_points: 0, warnings: [] };
 
@@ -90,5 +100,8 @@ export async function forecastExpiry(
   const warning =
     `${amount}${hasKeptAll ? ', and the backup has kept all its points so far' : ''}. ` +
     `The next run deletes all but ${formatKeep(keep)} and the newest. "ostraka backup set --keep all" prevents that.`;
-  return { expiring_points: expiring ?? null, warnings: [warning] };
+  const earlier = lastCopies(points ?? []).filter((point) => point !== points?.at(-1)?.point);
+  const last = earlier.filter((point) => names?.includes(point));
+  const ofLast = last.length === 0 ? [] : [`among them, ${lastCopiesText(last)}. Restore first what you need.`];
+  return { expiring_points: expiring ?? null, warnings: [warning, ...ofLast] };
 }

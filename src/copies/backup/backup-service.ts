@@ -86,11 +86,14 @@ function takeTurns(a: BackupSettings, b: BackupSettings): boolean {
   return areAway && a.target.address === b.target.address && !isSameDestination(a.target, b.target);
 }
 
-/** Other paths or exclusions need a new count of the files, and make the sums since earlier states meaningless. */
+/** Other paths or exclusions need a new count of the files. Other paths make the sums of losses meaningless. */
 function guardAfterEdit(old: Backup, settings: BackupSettings): Backup['guard'] {
   const scopeOf = (each: BackupSettings): unknown => [chosenPaths(each), backupExclusions(each)];
   if (old.guard === undefined || isDeepStrictEqual(scopeOf(old), scopeOf({ ...old, ...settings }))) return old.guard;
-  return { ...old.guard, last: { ...old.guard.last, files: undefined }, baselines: [] };
+  const baselines = isDeepStrictEqual(chosenPaths(old), chosenPaths({ ...old, ...settings }))
+    ? old.guard.baselines
+    : [];
+  return { ...old.guard, last: { ...old.guard.last, files: undefined }, baselines };
 }
 
 export class BackupService implements CopiesReporter {

@@ -41,7 +41,7 @@ const changeSchema = v.object({
   since: about('The time of the last state before the change.', count),
   at: about('The time of the first state after it.', count),
   files: about('The number of files before it.', count),
-  percent: about('The share of them that has vanished or changed.', count),
+  percent: about('The share of them that has vanished or changed, or 0 if it is not known.', count),
   is_of_bytes: about('The share is that of their bytes.', v.optional(flag)),
   folder: about('The top folder to which the figures refer, unless they cover the whole backup.', v.optional(text)),
 });

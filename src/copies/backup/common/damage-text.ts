@@ -36,6 +36,7 @@ export function allChanges(change: MassChange | undefined): Omit<MassChange, 'fu
 /** Returns a sentence for each change. It names no file, but may name a folder. */
 export function changeSentences(name: string, all: MassChange | undefined): string[] {
   return allChanges(all).map(({ percent, is_of_bytes: isOfBytes, files, folder, since }) => {
+    if (percent === 0) return `Many files of backup "${name}" have vanished or changed since ${utcText(since)} UTC.`;
     const share = `${percent} % of the ${isOfBytes === true ? 'bytes of the ' : ''}${plural(files, 'file')}`;
     const place = `${folder === undefined ? '' : `in "${folder}" `}of backup "${name}"`;
     return `About ${share} ${place} have vanished or changed since ${utcText(since)} UTC.`;

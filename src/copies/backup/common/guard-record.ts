@@ -11,10 +11,12 @@ const lossSchema = v.object({
   /** The inode of the folder, or of the backup's own directory for the files that lie directly in it. */
   folder: count,
   /**
-   * The folder lies below a top folder, whose sums include these. Its `rewritten` files are those that look encrypted,
-   * and no other recent ones count.
+   * The folder lies below a top folder, whose sums include these. Its `rewritten` files are the recent ones that look
+   * encrypted, and no other recent ones count.
    */
   isDeep: v.optional(flag),
+  /** Of such a folder's old files, those that look encrypted. */
+  encrypted: v.optional(count),
   /** The files that have left the backup, and those that have left only this folder. */
   gone: amountSchema,
   moved: amountSchema,

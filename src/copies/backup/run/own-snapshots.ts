@@ -64,6 +64,17 @@ export async function takeSnapshot(run: BackupRun): Promise<Snapshot> {
   return snapshot;
 }
 
+/** Returns the oldest snapshot of the backup whose point is damaged. It may have the only intact copy of a file. */
+async function ofDamagedPoint({ backupContext, backup, destination, notes }: BackupRun): Promise<Snapshot | undefined> {
+  const { points: damaged = [] } = backup.damage ?? {};
+  if (damaged.length === 0) return undefined;
+  const points = (await destination.points()).filter(({ point }) => damaged.includes(point));
+  const own = backupContext.pool.namespace.snapshots.all().filter((each) => isOwnSnapshot(backup, each));
+  const found = own.slice(0, -1).find(({ created }) => points.some(({ at }) => at === created.seconds));
+  if (found !== undefined) notes.add(`The snapshot "${found.name}" stays, because its point is damaged.`);
+  return found;
+}
+
 /**
  * Deletes the backup's own snapshots except the given ones. It also keeps what the guard holds, and the snapshot with
  * which the guard will compare.
@@ -73,7 +84,11 @@ export async function dropSnapshotsExcept(run: BackupRun, kept: readonly (Snapsh
   if (backupContext.pool.readOnlyReason !== undefined) return;
   const isGuarded = (each: Snapshot): boolean => each.id === backup.guard?.last.snapshot || isHeldByGuard(backup, each);
   const guarded = backupContext.pool.namespace.snapshots.all().filter(isGuarded);
-  const left = await dropOwnSnapshots(backupContext, backup.snapshots, [...kept, ...guarded]);
+  const left = await dropOwnSnapshots(backupContext, backup.snapshots, [
+    ...kept,
+    ...guarded,
+    await ofDamagedPoint(run),
+  ]);
   if (left.length < backup.snapshots.length) await run.record.update({ snapshots: left });
 }
 

@@ -105,6 +105,22 @@ t.test('a folder at any depth is watched, also over several runs, and is reporte
   t.has(await alert(), { folder: '/large/ben', further: undefined });
 });
 
+t.test('a second attack on old files is reported too, also across a new exclusion', async (t) => {
+  const scene = await withFolders(t);
+  const { nas, family, alert } = scene;
+  const anna = await withHome(scene, 'anna');
+  for (const attack of [1, 2]) {
+    await dateBack(nas, anna);
+    t.equal(await alert(), undefined);
+    for (const file of anna.slice(0, 30)) await family.overwrite(file, false);
+    t.equal(await alert(), undefined);
+    await nas.define({ exclude: [`*.${attack}`] }, STORE);
+    for (const file of anna.slice(30)) await family.overwrite(file, false);
+    t.has(await alert(), { folder: '/large/anna' });
+    await confirm(nas);
+  }
+});
+
 t.test('below the top, a build and a folder that goes as a whole are ordinary work', async (t) => {
   const scene = await withFolders(t);
   const { nas, family, large, alert } = scene;

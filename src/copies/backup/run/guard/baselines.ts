@@ -19,6 +19,7 @@ export function addLosses(a: FolderLoss, b: FolderLoss): FolderLoss {
     moved: plus(a.moved, b.moved),
     old: plus(a.old, b.old),
     rewritten: a.rewritten + b.rewritten,
+    encrypted: (a.encrypted ?? 0) + (b.encrypted ?? 0),
     deleted: plus(a.deleted, b.deleted),
   };
 }
@@ -34,12 +35,8 @@ function addTo(losses: Map<Ino, FolderLoss>, empty: FolderLoss, counts: Partial<
 
 /** Below the top folders, recent files come and go with ordinary work, unless they are replaced as by ransomware. */
 function deepCountsOf({ fate }: GuardedFileLoss, counts: Partial<FolderLoss>): Partial<FolderLoss> | undefined {
-  const isOld = counts.old !== undefined;
-  const looksEncrypted = isOld
-    ? fate === 'extended' || fate === 'changed'
-    : fate === 'extended' && counts.rewritten === 1;
-  if (looksEncrypted) return { ...counts, old: [0, 0], rewritten: 1 };
-  return isOld ? counts : undefined;
+  if (counts.old !== undefined) return { ...counts, encrypted: Number(fate === 'extended' || fate === 'changed') };
+  return fate === 'extended' && counts.rewritten === 1 ? counts : undefined;
 }
 
 const largestFirst = (losses: Iterable<FolderLoss>): FolderLoss[] =>

@@ -42,6 +42,8 @@ interface CountedState {
   readonly bytes: number;
   /** The count includes the directories, the special files and the older versions. */
   readonly hasAllTypes: boolean;
+  /** The point was made after a change that nobody had confirmed. */
+  readonly unconfirmedSince?: number | undefined;
 }
 
 export class ChangeGuard {
@@ -183,6 +185,8 @@ export class ChangeGuard {
     const next = this.#firstRecord(snapshot, files);
     if (before === undefined) return { next, changes: [] };
 
+    const { unconfirmedSince: since } = before;
+    if (since !== undefined) return { next, changes: [{ since, files: before.files, percent: 0 }] };
     const lostFiles = before.files - left - otherNodes;
     const isRewritten = areMostLost(lostFiles, before.files);
     if (!isRewritten && !hasShrunk(before.files, files + otherNodes, before.bytes)) return { next, changes: [] };
@@ -201,7 +205,12 @@ export class ChangeGuard {
     const point = points.findLast(({ pool }) => pool === null || isOwn(pool));
     if (point === undefined) return undefined;
     // The time of a point is rounded down, and a repository counts the top directory too.
-    const state = { snapshot: Infinity, atMs: 1000 * point.at + 999, bytes: point.bytes ?? 0 };
+    const state = {
+      snapshot: Infinity,
+      atMs: 1000 * point.at + 999,
+      bytes: point.bytes ?? 0,
+      unconfirmedSince: point.unconfirmed_since,
+    };
     if (point.files !== null) return { ...state, files: point.files - 1, hasAllTypes: true };
     // A restricted ssh key may refuse to open a point.
     const download = await this.destination.download(point, [], false).catch(ignoreCodes('EPERM', 'ENOENT'));

@@ -41,7 +41,8 @@ function weigh({ ledger, loss, isWhole, allFiles, left, added }: Suspicion): Mas
   const lostFiles = loss.old[0] + loss.rewritten + Math.max(0, loss.deleted[0] - offsetFiles);
   const lostBytes = loss.old[1] + Math.max(0, loss.deleted[1] - added[1]);
 
-  const isNoticeable = loss.rewritten >= limits.LOST_FILES_MIN || lostFiles >= limits.DEEP_FILES_SHARE * allFiles;
+  const encrypted = loss.rewritten + (loss.encrypted ?? 0);
+  const isNoticeable = encrypted >= limits.LOST_FILES_MIN || lostFiles >= limits.DEEP_FILES_SHARE * allFiles;
   if (loss.isDeep === true && !isNoticeable) return undefined;
 
   const areLarge = lostFiles >= limits.FEW_FILES_MIN && lostBytes >= limits.LARGE_BYTES_MIN;

@@ -22,7 +22,7 @@ import { CACHED_DIRECTORIES_MAX } from './limits.js';
 export interface GuardedFileLoss {
   /**
    * A file that is `moved` keeps its content, but leaves its top folder. One that is `changed` keeps its inode, and one
-   * that is `extended` is replaced by a file with a further extension.
+   * that is `extended` is replaced by a file with a further or another extension.
    */
   readonly fate: 'deleted' | 'replaced' | 'extended' | 'changed' | 'moved';
   /** The directories above the file, from its top folder down. For a file in the tree's own directory, it is that. */
@@ -137,7 +137,7 @@ export class LostFiles {
     if ((await this.after.state.dirent(parent, name)) !== undefined) return 'replaced';
     if (await this.#hasNewExtension(parent, name)) return 'extended';
     const stem = name.replace(/\.[^.]*$/, '');
-    return stem !== name && (await this.#hasNewExtension(parent, stem)) ? 'replaced' : 'deleted';
+    return stem !== name && (await this.#hasNewExtension(parent, stem)) ? 'extended' : 'deleted';
   }
 
   async #hasNewExtension(parent: Ino, stem: string): Promise<boolean> {
