@@ -574,7 +574,7 @@ export interface Operations {
           at: number;
           /** The number of files before it. */
           files: number;
-          /** The share of them that has vanished or changed. */
+          /** The share of them that has vanished or changed, or 0 if it is not known. */
           percent: number;
           /** The share is that of their bytes. */
           is_of_bytes?: boolean;
@@ -588,7 +588,7 @@ export interface Operations {
             at: number;
             /** The number of files before it. */
             files: number;
-            /** The share of them that has vanished or changed. */
+            /** The share of them that has vanished or changed, or 0 if it is not known. */
             percent: number;
             /** The share is that of their bytes. */
             is_of_bytes?: boolean;
@@ -3562,7 +3562,7 @@ export interface Operations {
           at: number;
           /** The number of files before it. */
           files: number;
-          /** The share of them that has vanished or changed. */
+          /** The share of them that has vanished or changed, or 0 if it is not known. */
           percent: number;
           /** The share is that of their bytes. */
           is_of_bytes?: boolean;
@@ -3576,7 +3576,7 @@ export interface Operations {
             at: number;
             /** The number of files before it. */
             files: number;
-            /** The share of them that has vanished or changed. */
+            /** The share of them that has vanished or changed, or 0 if it is not known. */
             percent: number;
             /** The share is that of their bytes. */
             is_of_bytes?: boolean;
@@ -3857,7 +3857,7 @@ export interface Operations {
         at: number;
         /** The number of files before it. */
         files: number;
-        /** The share of them that has vanished or changed. */
+        /** The share of them that has vanished or changed, or 0 if it is not known. */
         percent: number;
         /** The share is that of their bytes. */
         is_of_bytes?: boolean;
@@ -3871,7 +3871,7 @@ export interface Operations {
           at: number;
           /** The number of files before it. */
           files: number;
-          /** The share of them that has vanished or changed. */
+          /** The share of them that has vanished or changed, or 0 if it is not known. */
           percent: number;
           /** The share is that of their bytes. */
           is_of_bytes?: boolean;
@@ -4078,7 +4078,7 @@ export interface Operations {
         at: number;
         /** The number of files before it. */
         files: number;
-        /** The share of them that has vanished or changed. */
+        /** The share of them that has vanished or changed, or 0 if it is not known. */
         percent: number;
         /** The share is that of their bytes. */
         is_of_bytes?: boolean;
@@ -4092,7 +4092,7 @@ export interface Operations {
           at: number;
           /** The number of files before it. */
           files: number;
-          /** The share of them that has vanished or changed. */
+          /** The share of them that has vanished or changed, or 0 if it is not known. */
           percent: number;
           /** The share is that of their bytes. */
           is_of_bytes?: boolean;
@@ -4300,7 +4300,7 @@ export interface Operations {
         at: number;
         /** The number of files before it. */
         files: number;
-        /** The share of them that has vanished or changed. */
+        /** The share of them that has vanished or changed, or 0 if it is not known. */
         percent: number;
         /** The share is that of their bytes. */
         is_of_bytes?: boolean;
@@ -4314,7 +4314,7 @@ export interface Operations {
           at: number;
           /** The number of files before it. */
           files: number;
-          /** The share of them that has vanished or changed. */
+          /** The share of them that has vanished or changed, or 0 if it is not known. */
           percent: number;
           /** The share is that of their bytes. */
           is_of_bytes?: boolean;

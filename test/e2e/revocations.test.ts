@@ -1,6 +1,6 @@
 /** Tests that no way of going back undoes a revocation (I24). */
 import { existsSync } from 'node:fs';
-import { rm, writeFile } from 'node:fs/promises';
+import { rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { TestPool } from '../support/pool.js';
@@ -19,7 +19,7 @@ async function revoked(t: Test) {
   await writeFile(join(pool.root, 'key'), 'some long words\n', { mode: 0o600 });
   await writeFile(pool.at('note'), 'password');
   const { access_key: leaked } = JSON.parse(await ostraka('key create POOL app --json')) as { access_key: string };
-  await ostraka('bucket create POOL data');
+  await ostraka('bucket create POOL data --uid 1001 --gid 1001 --group 77');
   await ostraka('bucket set POOL data --no-private --policy HERE/public');
   await ostraka('snapshot create POOL monday');
   await rm(pool.at('note'));
@@ -28,11 +28,12 @@ async function revoked(t: Test) {
   await ostraka('index backup POOL');
   await ostraka('index export POOL HERE/export');
   await ostraka(`key delete POOL ${leaked}`);
-  await ostraka('bucket set POOL data --no-policy');
+  await ostraka('bucket set POOL data --no-policy --uid 1002 --group none');
   await ostraka('snapshot purge POOL /note --yes');
   const staysRevoked = async (): Promise<void> => {
     t.notMatch(await ostraka('key list POOL'), leaked);
-    t.match(JSON.parse(await ostraka('bucket show POOL data --json')), { policy: null });
+    t.match(JSON.parse(await ostraka('bucket show POOL data --json')), { policy: null, uid: 1002 });
+    t.match(await stat(pool.at('data')), { uid: 1002, mode: 0o40700 });
     t.same(
       [existsSync(pool.at('.ostraka/snapshots/monday/data')), existsSync(pool.at('.ostraka/snapshots/monday/note'))],
       [true, false],

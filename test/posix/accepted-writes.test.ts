@@ -46,7 +46,7 @@ async function fillAndEmpty(t: Test, limit: (pool: TestPool) => Promise<unknown>
   const model = pool.scratch('model');
   await mkdir(model, { recursive: true });
   await mkdir(pool.at('files'));
-  await pool.ostraka(['bucket', 'create', pool.name, 'files', '--path', pool.at('files')]);
+  await pool.ostraka(['bucket', 'create', pool.name, 'files', '--path', pool.at('files'), '--uid', '0', '--gid', '0']);
   await limit(pool);
 
   const stop = new AbortController();

@@ -72,7 +72,7 @@ t.test('with room', { skip }, async (t) => {
 t.test('with S3 reading and replacing the file', { skip }, async (t) => {
   const { pool, client } = await S3Pool.create(t, { disks: 3 });
   await mkdir(pool.at('files'));
-  await pool.ostraka(['bucket', 'create', pool.name, 'files', '--path', pool.at('files')]);
+  await pool.ostraka(['bucket', 'create', pool.name, 'files', '--path', pool.at('files'), '--uid', '0', '--gid', '0']);
   await exercise(t, pool, async (folder) => {
     const key = { Bucket: 'files', Key: `${folder.slice('files/'.length)}/file` };
     const get = async (): Promise<Buffer> => {
@@ -84,15 +84,15 @@ t.test('with S3 reading and replacing the file', { skip }, async (t) => {
   });
 });
 
-  t.test('near a quota', { skip }, async (t) => {
-    const pool = await TestPool.create(t, { disks: 3 });
-    await pool.mount();
-    const failures = await exercise(t, pool, async (folder) => {
-      await pool.ostraka(['quota', 'set', pool.at(folder), '--bytes', String(SHARED_FILE_BYTES_MAX / 3)]);
-      return { mayRefuse: true };
-    });
-    t.ok(failures > 0, `the quota has refused ${failures} times`);
+t.test('near a quota', { skip }, async (t) => {
+  const pool = await TestPool.create(t, { disks: 3 });
+  await pool.mount();
+  const failures = await exercise(t, pool, async (folder) => {
+    await pool.ostraka(['quota', 'set', pool.at(folder), '--bytes', String(SHARED_FILE_BYTES_MAX / 3)]);
+    return { mayRefuse: true };
   });
+  t.ok(failures > 0, `the quota has refused ${failures} times`);
+});
 
 t.test('on a pool that fills and empties', { skip }, async (t) => {
   const prepare = async ({ disks }: TestPool): Promise<void> => {

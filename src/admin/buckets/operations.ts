@@ -23,7 +23,7 @@ import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
 import type * as BucketAccess from './bucket-access.js';
 import { rangeOperations, rangesReport, rangesReportSchema } from './ranges.js';
-import { addMissingProtections, listMissingProtections } from './protections.js';
+import { addMissingProtections, handOverDirectory, listMissingProtections } from './protections.js';
 import { type AccessProtection, type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
 import { countHiddenFiles } from '../../engine/objects/hidden-files.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
@@ -129,7 +129,7 @@ async function setBucket(
   if (secure === true) await addMissingProtections(access, bucket);
   // The members of a group can keep private files in the directory.
   if (typeof group === 'number') await buckets.configure(bucket, ACCESS_SETTINGS.filePermissions, 'on');
-  if (group !== undefined) await buckets.closeDirectory(bucket, group ?? undefined);
+  if (group !== undefined) await buckets.closeDirectory(bucket, { group: group ?? undefined });
   // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
   if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);
   if (versioning !== undefined) bucket = await buckets.setVersioning(bucket, versioning);
@@ -138,6 +138,8 @@ async function setBucket(
   if (owner !== undefined || files !== undefined) await buckets.setOwner(bucket, newOwner, files);
 
   const changed = bucketNamed(access.store, name);
+  const hasOtherUser = changed.owner !== bucket.owner || changed.files?.uid !== bucket.files?.uid;
+  if (hasOtherUser) await handOverDirectory(access, changed);
   if (typeof owner === 'string' && isAccessHeld(changed)) {
     const hold = holdTrusting(changed, (user) => user === owner);
     await buckets.configure(changed, ACCESS_SETTINGS.hold, hold);

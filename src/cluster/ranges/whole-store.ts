@@ -164,7 +164,8 @@ function wholeBuckets({ dependencies, layouts, call, partition }: RangeContext):
     create: (bucket) => own.create(bucket),
     delete: (bucket, keepFiles) => own.delete(bucket, keepFiles),
     setOwner: (bucket, owner, files) => own.setOwner(bucket, owner, files),
-    closeDirectory: (bucket, group) => own.closeDirectory(bucket, group),
+    closeDirectory: (bucket, access) => own.closeDirectory(bucket, access),
+    closeReopened: () => own.closeReopened(),
     setVersioning: (bucket, change) => own.setVersioning(bucket, change),
     // The first object with an ACL changes a setting, in whichever partition it is.
     configure: (bucket, setting, value) => {

@@ -160,6 +160,7 @@ export async function sendStream(
     snapshot,
     since,
     path: stored(path),
+    staysPrivate: true,
   });
   if (state !== undefined && state !== outgoing.transfer.target.id) lacksSnapshot(snapshot.name);
   // A pool that has become read-only must still let its files out.

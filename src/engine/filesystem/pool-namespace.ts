@@ -129,7 +129,10 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     if (this.metadataStore.features.has('classes')) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
     this.ownerQuotas.resume();
-    // No front end runs yet, so nobody reads what was purged.
+    // No front end runs yet, so nobody reads what was closed or purged.
+    await this.objects.buckets.closeReopened().catch((thrown: unknown) => {
+      log('error', `a bucket that the recovery has opened could not be closed: ${asOperatingError(thrown).message}`);
+    });
     await this.#components.purges.repeatOwed().catch((thrown: unknown) => {
       log('error', `a purge that the recovery has undone could not be repeated: ${asOperatingError(thrown).message}`);
     });

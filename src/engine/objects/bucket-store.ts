@@ -1,4 +1,6 @@
 /** Creates, configures and deletes buckets. All bucket rows stay in memory, because every request needs one. */
+import * as v from 'valibot';
+import { count, text } from '../../base/data/schemas.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { KeyReader } from '../../metadata/index/kv/keys.js';
@@ -12,7 +14,7 @@ import { direntRange } from '../../metadata/index/schema/tables.js';
 import { bucketOriginRange } from '../../metadata/index/schema/origin-rows.js';
 import { parseReplicationKey, replicationRange } from '../../metadata/index/schema/outbox-rows.js';
 import { bucketVersionRange } from '../../metadata/index/schema/version-rows.js';
-import { ACCESS_SETTINGS, hasSameAccess, markFirstAcl } from '../namespace/api/access-settings.js';
+import { ACCESS_SETTINGS, hasSameAccess, type LocalAccess, markFirstAcl } from '../namespace/api/access-settings.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import {
@@ -88,6 +90,11 @@ function settingsChars({ settings }: Bucket): number {
   }
   return chars;
 }
+
+const localAccessSchema = v.fallback(
+  v.pipe(text, v.parseJson(), v.object({ uid: v.optional(count), group: v.optional(count) })),
+  {},
+);
 
 /** Returns the settings with which a bucket begins. */
 function initialSettings({ settings: given, madeDirectory, directory, group }: NewBucket): Map<string, string> {
@@ -226,17 +233,30 @@ export class BucketStore implements Buckets {
     return made.ino;
   }
 
-  async closeDirectory(bucket: Bucket, group: number | undefined): Promise<void> {
+  async closeDirectory(bucket: Bucket, { uid, group }: LocalAccess): Promise<void> {
     const { changes, metadataStore, operatorUid, xattrs } = this.#options;
     checkOwnsDirectory(bucket);
     await changes.run(async (change, ctime) => {
-      const row = await directory(change, changes.checkBucket(bucket).directory);
+      const current = changes.checkBucket(bucket);
+      const found = await directory(change, current.directory);
+      const row = changedInode(found, { uid: uid ?? found.uid });
+      const settings = new Map(current.settings);
+      settings.set(ACCESS_SETTINGS.localAccess, JSON.stringify({ uid: row.uid, group }));
+      settings.delete(ACCESS_SETTINGS.reopened);
+      this.putIn(change, { ...current, settings });
       change.skipVersioning();
       // The mount cannot change a split bucket, but its directory is no key.
       if (metadataStore.splitBuckets.get(row.ino) !== undefined) exemptFromLocks(change, 'own-key');
       change.putInode(changedInode(await closedDirectory(change, row, operatorUid, group), { ctime }));
       xattrs.changedBy(change, row.ino);
     });
+  }
+
+  async closeReopened(): Promise<void> {
+    const { localAccess, reopened } = ACCESS_SETTINGS;
+    for (const bucket of this.all().filter(({ settings, madeDirectory }) => madeDirectory && settings.has(reopened))) {
+      await this.closeDirectory(bucket, v.parse(localAccessSchema, bucket.settings.get(localAccess)));
+    }
   }
 
   /** Writes a bucket's row in the caller's transaction. The caller has checked its name and its directory. */

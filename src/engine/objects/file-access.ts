@@ -271,6 +271,8 @@ export class FileAccess {
     if (isUsual && this.bucket.madeDirectory) return true;
     const isStored = isFolder ? (row.flags & INODE_IMPLICIT) !== 0 : await this.#hasOwnEtag(row);
     if (isUsual || !isStored) return isStored;
+    // Nothing tells a private default ACL that was set afterwards from one that the file has inherited.
+    if ((row.mode & 0o077) === 0) return false;
     const parent = await this.rows.inode(row.parent);
     const defaultAcl = parent && (await this.#readAcl(parent, DEFAULT_ACL));
     if (defaultAcl === undefined) return false;

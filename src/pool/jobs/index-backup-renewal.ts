@@ -55,6 +55,8 @@ export class IndexBackupRenewal {
   /** When the kept blobs have waited long enough. Those of an earlier daemon have. */
   #dueMs: number | undefined = -Infinity;
   #notBeforeMs = -Infinity;
+  /** A revocation waits only for the part of the pause that limits the load. */
+  #restedMs = -Infinity;
   /** After a failure, when `releaseNow` tries again. */
   #retryAtMs = -Infinity;
   #releasedStamp = 0;
@@ -143,7 +145,7 @@ export class IndexBackupRenewal {
     const nowMs = clock.monotonicMs();
     const { membership } = diskSet;
     await this.#room.update();
-    if (nowMs >= this.#notBeforeMs) await this.#coverRevocation();
+    if (nowMs >= (this.failure === undefined ? this.#restedMs : this.#notBeforeMs)) await this.#coverRevocation();
     // The disks that are leaving may hold the newest backup, and a higher parity calls for more copies.
     if (membership !== this.#counted && nowMs >= this.#notBeforeMs && (await this.#cover())) this.#counted = membership;
     if (!(await namespace.kept.any())) {
@@ -197,7 +199,8 @@ export class IndexBackupRenewal {
     }
     const endMs = clock.monotonicMs();
     if (renews || this.failure !== undefined) {
-      this.#notBeforeMs = endMs + Math.max(RENEWAL_PAUSE_MS, RENEWAL_PAUSE_FACTOR * (endMs - startMs));
+      this.#restedMs = endMs + RENEWAL_PAUSE_FACTOR * (endMs - startMs);
+      this.#notBeforeMs = Math.max(endMs + RENEWAL_PAUSE_MS, this.#restedMs);
       this.#retryAtMs = this.failure?.code === 'ENOSPC' ? this.#notBeforeMs : endMs + RENEWAL_RETRY_MS;
     }
     return this.failure === undefined;

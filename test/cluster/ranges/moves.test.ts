@@ -329,7 +329,7 @@ test('the permissions of files bind a request in every partition', async (t, rig
   t.match(await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key: 'x' }] } }), { Errors: [{ Key: 'x' }] });
   await rig.cluster.partition(2).store.buckets.create({ name: 'other', owner: first.bucket.owner, creator: root });
   t.equal(await codeOf(s3.copyObject({ Bucket: 'other', Key: 'b', CopySource: `${Bucket}/x` })), 'AccessDenied');
-  await first.store.buckets.closeDirectory(first.bucket, 2000);
+  await first.store.buckets.closeDirectory(first.bucket, { group: 2000 });
   t.match(await rig.pool(0).namespace.getattr(first.bucket.directory), { gid: 2000 });
 });
 

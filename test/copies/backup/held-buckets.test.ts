@@ -6,7 +6,7 @@ import { bucketEvidence } from '../../../src/admin/doctor/bucket-access.js';
 import type { OperationContext } from '../../../src/admin/api/operation-context.js';
 import { restoreBackup } from '../../../src/copies/backup/restore/restore.js';
 import { askHost } from '../../admin/ask.js';
-import type { Test } from '../../engine/namespace/fixture.js';
+import { ROOT, root, type Test } from '../../engine/namespace/fixture.js';
 import { owner } from '../../engine/objects/fixture.js';
 import { openPolicy } from '../../frontend/s3/permissions/rig.js';
 import { definerOf, pair, type Machine } from './machines.js';
@@ -109,3 +109,31 @@ for (const [name, options, wanted] of [
     t.equal(notes.join().includes('bucket set POOL site --release'), !options.exact);
   });
 }
+
+t.test('an earlier point gives nothing to a user whom only its policy names', async (t) => {
+  const { world, nas } = await furnished(t, true);
+  await nas.copy();
+  const { buckets } = nas.pool.namespace.objects;
+  await buckets.configure(must(buckets.get('docs'), 'it exists'), 'policy', undefined);
+  await nas.copy();
+  const other = await world.start('other');
+  await other.perform(undefined, (work) =>
+    other.withDestination({ address: 'ssh://vault/tank/copy' }, undefined, work, async (target) => {
+      const point = (await target.points())[0]?.point;
+      const restore = { into: [], path: [], definer: definerOf(other), accounts: true, exact: false, point };
+      return restoreBackup(other.backupContext, target, restore, work);
+    }),
+  );
+  t.same(await readers(other), ['ann']);
+});
+
+t.test('the mirror of a directory in a private one is private', async (t) => {
+  const { nas, vault } = await pair(t, { path: ['home', 'docs'] });
+  const home = await nas.pool.namespace.mkdir(ROOT, 'home', 0o700, root);
+  const docs = await nas.pool.namespace.mkdir(home.ino, 'docs', 0o755, root);
+  for (const name of ['whole', 'incremental']) {
+    await nas.pool.namespace.mkdir(docs.ino, name, 0o755, root);
+    await nas.copy();
+    t.match(await vault.pool.namespace.lookup(ROOT, 'copy'), { mode: 0o40700 }, name);
+  }
+});

@@ -48,6 +48,8 @@ export interface Configurer {
 }
 
 export interface PlanOptions {
+  /** The backup has a later point of the same pool. */
+  readonly isEarlier?: boolean | undefined;
   readonly into: readonly string[];
   /** A directory or a file within the point's tree. */
   readonly path: readonly string[];
@@ -218,6 +220,7 @@ export class RestorePlanner {
       isCopy,
       ...(options.joins !== undefined && { isStaged: true }),
       isExact: options.exact,
+      isEarlier: options.isEarlier,
       original,
       strangers,
       publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,

@@ -43,14 +43,13 @@ function readsAccounts({ accounts, path, isRepository = false }: BackupRestoreOp
 async function unrevokedAccounts(
   backupContext: BackupContext,
   destination: BackupDestination,
-  { pool, point }: PointReport,
+  { point: { pool, point }, newest }: { readonly point: PointReport; readonly newest: PointReport },
   download: PointDownload,
 ): Promise<Buffer | undefined> {
   const accounts = await download.accounts();
   if (accounts === undefined || typeof pool !== 'string') return accounts;
   if (pool === backupContext.id) return withoutRevoked(accounts, await backupContext.exportAccounts());
-  const newest = (await destination.points()).findLast((each) => each.pool === pool);
-  if (newest === undefined || newest.point === point) return accounts;
+  if (newest.point === point) return accounts;
   // The newest point may be passed over because it is damaged.
   const later = await destination.download(newest, [], true).catch(ignoreAsUnknown);
   return withoutRevoked(accounts, (await later?.accounts()) ?? accounts);
@@ -83,9 +82,13 @@ export async function restoreBackup(
   const { point, notes } = await choosePoint(destination, typed);
   const spelled = await respelled(typed, (path) => destination.download(point, path, false));
   const joins = await chooseJoining(backupContext, spelled, () => findPathKind(destination, point, spelled.path));
-  const options = { ...spelled, joins };
+  const newest = (await destination.points()).findLast(({ pool }) => pool === point.pool) ?? point;
+  const options = { ...spelled, joins, isEarlier: newest.point !== point.point };
   const opened = await destination.download(point, options.path, readsAccounts(options), options.included);
-  const download = { ...opened, accounts: () => unrevokedAccounts(backupContext, destination, point, opened) };
+  const download = {
+    ...opened,
+    accounts: () => unrevokedAccounts(backupContext, destination, { point, newest }, opened),
+  };
   const separate = joins === undefined ? await separateDirectories(backupContext, download, options) : undefined;
   const result =
     separate === undefined

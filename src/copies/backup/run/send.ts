@@ -15,6 +15,7 @@ import type { BackupDelivery } from '../destinations/destination.js';
 import { pump } from '../transfer/pump.js';
 import type { Compared } from './compare.js';
 import { expire } from './expire.js';
+import { destinationKind } from '../destinations/kinds.js';
 import type { BackupRun } from './run.js';
 import { collectPackEvidence } from './verification.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
@@ -51,6 +52,8 @@ export function createRunOutgoing(run: BackupRun, snapshot: Snapshot, base?: Kep
     baseExclusions: base && run.exclusionsAt(base.snapshot),
     since: base?.snapshot,
     missing: run.missingOf(base),
+    // Only a mirror shows its files to the users of another machine.
+    staysPrivate: destinationKind(backup.target.address).name === 'mirror',
   });
 }
 

@@ -174,20 +174,24 @@ function parse(bytes: Buffer): Exported {
 }
 
 /**
- * Returns an export without the keys that a later one of the same pool lacks. What that has disabled is disabled (I24).
+ * Returns the later of two exports of one pool, with what only the earlier has and that gives nobody access: its
+ * policies, its groups, and its users, who are disabled (I24).
  * @throws OperatingError EBADMSG, ENOTSUP
  */
 export function withoutRevoked(earlier: Buffer, later: Buffer): Buffer {
   const sent = parse(earlier);
   const present = parse(later);
-  const keys = byName(present.key);
-  const users = byName(present.user);
-  const key = sent.key.flatMap((old) => {
-    const found = keys.get(old.name);
-    return found?.secret === old.secret ? { ...old, disabled: old.disabled || found.disabled } : [];
-  });
-  const user = sent.user.map((old) => ({ ...old, disabled: old.disabled || users.get(old.name)?.disabled !== false }));
-  return Buffer.from(JSON.stringify({ version: VERSION, ...sent, user, key, managed: parseManagedEntries(earlier) }));
+  const joined = <T extends Account>(old: readonly T[], own: readonly T[]): T[] => [
+    ...byName([...old, ...own]).values(),
+  ];
+  const disabled = sent.user.map((user) => ({ ...user, disabled: true }));
+  const accounts = {
+    ...present,
+    policy: joined(sent.policy, present.policy),
+    group: joined(sent.group, present.group),
+    user: joined(disabled, present.user),
+  };
+  return Buffer.from(JSON.stringify({ version: VERSION, ...accounts, managed: parseManagedEntries(later) }));
 }
 
 const digest = (text: string, characters: number): string => sha256Of(text).toString('base64').slice(0, characters);

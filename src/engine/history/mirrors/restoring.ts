@@ -185,7 +185,9 @@ export class Restoring {
   /** Returns the hold on a restored bucket. It trusts the users that this pool and the source have in common. */
   holdOf(carried: CarriedBucket): string | undefined {
     const isCommon = (name: string): boolean => !this.#strangers.has(name) && this.dependencies.hasUser(name);
-    const hold = holdTrusting(withHold(carried, undefined), isCommon);
+    const isTrusted = (name: string): boolean =>
+      isCommon(name) && (this.plan.isEarlier !== true || name === carried.owner);
+    const hold = holdTrusting(withHold(carried, undefined), isTrusted);
     if (this.plan.isExact === true || !withholdsAccess(withHold(carried, hold))) return undefined;
     return hold;
   }

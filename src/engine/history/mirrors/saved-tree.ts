@@ -8,7 +8,7 @@ import type { Row } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import type { BucketRow } from '../../../metadata/index/schema/bucket-rows.js';
 import { decodeDirent, decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
-import { hasName, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import { changedInode, hasName, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
 import { orderRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import {
@@ -28,6 +28,8 @@ import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { olderVersion } from '../../objects/history.js';
 import { SavedState, type RowSource } from '../snapshots/saved-state.js';
 import { nameInKey, StatePaths } from '../snapshots/state-paths.js';
+import { ACCESS_ACL } from '../../namespace/api/acl.js';
+import { readStoredXattr } from '../../namespace/tree/private-paths.js';
 import { findEntryName } from '../../namespace/transactions/entry-names.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { type Included, includedNames } from '../../namespace/api/included-paths.js';
@@ -81,6 +83,7 @@ export class SavedTree {
   /** All inodes of the tree. They are collected only for a file whose row does not tell where its names are. */
   #members: IdSet | undefined;
   #steps = 0;
+  #closedTop: InodeRow | undefined;
 
   private constructor(
     source: RowSource,
@@ -145,10 +148,25 @@ export class SavedTree {
     return this.#steps % YIELD_LINKS === 0 ? this.clock.yield() : undefined;
   }
 
+  /** Lets the top stand in for the directories above it, if one of them keeps other users out. */
+  async closeTopIfPrivate(): Promise<void> {
+    const top = await this.row(this.top);
+    // A mode must agree with its ACL.
+    if ((await readStoredXattr(this.state, top, ACCESS_ACL)) !== undefined) return;
+    let above = top;
+    for (let depth = 0; above.ino !== ROOT_INO && depth < DIRECTORY_DEPTH_MAX; depth++) {
+      above = await this.row(above.parent);
+      if ((above.mode & 0o001) === 0) this.#closedTop = changedInode(top, { mode: top.mode & ~0o077 });
+    }
+  }
+
+  async linkedInode(ino: Ino): Promise<InodeRow | undefined> {
+    return ino === this.#closedTop?.ino ? this.#closedTop : this.state.linkedInode(ino);
+  }
+
   async row(ino: Ino): Promise<InodeRow> {
     return (
-      (await this.state.linkedInode(ino)) ??
-      refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the pool.')
+      (await this.linkedInode(ino)) ?? refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the pool.')
     );
   }
 
@@ -217,7 +235,7 @@ export class SavedTree {
 
   /** Returns the row of an inode that has a link in the tree. */
   async member(ino: Ino): Promise<InodeRow | undefined> {
-    const row = await this.state.linkedInode(ino);
+    const row = await this.linkedInode(ino);
     return row !== undefined && (await this.has(row)) ? row : undefined;
   }
 

@@ -93,12 +93,14 @@ export class MirrorSender implements PoolOutgoing {
     return new MirrorSender(dependencies, options, transfer, top, only, changeCount, checks);
   }
 
-  #tree(snapshot: SendOptions['snapshot'], hasSignature = this.#hasSignature): Promise<SavedTree> {
+  async #tree(snapshot: SendOptions['snapshot'], hasSignature = this.#hasSignature): Promise<SavedTree> {
     const { metadataStore, clock } = this.dependencies;
     const { since, included } = this.options;
     const exclusions = snapshot === since ? this.options.baseExclusions : this.options.exclusions;
     const filter = exclusions && { exclusions, hasSignature };
-    return SavedTree.open(metadataStore.index, clock, snapshot, this.top, { included, filter });
+    const tree = await SavedTree.open(metadataStore.index, clock, snapshot, this.top, { included, filter });
+    if (this.options.staysPrivate === true) await tree.closeTopIfPrivate();
+    return tree;
   }
 
   /** A tag that cannot be read excludes nothing. In the base, it leaves unknown what the receiver has. */

@@ -293,8 +293,8 @@ export class TreeDiff extends TreeListing {
   async #inode(ino: Ino): Promise<void> {
     const { before, after } = this;
     if (this.sent.has(ino) || this.#deferred.has(ino)) return;
-    const old = await before.state.linkedInode(ino);
-    const row = old && (await after.state.linkedInode(ino));
+    const old = await before.linkedInode(ino);
+    const row = old && (await after.linkedInode(ino));
     if (old === undefined || row === undefined || !(await before.has(old)) || !(await after.has(row))) return;
     if (!(await this.#needsNode(old, row))) return this.#update(old, row);
     const place = row.links === 1 ? await after.placeOf(row) : undefined;

@@ -33,12 +33,10 @@ async function pathOfDirectory(paths: StatePaths, ino: Ino): Promise<RestorePath
 }
 
 /**
- * Versioning, Object Lock and the owner of new files cannot be taken back, so a bucket that differs in them is made
- * again.
+ * Versioning and Object Lock cannot be taken back, so a bucket that differs in them is made again.
  */
 const canBecome = (live: Bucket, saved: Bucket | undefined): boolean =>
   saved?.name === live.name &&
-  isDeepStrictEqual(live.files, saved.files) &&
   (live.versioning === undefined || saved.versioning !== undefined) &&
   (live.objectLock === undefined || saved.objectLock !== undefined);
 
@@ -213,5 +211,6 @@ export class BucketMatcher {
     for await (const { prefix, ...bucket } of this.#overlapping()) {
       if (bucket.live.versioning !== undefined) await this.histories.restore(bucket, prefix);
     }
+    await this.run.dependencies.buckets.closeReopened();
   }
 }

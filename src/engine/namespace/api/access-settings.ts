@@ -35,7 +35,18 @@ export const ACCESS_SETTINGS = {
   privateFiles: 'private-files',
   /** See `held-access.ts`. */
   hold: 'access-hold',
+  /** The `LocalAccess` that the operator last gave to the bucket's directory, as JSON. */
+  localAccess: 'local-access',
+  /** Marks a bucket whose directory has gone back to a state from before that. */
+  reopened: 'reopened',
 } as const;
+
+/** The local users who may enter a directory that was made for its bucket. */
+export interface LocalAccess {
+  /** By default, the directory keeps its owner. */
+  readonly uid?: number | undefined;
+  readonly group?: number | undefined;
+}
 
 export const WEBSITE_SETTING = 'website';
 
@@ -93,17 +104,23 @@ const PERMISSIONS: readonly string[] = [
   ACCESS_SETTINGS.filePermissions,
   ACCESS_SETTINGS.privateFiles,
   ACCESS_SETTINGS.hold,
+  ACCESS_SETTINGS.localAccess,
   WEBSITE_SETTING,
 ];
 
-export const hasSameAccess = (one: BucketRow, other: BucketRow): boolean =>
-  one.owner === other.owner && PERMISSIONS.every((name) => one.settings.get(name) === other.settings.get(name));
+export function hasSameAccess(one: BucketRow, other: BucketRow): boolean {
+  const hasSameUsers =
+    one.owner === other.owner && one.files?.uid === other.files?.uid && one.files?.gid === other.files?.gid;
+  return hasSameUsers && PERMISSIONS.every((name) => one.settings.get(name) === other.settings.get(name));
+}
 
-/** Returns an earlier state of a bucket with the owner and the permissions of a later one (I24). */
+/** Returns an earlier state of a bucket with the owner, the uid and the permissions of a later one (I24). */
 export function withAccessOf(earlier: BucketRow, later: BucketRow): BucketRow {
+  const { localAccess, reopened } = ACCESS_SETTINGS;
   const others = [...earlier.settings].filter(([name]) => !PERMISSIONS.includes(name));
   const permissions = [...later.settings].filter(([name]) => PERMISSIONS.includes(name));
   const settings = new Map([...others, ...permissions]);
   markFirstAcl(later.settings, settings);
-  return { ...earlier, owner: later.owner, settings };
+  if (settings.get(localAccess) !== earlier.settings.get(localAccess)) settings.set(reopened, '');
+  return { ...earlier, owner: later.owner, files: later.files, settings };
 }

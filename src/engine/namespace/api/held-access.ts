@@ -63,9 +63,13 @@ export function withholdsAccess(bucket: HeldBucket): boolean {
   return isAccessHeld(bucket) && (mayGrant || effectiveOwner(bucket) !== bucket.owner);
 }
 
-/** Returns a deleted bucket as it comes back. Nobody knows which grants had ended, so it trusts only its owner. */
-export function heldAfterDeletion<Row extends HeldBucket>(bucket: Row): Row {
-  const hold = holdTrusting(withHold(bucket, undefined), (user) => user === effectiveOwner(bucket));
+/**
+ * Returns a deleted bucket as it comes back. Nobody knows which grants had ended, so it trusts only its owner. To
+ * delete the bucket of a published directory takes the files from the owner too.
+ */
+export function heldAfterDeletion(bucket: BucketRow): BucketRow {
+  const isTrusted = (user: string): boolean => bucket.madeDirectory && user === effectiveOwner(bucket);
+  const hold = holdTrusting(withHold(bucket, undefined), isTrusted);
   const held = withHold(bucket, hold);
   return withholdsAccess(held) ? held : bucket;
 }

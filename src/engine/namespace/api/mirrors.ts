@@ -96,6 +96,8 @@ export interface SendOptions {
   /** What is left out now, and what was left out of the base. */
   readonly exclusions?: BackupExclusions | undefined;
   readonly baseExclusions?: BackupExclusions | undefined;
+  /** The top goes without permissions for group and others, if a directory above it keeps others out (I24). */
+  readonly staysPrivate?: boolean | undefined;
 }
 
 export interface ReceiveOptions {

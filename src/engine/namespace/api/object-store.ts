@@ -15,7 +15,7 @@ import type { Checksum, CustomerEncryption, Metadata, ObjectPart } from '../../.
 import type { DirectDraft, DirectReader } from '../../../data/storage/api/direct.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import type { DraftSizes } from './draft-sizes.js';
-import type { FileRequester } from './access-settings.js';
+import type { FileRequester, LocalAccess } from './access-settings.js';
 import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
@@ -505,10 +505,12 @@ export interface Buckets {
    */
   setOwner(bucket: Bucket, owner: string, files?: Bucket['files']): Promise<Bucket>;
   /**
-   * Closes a directory that was made for its bucket to other local users, except for the members of `group`.
+   * Closes a directory that was made for its bucket to other local users, except for the members of a group.
    * @throws OperatingError EINVAL if the directory was published
    */
-  closeDirectory(bucket: Bucket, group: number | undefined): Promise<void>;
+  closeDirectory(bucket: Bucket, access: LocalAccess): Promise<void>;
+  /** Closes the directories again that a rollback or a recovery has returned to an earlier state. */
+  closeReopened(): Promise<void>;
   /** Stores a setting such as the CORS rules, or removes it. The front end defines the names and their contents. */
   configure(bucket: Bucket, name: string, value: string | undefined): Promise<void>;
   /**

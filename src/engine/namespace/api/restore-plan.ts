@@ -52,6 +52,8 @@ export const restorePlanSchema = v.object({
   isCopy: flag,
   /** The operator wants everything as it was, so no bucket is held. */
   isExact: v.optional(flag),
+  /** A later state may have ended what the policies grant, so a hold trusts only the owner. */
+  isEarlier: v.optional(flag),
   /** The new place may admit users whom the originals keep out, so the top directory is closed. */
   isExposed: flag,
   /** The files are to join another directory, so nothing is noted about the permissions of the top. */

@@ -79,7 +79,7 @@ export interface ServedStore extends Pick<
   'classes' | 'settled' | 'isInMirror' | 'space' | 'head' | 'list' | 'updateMetadata'
 > {
   readonly accounts: ServedAccounts;
-  readonly buckets: Omit<store.Buckets, 'setOwner' | 'closeDirectory'>;
+  readonly buckets: Omit<store.Buckets, 'setOwner' | 'closeDirectory' | 'closeReopened'>;
   readonly uploads: ServedUploads;
   readonly versions: Omit<store.BucketVersions, 'restore'>;
   readonly outbox: ServedOutbox;
