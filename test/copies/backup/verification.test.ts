@@ -66,7 +66,8 @@ t.test("an incomplete copy expires neither another pool's points nor the one bef
   const putBack = await unreadably(other, () => writeNoise(other, 'lost', 300 * KiB));
   const expired = async (): Promise<number> => (await world.pass(HOUR_MS).then(() => other.copy())).expired_points;
   t.same([await expired(), await expired(), await expired()], [0, 0, 1]);
-  await other.pool.namespace.snapshots.delete(other.snapshots[0] ?? '');
+  t.equal(other.snapshots.length, 2, 'the oldest base whose point is damaged stays');
+  for (const name of other.snapshots) await other.pool.namespace.snapshots.delete(name);
   t.same([await expired(), await expired()], [0, 0]);
   putBack();
   t.equal(await expired(), 4, "the other pool's last copy stays");

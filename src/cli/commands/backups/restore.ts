@@ -90,7 +90,7 @@ gives no additional user access to them, and you can delete it.`,
     'photos --from s3://backups/nas --into /',
     'photos --from vault --into old --at "2 days ago"',
     'photos --from vault --into old --path 2024/a.jpg',
-    'photos --from vault --into 2024 --path 2024 --overwrite if-newer',
+    'photos --from usb --into / --overwrite if-newer',
   ],
 }).action(async (named, given) => {
   const { session, path: into } = await newPath(named, given.into);
