@@ -138,7 +138,7 @@ t.test('a file that can be read only once', async (t) => {
   t.equal(await server.stop(), 0);
 });
 
-t.test('a reload with a refused entry applies the others, and does not claim success', async (t) => {
+t.test('a reload with a mistake changes nothing, and does not claim success', async (t) => {
   const server = await TestServer.create(t, { disks: 1 });
   const file = join(server.place.root, 'ostraka.yaml');
   await writeFile(file, 'buckets: { data: {} }');
@@ -146,7 +146,7 @@ t.test('a reload with a refused entry applies the others, and does not claim suc
   await writeFile(file, 'buckets: { data: { quota: { bytes: much } }, more: {} }');
   await reload(server);
   t.match(server.stdout, 'The reload has failed');
-  t.same(await bucketNames(server), ['data', 'more']);
+  t.same(await bucketNames(server), ['data']);
 
   const hasProblem = async (): Promise<boolean> => {
     const { stdout } = await server.ostraka(['status', 'main', '--json']);

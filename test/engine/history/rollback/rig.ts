@@ -1,4 +1,5 @@
 /** Rolls an in-memory pool back, and describes all that a rollback must return. */
+import { withHold } from '../../../../src/engine/namespace/api/held-access.js';
 import { must } from '../../../../src/base/assert.js';
 import type { RollbackOptions, RollbackProgress } from '../../../../src/engine/namespace/api/rollback.js';
 import { checkRows } from '../../namespace/check.js';
@@ -37,12 +38,12 @@ export async function rollBack(
   return { ...progress, present, failures, omissions };
 }
 
-/** Returns the tree, and each bucket with its settings and versions. */
+/** Returns the tree, and each bucket with its settings and versions. One that was deleted returns with a hold. */
 export async function stateOf({ namespace }: Pool): Promise<unknown[]> {
   const { objects } = namespace;
   const found = asCopied(await readLive(namespace));
   for (const bucket of objects.buckets.all()) {
-    found.push({ ...bucket, directory: 0, createdSeconds: 0 });
+    found.push({ ...withHold(bucket, undefined), directory: 0, createdSeconds: 0 });
     const { versions } = await objects.versions.list(bucket, {
       prefix: '',
       delimiter: '',
