@@ -68,7 +68,15 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   // this machine's files. packaging/ runs only at build time. A cluster's mount has a journal in shared memory.
   'node:fs': ['base', 'metadata/index', 'cluster/files/mount', ...LOCAL],
   'node:fs/promises': ['base', 'metadata/index', 'frontend', 'cluster', ...LOCAL],
-  'node:child_process': ['pool/process', 'copies/backup', 'cluster/node', 'cluster/hosts', 'cli', 'packaging'],
+  'node:child_process': [
+    'base/native',
+    'pool/process',
+    'copies/backup',
+    'cluster/node',
+    'cluster/hosts',
+    'cli',
+    'packaging',
+  ],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/. hosts/ makes keys, and signs
   // invitations. packaging/ identifies a build.
   'node:crypto': ['base', 'frontend', 'cluster/hosts', 'packaging'],

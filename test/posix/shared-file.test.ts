@@ -55,6 +55,8 @@ async function exercise(t: Test, pool: TestPool, prepare: Preparation): Promise<
     failures += file.failures;
   }
 
+  // On such small disks the index can use up the reserve for mappings. The first command after that reports the loss.
+  if (failures > 0) await pool.ostraka(['sync', pool.name], { mayFail: true });
   await pool.remount();
   for (const [seed, wanted] of synced) {
     t.ok(wanted.equals(await readFile(pathOf(seed))), `OSTRAKA_SEED=${seed}: a new mount has what was synced`);

@@ -1,9 +1,10 @@
 /** Finds what a request names by an inode or by a path from the root of the pool, and the bucket and key of a path. */
+import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { text, about, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
-import { storedName } from '../../base/printable.js';
+import { decodeName, storedName } from '../../base/printable.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
@@ -125,3 +126,6 @@ export async function refuseForeignBucket(
     );
   }
 }
+
+export const formatSnapshotPath = (names: readonly string[]): string =>
+  `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;

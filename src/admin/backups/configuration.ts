@@ -6,7 +6,7 @@ import { readDefinition } from '../../pool/config/pool-definition.js';
 import { activePeriods } from '../../pool/jobs/snapshot-schedule.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { type AlertReceiver, shownTarget } from '../monitoring/alerts/receivers.js';
-import { formatSnapshotPath } from '../snapshots/tasks.js';
+import { formatSnapshotPath } from '../api/paths.js';
 import { readTokens } from '../tokens/token-store.js';
 
 type Server = Pick<OperationContext, 'pool' | 'scheduler' | 'backups' | 'events' | 'folders' | 'name' | 'cluster'>;

@@ -25,7 +25,7 @@ import { keyFileFlaw } from './key-files.js';
 import { isOnOtherMachine } from './machines.js';
 import { findNeighbours } from './neighbours.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type DoctorCheck } from './report.js';
-import { formatSnapshotPath } from '../snapshots/tasks.js';
+import { formatSnapshotPath } from '../api/paths.js';
 import { excludedEverywhere, uncoveredPaths } from './uncovered.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
 

@@ -13,7 +13,8 @@ import { PagedTask } from '../api/paged-task.js';
 import { FOUND_PATHS_MAX, HISTORY_PATH_DEPTH_MAX, SPACE_LIST_MAX } from '../limits.js';
 import { fileTypeSchema, restoreFields } from './reports.js';
 import { steps, taskPageSchema } from './task-pages.js';
-import { formatSnapshotPath, typeName } from './tasks.js';
+import { formatSnapshotPath } from '../api/paths.js';
+import { typeName } from './tasks.js';
 
 /** The request fields that name a path in the pool. */
 export const pathFields = {

@@ -17,7 +17,7 @@ import { PagedTask } from '../api/paged-task.js';
 import { onPath, pathFields } from './history.js';
 import { snapshotReport } from './reports.js';
 import { steps, taskPageSchema } from './task-pages.js';
-import { formatSnapshotPath } from './tasks.js';
+import { formatSnapshotPath } from '../api/paths.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
 
 /** How often a purge reports its progress. */

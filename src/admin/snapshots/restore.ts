@@ -17,7 +17,8 @@ import { undoReport } from '../api/undo.js';
 import { asFields } from '../monitoring/audit/filter.js';
 import { planReading } from './parts.js';
 import type { ReplacedFile, RestoreFailure, restoreFields, RestoreOmission, RestoreState } from './reports.js';
-import { formatSnapshotPath, snapshotNamed, storedPaths } from './tasks.js';
+import { formatSnapshotPath } from '../api/paths.js';
+import { snapshotNamed, storedPaths } from './tasks.js';
 
 type RestoreRequest = Parsed<typeof restoreFields>;
 type RestoreItem = RestoreFailure | RestoreOmission | ReplacedFile;

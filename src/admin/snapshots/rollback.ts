@@ -10,7 +10,8 @@ import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { createSnapshotPart } from './parts.js';
 import { restoreFields } from './reports.js';
-import { formatSnapshotPath, snapshotNamed, storedPaths } from './tasks.js';
+import { formatSnapshotPath } from '../api/paths.js';
+import { snapshotNamed, storedPaths } from './tasks.js';
 
 export const rollbackFields = {
   name: text,

@@ -1,12 +1,12 @@
 /** Lists, compares and deletes snapshots. Each of these can take long, and so is a paged task. */
-import { Buffer } from 'node:buffer';
 import { OperatingError, orElse } from '../../base/errors.js';
-import { decodeName, unescapeName, storedName } from '../../base/printable.js';
+import { unescapeName, storedName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../engine/namespace/api/modes.js';
 import type { Difference, Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { OperationContext } from '../api/operation-context.js';
 import { PagedTask } from '../api/paged-task.js';
+import { formatSnapshotPath } from '../api/paths.js';
 import { spelledInBoth } from '../api/spelled-paths.js';
 import { snapshotReport, type DeletionState, type DifferenceReport, type ListedSnapshot } from './reports.js';
 import { ignoreReportedElsewhere } from '../../base/expected-errors.js';
@@ -22,9 +22,6 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
 
 /** Returns the name of a file type, as the reports give it. */
 export const typeName = (type: number): DifferenceReport['type'] => TYPES[type] ?? 'special';
-
-export const formatSnapshotPath = (names: readonly string[]): string =>
-  `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
 
 /**
  * Returns the stored names of a path in a snapshot (`saved`), and in the present files.

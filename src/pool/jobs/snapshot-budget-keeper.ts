@@ -11,15 +11,17 @@ import { within } from '../../base/async/waiting.js';
 import { refuse } from '../../base/errors.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
-import { takesWrites } from '../../data/disk/disk-set.js';
+import { type DiskSet, takesWrites } from '../../data/disk/disk-set.js';
+import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
-import type { Pool } from '../pool.js';
+import type { JobRunner } from './jobs.js';
 import { excessBytes, isBudgetEnabled, type SnapshotBudget, type SpaceUse } from './snapshot-budget.js';
 import { SnapshotLifetimes } from './snapshot-lifetimes.js';
 import type { SnapshotNotes } from './snapshot-notes.js';
 import { activePeriods, type Schedule } from './snapshot-schedule.js';
 import { chooseThinning, dispensable } from './snapshot-thinning.js';
+import type { UnevenDisks } from './uneven-disks.js';
 
 /** The time from the announcement of snapshots to their deletion. */
 const NOTICE_SECONDS = DAY_SECONDS;
@@ -29,7 +31,12 @@ const RELEASE_WAIT_MS = 5000;
 const REVIEW_SECONDS = 3600;
 
 /** What the enforcement of the budget needs of the pool. */
-export type BudgetedPool = Pick<Pool, 'namespace' | 'diskSet' | 'jobs' | 'unevenDisks'>;
+export interface BudgetedPool {
+  readonly namespace: PoolNamespace;
+  readonly diskSet: DiskSet;
+  readonly jobs: JobRunner;
+  readonly unevenDisks: UnevenDisks;
+}
 
 /** What `BudgetKeeper` needs of the scheduler. */
 export interface BudgetedSchedule {

@@ -20,7 +20,7 @@ import type { Lifetime } from './snapshot-thinning.js';
 
 /** A measurement follows samples back for about this many steps: 4,000 samples with 64 snapshots. */
 const LIFETIME_STEPS = 2 ** 18;
-/** It yields to the event loop after this many steps, each of which takes a few reads of the index. */
+/** A measurement yields to the event loop after this many steps, each of which takes a few reads of the index. */
 const LIFETIME_YIELD_STEPS = 32;
 
 interface SavedExtent {

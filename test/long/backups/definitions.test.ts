@@ -31,9 +31,10 @@ t.test('a full restore brings back quotas, classes and rules', { skip }, async (
   await randomFile(source.at('docs', 'thesis'), 1 << 20);
   await pair.run();
 
-  const { code, stderr } = await pair.restore('/');
+  const { code, stdout, stderr } = await pair.restore('/');
   t.equal(code, 0);
-  t.match(stderr, /lifecycle confirm[^]*WIDE \(3\+1\) is left out[^]*needs\s+4/);
+  t.match(stderr, /lifecycle confirm/);
+  t.match(stdout, /Not restored:[^]*WIDE \(3\+1\)[^]*needs\s+4/);
   await run(other, 'class convert POOL --watch');
   for (const [command, wanted] of Object.entries({
     'class show POOL /docs/thesis': /MIRROR/,

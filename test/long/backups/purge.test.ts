@@ -21,7 +21,7 @@ void t.test('a mirror goes on after a purge, and a restore names what its own po
   const [first] = JSON.parse(listed.stdout) as { point: string; purged: string[] }[];
   t.same(first?.purged, ['/scan']);
   const { stdout, stderr } = await pair.restore('restored', '--point', first?.point ?? '');
-  t.match(stdout + stderr, /The point lacks \/scan/);
+  t.match(stdout + stderr, /Not restored:\s+- \/scan/);
   t.has(await pair.run(), { is_full: false });
   await pair.hasCopy(t);
 });

@@ -73,10 +73,11 @@ async function createLab(server: Server): Promise<Lab> {
 async function lostData(t: Test, lab: Lab): Promise<void> {
   const { call, server } = lab;
   await lab.shell(
-    ['backup-more', 'stop'],
+    ['backup-more', 'backup-access', 'stop'],
     `for name in saved copied hopeless; do head -c 2M /dev/urandom | tee $name >/srv/lab/$name; done
     ostraka backup add lab usb --to /mnt/usb/lab --backup-key-file backup.key
     ostraka backup run lab usb
+    ostraka backup ls lab usb
     ostraka unmount lab
     systemctl stop ${SERVICE}
     find /lab/{1..3}/segments -type f -delete

@@ -25,7 +25,8 @@ import { INCLUDED_PATHS_MAX, isIncluded } from '../../../engine/namespace/api/in
 import { configurationSchema } from './carried-configuration.js';
 import { type Backup, backupExclusions, carriesAccounts, isEncrypted } from './definitions.js';
 import { type BackupContext, stored } from './backup-context.js';
-import { type OwnedRanges, buildPartRecord, partRecordSchema, watchOwnership } from './part-record.js';
+import type { OwnedRanges } from './owned-ranges.js';
+import { buildPartRecord, partRecordSchema, watchOwnership } from './part-record.js';
 import { ignoreAsUnknown } from '../../../base/expected-errors.js';
 
 /** With its escapes, this fits into one message of a session over ssh. */

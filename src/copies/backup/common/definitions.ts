@@ -26,7 +26,7 @@ import { findingsSchema, repositoryKeySchema } from '../repository/api.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 import { sealedDestination } from '../../../pool/secrets/plain-rows.js';
-import { ownedSchema } from './part-record.js';
+import { ownedSchema } from './owned-ranges.js';
 import {
   damageSchema,
   failureSchema,

@@ -17,12 +17,7 @@ import type { SavedState } from '../../../engine/history/snapshots/saved-state.j
 import { StatePaths } from '../../../engine/history/snapshots/state-paths.js';
 import { toText } from '../../../engine/objects/keys.js';
 import type { BackupContext, BackupCluster } from './backup-context.js';
-
-const spansSchema = v.array(v.object({ start: text, end: text }));
-
-/** The keys that a partition owns of each bucket of which it does not own all. */
-export const ownedSchema = v.array(v.object({ name: text, spans: spansSchema }));
-export type OwnedRanges = Infer<typeof ownedSchema>;
+import { type OwnedRanges, spansSchema } from './owned-ranges.js';
 
 export const partRecordSchema = v.object({
   /** The id of partition 0. An address may also hold the points of a cluster that this one has replaced. */

@@ -14,7 +14,7 @@ import { encodeSetting, featureKey, parseSettingKey, secretKeyKey } from '../../
 import { decodePurge, purgeKey } from '../../../metadata/index/schema/purge-rows.js';
 import { owedPurgesKey, readOwedPurges } from '../../../metadata/index/schema/revocation-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import { withAccessOf } from '../../namespace/api/access-settings.js';
+import { withLaterAccess } from '../../namespace/api/access-settings.js';
 import { heldAfterDeletion } from '../../namespace/api/held-access.js';
 
 const ACCOUNT_TABLES: readonly number[] = [
@@ -80,7 +80,7 @@ export class LaterAccess {
         if (bucket === undefined) continue;
         const namesake = later.get(bucket.name);
         const isSame = namesake?.directory === bucket.directory;
-        const value = encodeBucket(isSame ? withAccessOf(bucket, namesake) : heldAfterDeletion(bucket));
+        const value = encodeBucket(isSame ? withLaterAccess(bucket, namesake) : heldAfterDeletion(bucket));
         await index.transact(async (tx) => tx.put(row.key, value));
       }
     }

@@ -8,7 +8,7 @@ import { deletedUserKey } from '../../../metadata/index/schema/account-rows.js';
 import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { savedRowRange } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRows } from '../../../metadata/index/schema/table-rows.js';
-import { hasSameAccess, withAccessOf, withAclId } from '../../namespace/api/access-settings.js';
+import { hasSameAccess, withLaterAccess, withAclId } from '../../namespace/api/access-settings.js';
 import { heldAccessText, heldAfterDeletion, isAccessHeld } from '../../namespace/api/held-access.js';
 import {
   heldText,
@@ -155,7 +155,7 @@ export class BucketMatcher {
       saved = heldAfterDeletion(saved);
       if (isAccessHeld(saved)) run.omit(path, 'bucket-setting', heldAccessText(saved.name));
     } else if (!hasSameAccess(saved, present)) {
-      saved = withAccessOf(saved, present);
+      saved = withLaterAccess(saved, present);
       run.omit(path, 'bucket-setting', `the bucket "${saved.name}" keeps its present owner and permissions`);
     }
     const isInForce =

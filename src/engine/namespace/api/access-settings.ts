@@ -115,7 +115,7 @@ export function hasSameAccess(one: BucketRow, other: BucketRow): boolean {
 }
 
 /** Returns an earlier state of a bucket with the owner, the uid and the permissions of a later one (I24). */
-export function withAccessOf(earlier: BucketRow, later: BucketRow): BucketRow {
+export function withLaterAccess(earlier: BucketRow, later: BucketRow): BucketRow {
   const { localAccess, reopened } = ACCESS_SETTINGS;
   const others = [...earlier.settings].filter(([name]) => !PERMISSIONS.includes(name));
   const permissions = [...later.settings].filter(([name]) => PERMISSIONS.includes(name));

@@ -7,7 +7,6 @@ import type { Clock } from '../../../base/async/clock.js';
 import { ignoreOptionalStep } from '../../../base/expected-errors.js';
 import { breakLeases } from '../../../base/native/native-fuse.js';
 import type { Ino } from '../../../engine/namespace/api/namespace.js';
-import type { MountEntry } from '../mount-table.js';
 
 /** The kernel stops all locking while it lists the locks, so changes are collected for this long. */
 const PAUSE_MS = 250;
@@ -29,7 +28,7 @@ export class LeaseBreaker {
 
   /** @param mount returns undefined once the mount has gone */
   constructor(
-    private readonly mount: () => Pick<MountEntry, 'mountpoint' | 'device'> | undefined,
+    private readonly mount: () => { readonly device: string; readonly mountpoint: string } | undefined,
     private readonly clock: Pick<Clock, 'after'>,
   ) {}
 

@@ -78,6 +78,9 @@ t.test('the ACL of an object holds in a copy of a copy, and after a rollback has
   for (const Key of ['open', 'closed']) await main.deleteObject({ Bucket, Key });
   await main.deleteBucket({ Bucket });
   await rollBack(from, 'one');
+  t.same(await heads(source, Bucket), ['403', '403'], 'a deleted bucket returns with a hold');
+  const { buckets } = source.objects.store;
+  await buckets.configure(must(buckets.get(Bucket), 'it is back'), 'access-hold', 'released');
   t.same(await heads(source, Bucket), ['none', '403']);
 });
 

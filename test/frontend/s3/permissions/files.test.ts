@@ -109,7 +109,7 @@ t.test('a change needs the permission to write, except for what S3 has stored', 
 
   await rig.setAcl('shared/free', 'u::7,g::0,o::0', DEFAULT_ACL);
   await put(app, 'free/made/key');
-  t.same([await rig.stat('shared/free/made/key'), await read(other, 'free/made/key')], ['65534:65534 600', 'new']);
+  t.same([await rig.stat('shared/free/made/key'), await read(other, 'free/made/key')], ['65534:65534 600', DENIED]);
   await put(app, 'taken');
   await rig.permit('shared/taken', ANN, 0o600);
   t.equal(await read(app, 'taken'), DENIED, 'until the mount restricts it');
