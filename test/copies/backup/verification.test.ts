@@ -191,7 +191,7 @@ t.test('a run learns what the other pool knows to be lost, before a read is due'
   for (const blob of vault.pool.storage.blobs.keys()) {
     await vault.pool.index.transact((tx) => tx.put(endangeredKey(blob), encodeEndangered([0, 1, 2])));
   }
-  t.match(await nas.copy(), { is_full: false, incomplete: undefined, notes: [/2 older points/] });
+  t.match(await nas.copy(), { is_full: false, incomplete: undefined, notes: [/snapshot .* stays/, /2 older points/] });
   t.same(await vault.tree('copy'), await nas.tree());
 });
 
