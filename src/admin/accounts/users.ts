@@ -12,6 +12,7 @@ import type { OperationContext } from '../api/operation-context.js';
 import { type Parsed, operation } from '../api/operation.js';
 import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
+import { handOverDirectory } from './bucket-directories.js';
 import { alreadyExists, policyNames, names, changing, reading, ROOT_USER } from './names.js';
 import {
   importReportSchema,
@@ -183,12 +184,22 @@ export const userOperations = [
     request: { name: text, ...userFields, disabled: v.optional(flag) },
     answer: userDetailsSchema,
     audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'disabled'] },
-    run: ({ store }, request) =>
-      store.accounts.edit((edit) => {
-        const user = changeUser(edit, userNamed(edit, request.name).name, request);
+    async run(context, request) {
+      const { pool, store } = context;
+      const { name } = request;
+      // In a rehearsal, `store` has only a copy of the accounts.
+      const findUid = (): number | undefined => pool.namespace.objects.accounts.user(name)?.uid;
+      const owned = store.buckets.all().filter(({ owner, files }) => owner === name && files === undefined);
+      const oldUid = request.uid === undefined || owned.length === 0 ? undefined : findUid();
+      const report = await store.accounts.edit((edit) => {
+        const user = changeUser(edit, userNamed(edit, name).name, request);
         if (request.admin === false) refuseAdminByGroup(edit, user);
         return details(edit, store, user);
-      }),
+      });
+      if (oldUid === undefined || oldUid === findUid()) return report;
+      for (const bucket of owned) await handOverDirectory(context, bucket);
+      return report;
+    },
   }),
   operation({
     name: 'user-delete',

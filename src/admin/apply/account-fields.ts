@@ -310,7 +310,8 @@ export const keyFields = {
       return {
         action: `give it to the user "${user}"`,
         requests: [{ verb: 'key-set', id: entry.name, user }],
-        grants: true,
+        // The key of another user is a mistake in the file, which a start must not merely skip.
+        grants: isOwn,
         restricts: isOwn && user !== '',
         needs: [{ kind: 'user', name: user }],
         refusal: !isOwn && `it belongs to the user "${keyOwner(entry.name, view)}"`,

@@ -23,7 +23,8 @@ import { pageFields, pageSchema, buildPage, getName } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
 import type * as BucketAccess from './bucket-access.js';
 import { rangeOperations, rangesReport, rangesReportSchema } from './ranges.js';
-import { addMissingProtections, handOverDirectory, listMissingProtections } from './protections.js';
+import { handOverDirectory } from '../accounts/bucket-directories.js';
+import { addMissingProtections, listMissingProtections } from './protections.js';
 import { type AccessProtection, type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
 import { countHiddenFiles } from '../../engine/objects/hidden-files.js';
 import { ignoreAsUnknown } from '../../base/expected-errors.js';
@@ -138,8 +139,7 @@ async function setBucket(
   if (owner !== undefined || files !== undefined) await buckets.setOwner(bucket, newOwner, files);
 
   const changed = bucketNamed(access.store, name);
-  const hasOtherUser = changed.owner !== bucket.owner || changed.files?.uid !== bucket.files?.uid;
-  if (hasOtherUser) await handOverDirectory(access, changed);
+  if (owner !== undefined || files !== undefined) await handOverDirectory(access, changed);
   if (typeof owner === 'string' && isAccessHeld(changed)) {
     const hold = holdTrusting(changed, (user) => user === owner);
     await buckets.configure(changed, ACCESS_SETTINGS.hold, hold);

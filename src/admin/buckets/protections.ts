@@ -1,9 +1,7 @@
 /** Finds and adds the protections that a new bucket has, and that one of an earlier release may lack (I24). */
 import { ACCESS_SETTINGS, keepsOldPublicAcls } from '../../engine/namespace/api/access-settings.js';
 import { HELD } from '../../engine/namespace/api/held-access.js';
-import { S_ISGID } from '../../engine/namespace/api/modes.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
-import { UNPRIVILEGED_ID } from '../../engine/objects/accounts/account-store.js';
 import type { OperationContext } from '../api/operation-context.js';
 import type { AccessProtection } from './reports.js';
 
@@ -35,12 +33,4 @@ export async function addMissingProtections(context: Context, bucket: Bucket): P
     hold: () => buckets.configure(bucket, ACCESS_SETTINGS.hold, HELD),
   };
   for (const protection of await listMissingProtections(context, bucket)) await remedies[protection]();
-}
-
-/** Gives a closed directory to the bucket's new owner or uid, so that the former one cannot enter it any more. */
-export async function handOverDirectory({ pool, store }: Context, bucket: Bucket): Promise<void> {
-  const row = bucket.madeDirectory ? await pool.namespace.metadataStore.inode(bucket.directory) : undefined;
-  if (row === undefined || (row.mode & 0o007) !== 0) return;
-  const { uid = UNPRIVILEGED_ID } = bucket.files ?? store.accounts.user(bucket.owner) ?? {};
-  await store.buckets.closeDirectory(bucket, { uid, group: (row.mode & S_ISGID) === 0 ? undefined : row.gid });
 }

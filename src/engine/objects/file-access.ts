@@ -136,6 +136,20 @@ export class FileAccess {
     return this.#mayUse('list', row, []);
   }
 
+  /** Judges a key of a listing that is stored in `.s3-keys`. */
+  mayListEscaped(key: string): Promise<boolean> {
+    return this.#mayPassPrefix(key, 'list');
+  }
+
+  /** A key that is no path, such as "a//b", is still behind the directories with which it begins. */
+  async #mayPassPrefix(key: string, use: FileUse): Promise<boolean> {
+    const { directory } = this.bucket;
+    const names = key.split('/').slice(0, -1);
+    const end = names.findIndex((name) => keyToPath(directory, name) === undefined);
+    const { parents } = await walk(this.rows, directory, [...(end < 0 ? names : names.slice(0, end)), '.']);
+    return this.#mayPass(parents, use);
+  }
+
   /** Judges a file by the directories that it is in now, which may be outside the bucket. */
   async mayListMoved(row: InodeRow): Promise<boolean> {
     const directories = await this.#directoriesAbove(row);
@@ -148,6 +162,7 @@ export class FileAccess {
     const { directory, versioning } = this.bucket;
     const path = await this.#pathOf(key);
     if (!(await this.#mayPass(path.parents, use))) return false;
+    if (path.names[0] === ESCAPED_KEYS_DIRECTORY && !(await this.#mayPassPrefix(key, use))) return false;
     const useOfLatest = version === undefined || use === 'list' ? use : 'read';
     const files = [await findAtPath(rows, directory, key), await findEscaped(rows, directory, key)];
     const found = files.filter((each) => each !== undefined);

@@ -591,8 +591,9 @@ export class KeyTree {
     for (const [depth, ino] of [...directories.entries()].reverse()) {
       const empty = await directory(change, ino);
       if (empty.size > 0 || (empty.flags & INODE_IMPLICIT) === 0 || empty.etag !== '') return;
-      // A quota and an exclusion are the operator's settings, and would be lost with their directory.
+      // A quota, an exclusion and a restriction are somebody's settings, and would be lost with their directory.
       if (empty.quota === ino || change.snapshots.marked.has(ino)) return;
+      if (!(await isOrdinaryPath(change, ino, empty.parent))) return;
       if (!(await mayRemoveDirectory(change, empty))) return;
       await this.removeDirectory(change, empty, must(names[depth], 'each directory has a name'), now);
     }

@@ -37,6 +37,7 @@ export type Keys = (from: string, end: string) => AsyncGenerator<WalkedKey, void
 interface Visibility {
   mayListDirectory(ino: Ino): Promise<boolean>;
   mayListFile(row: InodeRow): Promise<boolean>;
+  mayListEscaped(key: string): Promise<boolean>;
 }
 
 interface Entry extends DirentRow {
@@ -186,6 +187,7 @@ export class KeyWalker {
         if (type !== S_IFREG || name < from || key.length > KEY_BYTES_MAX || !isText(key)) continue;
         // The mount can make names here that no key maps to.
         if (escapedKeyPath(key).slice(1).join('/') !== [...above, name].join('/')) continue;
+        if (this.#visibility !== undefined && !(await this.#visibility.mayListEscaped(key))) continue;
         const row = await this.#file(directory, entry);
         if (row !== undefined) yield { key, row };
       }

@@ -74,6 +74,28 @@ await t.test('a schedule comes back with all its counts, and a rule says what it
   }
 });
 
+await t.test("a start does not give the file's secret to another user's key", async (t) => {
+  const { server, apply } = await scene();
+  const { accounts } = server.host.store;
+  await apply('name: other\nusers: { boss: {} }');
+  await server.within(accounts.edit((edit) => edit.addKey({ id: 'shop-key', secret: 'dummy-of-boss', user: 'boss' })));
+  const before = await describePool(server);
+  t.match((await apply(SHOP, START)).join(), 'failed key "shop-key"');
+  t.same(await describePool(server), before);
+});
+
+await t.test("a bucket's directory follows its owner's uid, but not in a dry run", async (t) => {
+  const { server, apply } = await scene();
+  const { pool, store } = server.host;
+  const file = (uid: number): string => `users: { shop: { uid: ${uid} } }\nbuckets: { data: { owner: shop } }`;
+  await apply(file(1005));
+  const { directory } = must(store.buckets.get('data'), 'the bucket');
+  for (const [dryRun, uid] of [[true, 1005] as const, [false, 1006] as const]) {
+    await apply(file(1006), { dryRun });
+    t.match(await server.within(Promise.resolve(pool.namespace.getattr(directory))), { uid });
+  }
+});
+
 await t.test('pruning deletes no data, and leaves the protections of a bucket that stays', async (t) => {
   const { server, apply } = await scene();
   const bucket = `{ owner: shop, versioning: true, policy: ${PUBLIC}, lifecycle: { all: { expire: 1d } } }`;

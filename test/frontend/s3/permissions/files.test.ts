@@ -230,3 +230,16 @@ t.test('the user who runs the pool can enter a bucket that belongs to another ui
   const acl = await pool.namespace.getxattr(bucket.directory, ACCESS_ACL);
   t.same(acl, encodeAcl('u::7,u:500:7,g::0,m::7,o::0'));
 });
+
+t.test('a private directory outlasts its objects, and guards the keys that are no paths', async (t) => {
+  const rig = await DoorsRig.open(t);
+  const app = await rig.user('app', ANN);
+  const { anonymous } = rig.access;
+  await rig.configure('policy', openPolicy(Bucket));
+  await put(app, 'drafts/first');
+  await rig.permit('shared/drafts', ANN, 0o700);
+  await app.deleteObject({ Bucket, Key: 'drafts/first' });
+  for (const key of ['drafts/next', 'drafts//odd', 'open//odd']) await put(app, key);
+  t.same([await read(anonymous, 'drafts/next'), await read(anonymous, 'drafts//odd')], [DENIED, DENIED]);
+  t.match(await anonymous.listObjectsV2({ Bucket }), { KeyCount: 1, Contents: [{ Key: 'open//odd' }] });
+});
