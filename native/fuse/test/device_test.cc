@@ -167,7 +167,7 @@ static void mounts(const std::string& waiter) {
   MountRequest request;
   request.mountpoint = "/nowhere/at/all";
   request.source = request.subtype = "test";
-  CHECK(mount(request).error == ENOENT);
+  CHECK(mount(waiter, request).error == ENOENT);
 }
 
 // A notification as the daemon sends it to the waiter, and its answer.

@@ -12,6 +12,6 @@ build() { # PROGRAM SOURCE…
   shift
   g++ -std=c++17 -O1 -g1 -Wall -Wextra -Werror -fno-omit-frame-pointer "-fsanitize=$sanitizer" -fno-sanitize-recover=all "$@" -lpthread -o "$folder/$program"
 }
-build waiter waiter.cc
+build waiter waiter.cc block-mount.cc sync-relay.cc
 build test device.cc mount.cc test/device_test.cc
 "$folder/test" "$folder/waiter"
