@@ -7,7 +7,7 @@ import type { Random } from '../../../src/base/async/clock.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { tryDecodeLocation } from '../../../src/engine/durability/survey/rows.js';
 import type { Row } from '../../../src/metadata/index/api/index-store.js';
-import { inodeStorageClass } from '../../../src/metadata/index/schema/class-rows.js';
+import { decodeConversion, inodeStorageClass } from '../../../src/metadata/index/schema/class-rows.js';
 import { decodeExtent } from '../../../src/metadata/index/schema/extent-row.js';
 import { decodeInode, hasName, ROOT_INO } from '../../../src/metadata/index/schema/inode-row.js';
 import { parseExtentKey, parseNumberKey, TABLES } from '../../../src/metadata/index/schema/tables.js';
@@ -54,17 +54,22 @@ export function chooseClassRequest(
   return { verb: 'class-set', ino: dice < 8 ? ROOT_INO : pick(named), name: pick(defined.names()) };
 }
 
-/** Describes an extent whose blob does not have the class, the code and the disks of its file. */
-export function unconvertedExtent({ namespace }: Pool, rows: Rows, checksDisks: boolean): string | undefined {
+/**
+ * Describes an extent whose blob does not have the class, the code and the disks of its file.
+ * @param hasSearched only a search finds a blob on the wrong disks, and one that waits for its file to get a name
+ */
+export function unconvertedExtent({ namespace }: Pool, rows: Rows, hasSearched: boolean): string | undefined {
   const { defined } = namespace.classes;
   const byNumber = (table: number): Map<number, Buffer> =>
     new Map(inTable(rows, table).map(({ key, value }) => [parseNumberKey(key), value]));
   const inodes = byNumber(TABLES.inode);
   const blobs = byNumber(TABLES.blob);
+  const queued = inTable(rows, TABLES.conversion).map(decodeConversion);
+  const awaitingName = new Set(queued.filter(({ bytes }) => bytes === 0).map(({ ino }) => ino));
   for (const { key, value } of inTable(rows, TABLES.extent)) {
     const { ino } = parseExtentKey(key);
     const extent = decodeExtent(0, value);
-    if (extent.kind === 'inline') continue;
+    if (extent.kind === 'inline' || (!hasSearched && awaitingName.has(ino))) continue;
     const {
       blob,
       storageClass = 0,
@@ -76,7 +81,7 @@ export function unconvertedExtent({ namespace }: Pool, rows: Rows, checksDisks: 
     const row = inode && decodeInode(ino, inode);
     const wanted = defined.get(row !== undefined && row.links > 0 ? inodeStorageClass(row) : storageClass);
     const isOutside =
-      checksDisks &&
+      hasSearched &&
       wanted.group !== '' &&
       shards.some(({ disk }) => disk !== 0 && defined.groupOf(disk) !== wanted.group);
     if (storageClass !== wanted.number || k !== wanted.k || m !== wanted.m || isOutside) {
