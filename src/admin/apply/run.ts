@@ -187,7 +187,9 @@ export async function applyFile(
   observer.progress.unapplied = unapplied.size;
   observer.progress.stops_server = mode.atStart && isEmpty && !isComplete;
   if (mode.dryRun) return;
-  if (mode.atStart && !isComplete) managed.problem = { file: file.name, message: describeProblem(unapplied) };
-  else if (isComplete && (mode.atStart || (managed.problem?.file ?? file.name) === file.name))
+  if (mode.atStart && !isComplete) {
+    managed.problem = { file: file.name, message: describeProblem(unapplied) };
+  } else if (isComplete && (mode.atStart || (managed.problem?.file ?? file.name) === file.name)) {
     managed.problem = undefined;
+  }
 }

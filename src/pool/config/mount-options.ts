@@ -30,8 +30,7 @@ export interface MountOptions {
 const BINDING = 'binding=';
 const KEY_FILE = /^key[-_]?file=(?:"(.+)"|(.+))$/s;
 
-const EFFECTIVE =
-  /^(ro|rw|nonempty|salvage|idmap|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
+const EFFECTIVE = /^(ro|rw|nonempty|salvage|idmap|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
 /** Options that ask for what is always so. */
 const ALWAYS_SO =
   /^(defaults|default_permissions|async|acl|user_xattr|writethrough|barrier(=1)?|no(relatime|strictatime|diratime|lazytime|iversion|mand|discard))$/;

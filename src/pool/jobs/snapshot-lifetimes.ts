@@ -46,8 +46,9 @@ export class SnapshotLifetimes {
     const all = snapshots.all();
     const sampleBytes = (snapshots.savedBytes * all.length) / LIFETIME_STEPS;
     const lifetimes: Lifetime[] = [];
-    for (const { id } of all.filter((each) => lastIds.has(each.id)))
+    for (const { id } of all.filter((each) => lastIds.has(each.id))) {
       lifetimes.push(...(await this.#endingWith(id, sampleBytes)));
+    }
     const left = new Set(snapshots.all().map(({ id }) => id));
     return this.stopped() || all.some(({ id }) => !left.has(id)) ? undefined : lifetimes;
   }

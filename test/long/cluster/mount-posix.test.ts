@@ -34,7 +34,11 @@ void t.test('a forwarding mount', { skip: await cannotRun() }, async (t) => {
   const mounted = until('it is mounted', async () => (await listMountsAtPath(mountpoint)).length > 0, 200_000);
   t.equal(await Promise.race([mounted, serving]), undefined);
   for (const folder of [pool.root, mountpoint]) await chmod(folder, 0o755);
-  await runSuite(t, { name: 'a node', directory: mountpoint, agent, exceptions: ostrakaExceptions, every: 40 }, families);
+  await runSuite(
+    t,
+    { name: 'a node', directory: mountpoint, agent, exceptions: ostrakaExceptions, every: 40 },
+    families,
+  );
   await run('umount', ['-i', mountpoint]);
   t.match(await serving, { code: 0 });
   await pool.ostraka(['check', pool.name]);

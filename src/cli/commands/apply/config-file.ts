@@ -284,8 +284,9 @@ class ConfigReader {
       'rewrite-guard': flagOf,
     });
     const guard = fields['rewrite-guard'];
-    if (guard !== undefined)
+    if (guard !== undefined) {
       this.warnings.push({ line: guard.line, message: 'rewrite-guard has no effect. See keep-days.' });
+    }
     const counts = Object.fromEntries(PERIODS.map((period) => [period, fields[period]?.value]));
     changedSchedule(NO_SCHEDULE, counts);
     return fields;

@@ -104,8 +104,9 @@ function printSchedule(output: Output, pool: string, answer: AnswerOf<'snapshot-
   output.line(
     text === '' ? `Pool "${pool}" ${has} no snapshot schedule.` : `Pool "${pool}" ${keep} ${text} snapshots.`,
   );
-  if (expired.length > 0)
+  if (expired.length > 0) {
     output.line(`That ${deletes} ${plural(expired.length, 'snapshot')} for good: ${expired.join(', ')}`);
+  }
   if (text !== '' && budget !== undefined) output.line(budgetSentence(budget));
   if (text === '' && change.budget !== undefined) output.note('The budget applies once the pool has a schedule.');
   if (failure === null) return;

@@ -92,7 +92,8 @@ export class LaterAccess {
       const { id = 0, path = [] } = tryDecode(() => decodePurge(row)) ?? {};
       if (path.length > 0 && (await index.get(purgeKey(id))) === undefined) owed.push({ id, path: [...path] });
     }
-    if (owed.length > 0)
+    if (owed.length > 0) {
       await index.transact(async (tx) => tx.put(owedPurgesKey(), encodeSetting(JSON.stringify(owed))));
+    }
   }
 }

@@ -193,8 +193,9 @@ export class BucketMatcher {
     }
     const present = withAclId(found).settings;
     for (const setting of new Set([...settings.keys(), ...present.keys()])) {
-      if (settings.get(setting) !== present.get(setting))
+      if (settings.get(setting) !== present.get(setting)) {
         await buckets.configure(found, setting, settings.get(setting));
+      }
     }
     if (
       !isDeepStrictEqual(

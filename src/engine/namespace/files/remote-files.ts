@@ -83,8 +83,9 @@ export class RemoteFiles {
     const { files, writeBack, writer, storage, activity, checkWritable } = this.options;
     checkWritable();
     const storageClass = inodeStorageClass(files.active(ino, handle).row);
-    if (content.length > storage.blobBytesMax || !writeBack.poolRoom.has(content.length, storageClass))
+    if (content.length > storage.blobBytesMax || !writeBack.poolRoom.has(content.length, storageClass)) {
       return undefined;
+    }
     return activity.during(() => writer.storeFrom(content, storageClass));
   }
 

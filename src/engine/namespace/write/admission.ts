@@ -79,8 +79,9 @@ export class Admission {
       const version = await this.#findNewVersion(active);
       const ranges = listRanges();
       const holes: ByteRange[] = [];
-      for (const range of ranges)
+      for (const range of ranges) {
         holes.push(...(await findHoles({ index: metadataStore.index, clock }, active, range)));
+      }
       const cost = {
         holeBytes: totalRangeBytes(holes),
         preallocatedBytes: this.#preallocatedBytes(active, holes),

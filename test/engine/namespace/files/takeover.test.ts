@@ -254,11 +254,7 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
       }
     }
     for (const { ino, handle } of files) await codeOf(() => after.namespace.release(ino, handle));
-    t.same(
-      [decodeUnsavedFiles(unsaved), written.places()],
-      [[], []],
-      `seed ${seed}: nothing is noted any more`,
-    );
+    t.same([decodeUnsavedFiles(unsaved), written.places()], [[], []], `seed ${seed}: nothing is noted any more`);
   }
   t.ok(whole > SEEDS && told > 0 && told < SEEDS, `${whole} files were restored, ${told} not`);
 });

@@ -85,8 +85,9 @@ for (const [limit, code] of Object.entries(LIMITS) as [keyof typeof LIMITS, stri
         [0, 1],
         [32, 4],
         [64, 3],
-      ] as const)
+      ] as const) {
         pattern(8 * KiB, seed).copy(wanted, offset * KiB);
+      }
       t.ok(wanted.equals(await contentOf(namespace, file[0])));
     },
   );
@@ -231,8 +232,9 @@ for (const bytes of [10 * KiB, 200 * KiB]) {
     await namespace.unlink(ROOT, 'removed', root);
     t.ok(content.equals(await contentOf(namespace, file[0])), 'readers get it');
     storage.capacityBytes = ROOM_BYTES;
-    while (namespace.status().activeInodes > namespace.ghosts().length)
+    while (namespace.status().activeInodes > namespace.ghosts().length) {
       await new Promise((done) => setTimeout(done, 5));
+    }
     t.ok(content.equals(await contentOf(namespace, file[0])), 'it is stored by itself');
     t.match(namespace.status(), { usedBytes: bytes, dirtyBytes: 0 });
     t.equal(namespace.metadataStore.claims.size, 0);

@@ -188,7 +188,9 @@ t.test(
       end,
       known: false,
     });
-    const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) => putRecord(unsaved, NO_PLACE, dirty(i + 1, Infinity, 5)));
+    const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) =>
+      putRecord(unsaved, NO_PLACE, dirty(i + 1, Infinity, 5)),
+    );
     const [last = 0, beforeLast = 0] = places.reverse();
     t.notOk(state.complete);
     unsaved.remove(last);

@@ -186,10 +186,9 @@ async function assertRevoked({ revoked }: World, { access }: DoorsRig): Promise<
 async function recover({ t, home }: World, { entries, tree }: NonNullable<World['indexBackup']>): Promise<Site> {
   const { index, storage } = home.rig.pool;
   const earlier = indexAfter(entries);
-  const tables = Object.values(TABLES).map((table) => index.scan(tableRange(table, 10_000)));
   const later = await LaterAccess.read({
     async *rows() {
-      yield* await Promise.all(tables);
+      for (const table of Object.values(TABLES)) yield await index.scan(tableRange(table, 10_000));
     },
   });
   await later.applyTo(earlier.index);
@@ -323,7 +322,8 @@ const STEPS: Readonly<Record<string, readonly [weight: number, run: Step]>> = {
     async (world) => {
       const { namespace, log } = world.home.rig.pool;
       // The snapshot keeps the data, as the backup does in a real pool.
-      await namespace.snapshots.create(`backup-${world.serial++}`);
+      const name = `backup-${world.serial++}`;
+      await namespace.snapshots.create(name);
       await namespace.idle();
       world.indexBackup = { entries: [...log.entries], tree: new Map(world.home.tree) };
     },

@@ -88,8 +88,9 @@ export class Judgement {
     }
     // A folder follows those above it. One that has gone as a whole was removed on purpose, as in a rotation.
     for (const folder of latest.deepLosses.keys()) {
-      if ((await this.tree.contains(folder)) && !(await this.isReported(folder)))
+      if ((await this.tree.contains(folder)) && !(await this.isReported(folder))) {
         await this.#judge(folder, 'deepLosses');
+      }
     }
     return this.#found;
   }
