@@ -1,7 +1,7 @@
 /**
  * Decides what the permissions of files allow the requester of an S3 call (I24). The rules are the kernel's, with the
- * file's mode and ACL and those of the directories up to the bucket's. What S3 has stored is exempt for as long as it
- * has the permissions that S3 gave it, because the policies govern that.
+ * file's mode and ACL and those of the directories up to the bucket's. What S3 has stored is exempt for as long as every
+ * user may read it, because the policies govern that.
  *
  * An instance serves one call, whose directories it remembers.
  */
@@ -16,16 +16,7 @@ import {
 import { decodeObject, objectKey } from '../../metadata/index/schema/object-rows.js';
 import { checksUsers } from '../namespace/api/access-settings.js';
 import type { AccountView } from '../namespace/api/accounts.js';
-import {
-  ACCESS_ACL,
-  aclPermits,
-  decodePosixAcl,
-  DEFAULT_ACL,
-  encodePosixAcl,
-  inheritedAcl,
-  isPlain,
-  type PosixAcl,
-} from '../namespace/api/acl.js';
+import { ACCESS_ACL, aclPermits, decodePosixAcl, type PosixAcl } from '../namespace/api/acl.js';
 import { isDirectory, S_IFDIR, S_IFREG, S_ISVTX } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import {
@@ -127,6 +118,18 @@ export class FileAccess {
     if (older !== undefined && older.ino !== 0) await this.check('remove', key, await inodeOfVersion(rows, older));
   }
 
+  /**
+   * Refuses a listing that has found nothing because its directory is closed. A client that synchronises would
+   * otherwise delete its copies.
+   * @throws ObjectError FileForbidden
+   */
+  async checkEmptyListing(prefix: string): Promise<void> {
+    if (!(await this.#mayPassPrefix(prefix, 'list'))) throw forbidden();
+    if (prefix !== '' || (await this.#topAllows('list'))) return;
+    const top = await this.rows.inode(this.bucket.directory);
+    if (top?.size !== 0) throw forbidden();
+  }
+
   mayListDirectory(ino: Ino): Promise<boolean> {
     return this.#mayPass([ino], 'list');
   }
@@ -188,12 +191,16 @@ export class FileAccess {
       if (!(await this.#directoryAllows(ino, neededToPass(use)))) return false;
       if (await this.#topAllows(use)) continue;
       const row = await this.rows.inode(ino);
-      if (row === undefined || !(await this.#isAsStored(row))) return false;
+      if (row === undefined || !(await this.#passesClosedTop(row))) return false;
     }
     return true;
   }
 
-  /** If the bucket's own directory is closed, only what S3 has stored in it can be reached. */
+  /** If the bucket's own directory is closed, users still reach what S3 has stored in it. The public does not. */
+  async #passesClosedTop(row: InodeRow): Promise<boolean> {
+    return !this.isPublic && this.#isAsStored(row);
+  }
+
   #topAllows(use: FileUse): Promise<boolean> {
     return this.#directoryAllows(this.bucket.directory, neededToPass(use));
   }
@@ -207,12 +214,14 @@ export class FileAccess {
   }
 
   async #mayUse(use: FileUse, row: InodeRow, parents: readonly Ino[]): Promise<boolean> {
-    if (!(await this.#topAllows(use)) && !(await this.#isAsStored(row))) return false;
+    if (!(await this.#topAllows(use)) && !(await this.#passesClosedTop(row))) return false;
     if (use === 'list' && isDirectory(row.mode)) return this.#allows(row, READ | SEARCH);
     if (use === 'list' || use === 'read') return this.#allows(row, READ);
     if (!(await this.#allows(row, READ | WRITE))) return false;
-    if (use === 'modify' || (await this.#isAsStored(row))) return true;
-    const parent = await this.rows.inode(parents.at(-1) ?? this.bucket.directory);
+    if (use === 'modify') return true;
+    const above = parents.at(-1) ?? this.bucket.directory;
+    if (above === this.bucket.directory && (await this.#isAsStored(row))) return true;
+    const parent = await this.rows.inode(above);
     if (parent === undefined || !(await this.#directoryAllows(parent.ino, WRITE | SEARCH))) return false;
     return (parent.mode & S_ISVTX) === 0 || this.#owns(row) || this.#owns(parent);
   }
@@ -270,7 +279,7 @@ export class FileAccess {
   async #permits(row: InodeRow, wanted: number): Promise<boolean> {
     if (this.isPublic && (row.mode & wanted) !== wanted) return false;
     if (this.isPublic && this.bucket.madeDirectory) return true;
-    const acl = await this.#readAcl(row, ACCESS_ACL);
+    const acl = await this.#readAcl(row);
     return aclPermits({ mode: row.mode, uid: row.uid, gid: row.gid, acl }, this.user, wanted);
   }
 
@@ -281,19 +290,12 @@ export class FileAccess {
   async #isAsStored(row: InodeRow): Promise<boolean> {
     const isFolder = isDirectory(row.mode);
     const usualMode = isFolder ? 0o755 : 0o644;
-    const acl = await this.#readAcl(row, ACCESS_ACL);
-    const isUsual = acl === undefined && (row.mode & usualMode) === usualMode && (row.mode & S_ISVTX) === 0;
-    if (isUsual && this.bucket.madeDirectory) return true;
-    const isStored = isFolder ? (row.flags & INODE_IMPLICIT) !== 0 : await this.#hasOwnEtag(row);
-    if (isUsual || !isStored) return isStored;
-    // Nothing tells a private default ACL that was set afterwards from one that the file has inherited.
-    if ((row.mode & 0o077) === 0) return false;
-    const parent = await this.rows.inode(row.parent);
-    const defaultAcl = parent && (await this.#readAcl(parent, DEFAULT_ACL));
-    if (defaultAcl === undefined) return false;
-    const inherited = inheritedAcl(defaultAcl, isFolder ? 0o777 : 0o666);
-    if ((row.mode & 0o777) !== inherited.mode) return false;
-    return acl === undefined ? isPlain(inherited.acl) : encodePosixAcl(acl).equals(encodePosixAcl(inherited.acl));
+    const acl = await this.#readAcl(row);
+    const readBits = isFolder ? READ | SEARCH : READ;
+    const barsReader = acl?.some(({ permissions }) => (permissions & readBits) !== readBits) === true;
+    if ((row.mode & usualMode) !== usualMode || (row.mode & S_ISVTX) !== 0 || barsReader) return false;
+    if (this.bucket.madeDirectory) return true;
+    return isFolder ? (row.flags & INODE_IMPLICIT) !== 0 : this.#hasOwnEtag(row);
   }
 
   /** The copy of a file that a mount has written stores an ETag that ends like that of an upload with one part. */
@@ -303,8 +305,8 @@ export class FileAccess {
     return value !== undefined && decodeObject(value).upload !== 0;
   }
 
-  async #readAcl(row: InodeRow, name: string): Promise<PosixAcl | undefined> {
-    const value = await readStoredXattr(this.rows, row, name);
+  async #readAcl(row: InodeRow): Promise<PosixAcl | undefined> {
+    const value = await readStoredXattr(this.rows, row, ACCESS_ACL);
     return value && decodePosixAcl(decodeBytes(value, 'xattr'));
   }
 }

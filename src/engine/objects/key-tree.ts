@@ -35,7 +35,13 @@ import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../namespace/t
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { type Directories, directory, changedDirectory } from '../namespace/tree/directories.js';
 import { addEntry, makeDirectory, newRow } from '../namespace/tree/entries.js';
-import { admitsOnly, listAncestors, isOrdinaryPath, madePrivate } from '../namespace/tree/private-paths.js';
+import {
+  admitsOnly,
+  hasOwnDefaultAcl,
+  listAncestors,
+  isOrdinaryPath,
+  madePrivate,
+} from '../namespace/tree/private-paths.js';
 import { restoreAccess } from '../namespace/tree/restored-access.js';
 import type { Xattrs } from '../namespace/tree/xattrs.js';
 import {
@@ -171,7 +177,7 @@ export class KeyTree {
     at: KeyTransaction,
     content: () => Promise<InodeRow>,
     isEmpty: boolean,
-    options: PutOptions,
+    options: PutOptions & { readonly original?: InodeRow | undefined },
     upload = 0,
   ): Promise<InodeRow> {
     const { change, bucket, now } = at;
@@ -183,8 +189,7 @@ export class KeyTree {
     const owner = newFileOwner(bucket, options.owner);
     const found = await this.#find(at, options.precondition);
     const old = found[0] ?? found[1];
-    const kept =
-      old === undefined || isDirectory(old.row.mode) ? undefined : await readKeptPermissions(change, old.row);
+    const kept = (await readKeptPermissions(change, old?.row)) ?? (await readKeptPermissions(change, options.original));
     // A lock on a directory would also affect the other objects in it.
     const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, found);
     const version = await this.history.nextId(at);
@@ -593,7 +598,7 @@ export class KeyTree {
       if (empty.size > 0 || (empty.flags & INODE_IMPLICIT) === 0 || empty.etag !== '') return;
       // A quota, an exclusion and a restriction are somebody's settings, and would be lost with their directory.
       if (empty.quota === ino || change.snapshots.marked.has(ino)) return;
-      if (!(await isOrdinaryPath(change, ino, empty.parent))) return;
+      if (!(await isOrdinaryPath(change, ino, empty.parent)) || (await hasOwnDefaultAcl(change, empty))) return;
       if (!(await mayRemoveDirectory(change, empty))) return;
       await this.removeDirectory(change, empty, must(names[depth], 'each directory has a name'), now);
     }

@@ -10,7 +10,7 @@ import {
   encodePosixAcl,
   type PosixAcl,
 } from '../namespace/api/acl.js';
-import { S_IFDIR, S_IFREG, S_ISGID } from '../namespace/api/modes.js';
+import { isDirectory, S_IFDIR, S_IFREG, S_ISGID } from '../namespace/api/modes.js';
 import { withXattr } from '../namespace/inodes/inode-writer.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { readStoredXattr } from '../namespace/tree/private-paths.js';
@@ -23,11 +23,12 @@ export interface KeptPermissions extends Pick<InodeRow, 'uid' | 'gid' | 'mode'> 
 
 const stored = (acl: PosixAcl | undefined): Buffer | undefined => acl && encodeBytes(encodePosixAcl(acl));
 
-/** Returns the permissions of a file that is about to be replaced, or undefined if every user may read it. */
+/** Returns the permissions of a file that is replaced or copied, or undefined if every user may read it. */
 export async function readKeptPermissions(
   change: MetadataTransaction,
-  row: InodeRow,
+  row: InodeRow | undefined,
 ): Promise<KeptPermissions | undefined> {
+  if (row === undefined || isDirectory(row.mode)) return undefined;
   const value = await readStoredXattr(change, row, ACCESS_ACL);
   const acl = value && decodePosixAcl(decodeBytes(value, 'xattr'));
   const isOpen = (row.mode & 0o444) === 0o444 && (acl ?? []).every(({ permissions }) => (permissions & 4) !== 0);

@@ -239,9 +239,14 @@ export class PoolObjects implements api.ObjectStore {
 
   async list(bucket: api.Bucket, options: api.ObjectListOptions): Promise<api.ObjectListing> {
     const { metadataStore, clock } = this.#options;
-    const list = (spans: readonly KeySpan[]): Promise<api.ObjectListing> => {
+    const list = async (spans: readonly KeySpan[]): Promise<api.ObjectListing> => {
       const access = FileAccess.of(this.#committed, this.changes.checkBucket(bucket), bucket.requester);
-      return listBucketKeys(new KeyWalker(metadataStore, clock, bucket.directory).visibleTo(access), options, spans);
+      const walker = new KeyWalker(metadataStore, clock, bucket.directory).visibleTo(access);
+      const listing = await listBucketKeys(walker, options, spans);
+      const isEmpty = listing.objects.length + listing.prefixes.length === 0;
+      if (isEmpty && options.after === '' && options.limit > 0)
+        await access?.checkEmptyListing(inBytes(options).prefix);
+      return listing;
     };
     return readSteadily(this.#options, listedRange(bucket, options), () =>
       this.changes.listing(bucket, options.span, list),
@@ -317,13 +322,14 @@ export class PoolObjects implements api.ObjectStore {
       const at = { change, now, bucket: this.changes.checkKey(bucket, key, change), key };
       const access = FileAccess.of(change, at.bucket, bucket.requester);
       if (access !== undefined) await access.checkPut(key);
-      return summariseObject(
-        key,
-        await this.keyTree.put(at, () => content.take(change), content.isEmpty, {
-          storageClass: content.chosenClass,
-          ...options,
-        }),
-      );
+      const { copyOf } = options;
+      const original = copyOf && (await findVersion(change, change, at.bucket, keyBytes(copyOf.key), copyOf.version));
+      const row = await this.keyTree.put(at, () => content.take(change), content.isEmpty, {
+        storageClass: content.chosenClass,
+        ...options,
+        original,
+      });
+      return summariseObject(key, row);
     });
   }
 

@@ -37,6 +37,7 @@ import { MovedKeys } from './moved-keys.js';
 import { type Clearance, PresentFiles } from './present-files.js';
 import { RestorePreview } from './restore-preview.js';
 import { LACKS_DATA, RestoreRun, hasPathPrefix, type RestorePath, type RestoreDependencies } from './restore-run.js';
+import { lastSavedInode } from '../../namespace/packing/extent-class.js';
 import { ACCESS_XATTRS, isSameFile } from '../../namespace/tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
 import { moveKeyBack, placeOfKey, refuseMovedKey, type RestoreEntry } from './restored-keys.js';
@@ -698,5 +699,8 @@ export class Restore {
 /** Returns the source's own inode if it lives on under another name or as an older version, and is not `except`. */
 async function originalOf(change: MetadataTransaction, source: InodeRow, except: Ino | undefined): Promise<InodeRow[]> {
   const row = source.ino === except ? undefined : await change.inode(source.ino);
-  return row === undefined || row.links === 0 ? [] : [row];
+  if (row !== undefined && row.links > 0) return [row];
+  // A file that was closed and then deleted stays closed.
+  const last = source.ino === except ? undefined : await lastSavedInode(change, source.ino);
+  return last !== undefined && (source.mode & ~last.mode & 0o077) !== 0 ? [last] : [];
 }

@@ -252,6 +252,8 @@ export interface PutOptions {
    * bucket's default applies.
    */
   readonly lock?: ObjectLock | undefined;
+  /** The source of a copy within the bucket. Clients rename by a copy, which must not open a private file. */
+  readonly copyOf?: { readonly key: string; readonly version?: VersionId | undefined } | undefined;
   readonly cause?: Cause | undefined;
 }
 

@@ -76,6 +76,15 @@ async function hasInheritedAcl(change: MetadataTransaction, row: InodeRow): Prom
   return inherited !== undefined && (await readStoredXattr(change, row, ACCESS_ACL))?.equals(inherited) === true;
 }
 
+/** Returns true if a directory has a default ACL that it would not inherit again. */
+export async function hasOwnDefaultAcl(change: MetadataTransaction, row: InodeRow): Promise<boolean> {
+  const own = await readStoredXattr(change, row, DEFAULT_ACL);
+  if (own === undefined) return false;
+  const above = await change.inode(row.parent);
+  const inherited = above && (await readStoredXattr(change, above, DEFAULT_ACL));
+  return inherited?.equals(own) !== true;
+}
+
 /**
  * Takes all permissions from the group, from named users and from others. Returns the inode's new row, which the caller
  * must write.

@@ -219,6 +219,7 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
           metadata,
           precondition,
           lock,
+          copyOf: from.bucket.name === bucket.name ? { key: from.key, version: from.version } : undefined,
         };
         const stored = await store.put(bucket, key, draft, { ...options, cause: describeEventCause(call, 'Copy') });
         const { etag, modified } = stored;

@@ -243,3 +243,35 @@ t.test('a private directory outlasts its objects, and guards the keys that are n
   t.same([await read(anonymous, 'drafts/next'), await read(anonymous, 'drafts//odd')], [DENIED, DENIED]);
   t.match(await anonymous.listObjectsV2({ Bucket }), { KeyCount: 1, Contents: [{ Key: 'open//odd' }] });
 });
+
+t.test('a copy, an inherited ACL and a directory protect what S3 has stored', async (t) => {
+  const rig = await DoorsRig.open(t);
+  const ann = await rig.user('ann', ANN);
+  const kid = await rig.user('kid', 1002);
+  await rig.create('shared/diary', ANN, 0o600);
+  await ann.copyObject({ Bucket, Key: 'renamed', CopySource: `${Bucket}/diary` });
+  t.same([await read(ann, 'renamed'), await read(kid, 'renamed')], ['shared/diary', DENIED]);
+
+  await rig.mkdir('shared/album', ANN, 0o755);
+  await put(ann, 'album/photo');
+  t.same([await put(kid, 'album/photo'), await remove(kid, 'album/photo')], [DENIED, DENIED]);
+
+  await put(ann, 'gifts/first');
+  await rig.setAcl('shared/gifts', 'u::7,u:1002:0,g::5,m::5,o::5', DEFAULT_ACL);
+  await remove(ann, 'gifts/first');
+  await put(ann, 'gifts/next');
+  t.equal(await read(kid, 'gifts/next'), DENIED);
+});
+
+t.test('a closed directory is closed to the public, and is not listed as empty', async (t) => {
+  const rig = await DoorsRig.open(t);
+  const app = await rig.user('app', NOBODY);
+  await rig.configure('policy', openPolicy(Bucket));
+  await rig.mkdir('shared/mine', ANN, 0o700);
+  t.equal(await codeOf(app.listObjectsV2({ Bucket, Prefix: 'mine/' })), DENIED);
+  t.equal(await codeOf(app.listObjectsV2({ Bucket, Prefix: 'absent/' })), 'none');
+  await rig.permit(Bucket, ANN, 0o750);
+  t.equal(await codeOf(list(app)), DENIED);
+  await put(app, 'upload');
+  t.same([await read(app, 'upload'), await read(rig.access.anonymous, 'upload')], ['new', DENIED]);
+});
