@@ -36,7 +36,7 @@ import { KeyMover } from './key-mover.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes, toBytes } from './keys.js';
-import { keyRange, listedRange, listBucketKeys } from './listing.js';
+import { inBytes, keyRange, listedRange, listBucketKeys } from './listing.js';
 import { checkMetadataSize, readMetadata, writeMetadata, type MetadataChanges } from './metadata.js';
 import { MountVersions } from './mount-versions.js';
 import { Multipart } from './multipart.js';

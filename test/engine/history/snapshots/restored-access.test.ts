@@ -69,6 +69,17 @@ void t.test(
   },
 );
 
+void t.test('a file that was closed and then deleted comes back closed', async (test) => {
+  const pool = await home(test, 0o755, 0o644);
+  const { namespace, folder, file } = pool;
+  await namespace.snapshots.create('s');
+  await namespace.setattr(file, { mode: 0o600 }, root);
+  await namespace.snapshots.create('later');
+  await namespace.unlink(folder, 'file', root);
+  test.same((await restore(pool, '/home/file')).omissions, ['permissions /home/file']);
+  test.equal(await accessAt(pool, 'home/file'), '5:600');
+});
+
 void t.test('permissions that were widened since go back', async (test) => {
   const pool = await home(test, 0o700, 0o600);
   const { namespace, folder } = pool;

@@ -32,13 +32,18 @@ export function permits(node: ModelNode, who: Person | 'public', wanted: number)
   return (bits & wanted) === wanted;
 }
 
+function admitsAllReaders({ mode, acl }: ModelNode): boolean {
+  return (mode & 0o644) === 0o644 && (acl === undefined || (acl.group & acl.user[1] & READ) !== 0);
+}
+
 /**
  * Returns true if all directories above a path allow `wanted`. The bucket's own directory does not count for a name
- * directly in it, unless that leads to a file which S3 has not stored, or which was restricted since.
+ * directly in it, unless that leads to a file which S3 has not stored, or which was restricted since, or the
+ * public asks.
  */
 export function passes(tree: ModelTree, path: string, who: Person | 'public', wanted = SEARCH): boolean {
   const file = tree.get(path);
-  const isAsStored = file === undefined || (file.isStored && file.acl === undefined && (file.mode & 0o644) === 0o644);
+  const isAsStored = file === undefined || (file.isStored && who !== 'public' && admitsAllReaders(file));
   if (isAsStored && !path.includes('/')) return true;
   const above = [...tree].filter(([each]) => each === '' || path.startsWith(`${each}/`));
   return above.every(([, node]) => permits(node, who, wanted));
