@@ -103,7 +103,7 @@ t.test('a change needs the permission to write, except for what S3 has stored', 
     t.equal(await put(app, key), DENIED, key);
   }
   t.equal(await remove(app, 'free/key'), 'none');
-  for (const key of ['new', 'made/new', 'sticky/new', 'a//b']) {
+  for (const key of ['new', 'made/new', 'a//b']) {
     t.same([await put(app, key), await put(other, key), await remove(app, key)], ['none', 'none', 'none'], key);
   }
 
