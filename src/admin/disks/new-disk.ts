@@ -1,23 +1,20 @@
 /** Checks a directory or store that is to become a disk or a witness. */
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { probeDisk } from '../monitoring/health/probe.js';
-import { checkCandidate, fileSystemWarnings } from '../../pool/members/candidates.js';
+import { checkCandidate, fileSystemWarnings, refuseNested } from '../../pool/members/candidates.js';
 import { type PlacedDisk, sharedDeviceWarnings } from '../../pool/members/devices.js';
 import type { NewDisk } from '../../pool/members/membership-changer.js';
 import { isSameDiskPlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';
 import { claimForOwner } from '../../pool/offline/pool-owner.js';
 import type { Pool } from '../../pool/pool.js';
+import { refuseSmallReplacement } from './replacement-size.js';
 
 /**
  * Checks that a directory or store can join the pool, and returns warnings. A dry run makes no trial writes.
  * @throws OperatingError if the directory is unsuitable
  */
-export async function checkNewDisk(
-  pool: Pool,
-  { directory: path, zone, role = 'data' }: NewDisk,
-  replaces?: number,
-  dryRun = false,
-): Promise<string[]> {
+export async function checkNewDisk(pool: Pool, added: NewDisk, replaces?: number, dryRun = false): Promise<string[]> {
+  const { directory: path, zone, role = 'data' } = added;
   const members = pool.diskSet.members();
   if (isStoreAddress(path)) {
     // An emptied store may take the place of the disk that it was.
@@ -38,6 +35,9 @@ export async function checkNewDisk(
   }
 
   const candidate = await checkCandidate(path, role, dryRun);
+  const present = members.flatMap(({ disk }) => disk?.directory ?? []);
+  await refuseNested(candidate.directory, present);
+  if (replaces !== undefined && !isStoreAddress(path)) await refuseSmallReplacement(pool, replaces, added);
   // A disk should not share its device with other shards, nor a witness with another copy of the index.
   const peers = members.filter(({ member }) => (role === 'data' ? member.role === 'data' : member.voter));
   const staying = peers.filter(({ member }) => member.number !== replaces);

@@ -126,7 +126,7 @@ export const diskOperations = [
       const newGroup = request.group === undefined ? undefined : parseGroup(request.group);
       const added = { directory: normalised(request.directory), zone: undefined, group: newGroup };
       await refuseBare(context, added.directory);
-      const warnings = await context.checkNewDisk(pool, { directory: added.directory, zone }, number);
+      const warnings = await context.checkNewDisk(pool, { ...added, zone }, number);
       const member = await joinAt(pool, added.directory, () => members.replace(number, added, request.force));
       await startJob(pool, 'heal');
       if (pool.diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(context);

@@ -3,7 +3,7 @@
  * `disk add` use it.
  */
 import { constants } from 'node:fs';
-import { access, stat, statfs } from 'node:fs/promises';
+import { access, realpath, stat, statfs } from 'node:fs/promises';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
@@ -166,6 +166,26 @@ export function fileSystemWarnings(
     );
   }
   return warnings;
+}
+
+/**
+ * Refuses a directory that lies inside one of `others`, on the same file system. It would fail with that disk, and be
+ * deleted with it.
+ * @throws OperatingError EINVAL
+ */
+export async function refuseNested(directory: string, others: readonly string[]): Promise<void> {
+  if (isStoreAddress(directory)) return;
+  const real = await realpath(directory);
+  const { dev } = await stat(real);
+  // Only the directories above it are examined, because another disk may hang.
+  const above = others.filter((other) => [directory, real].some((path) => path.startsWith(`${other}/`)));
+  for (const other of above) {
+    if ((await stat(other)).dev !== dev) continue;
+    throw new OperatingError('EINVAL', `${directory} lies inside ${other}, which is a disk of the pool`, {
+      disk: directory,
+      hint: 'Give the directory on which another disk is mounted.',
+    });
+  }
 }
 
 /** Refuses a directory that is given twice. It compares device and inode, to see through links and bind mounts. */

@@ -302,7 +302,7 @@ export class MembershipChanger {
       } else if (role === 'data' && state === 'draining' && (await this.#mayHaveShards(number))) {
         if (!force || this.#canBeRead(number)) {
           throw new OperatingError('EBUSY', `disk ${number} is not empty yet`, {
-            hint: 'Wait until "ostraka disk drain --watch" is done.',
+            hint: 'Wait until the drain has ended, which you can follow with "ostraka disk drain --watch".',
           });
         }
         await this.#refuseLoss(number);

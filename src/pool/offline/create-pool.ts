@@ -24,7 +24,13 @@ import { withUnfinished, isMarked } from '../../data/disk/identity/unfinished.js
 import { SUPERBLOCK_FILE } from '../../data/disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../metadata/quorum/format/voter-format.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
-import { checkCandidate, fileSystemWarnings, refuseTwice, type CandidateDirectory } from '../members/candidates.js';
+import {
+  checkCandidate,
+  fileSystemWarnings,
+  refuseNested,
+  refuseTwice,
+  type CandidateDirectory,
+} from '../members/candidates.js';
 import {
   checkCodeFitsDisks,
   checkIndexCopies,
@@ -111,6 +117,8 @@ async function examine(options: CreateOptions, dryRun: boolean): Promise<Examine
   for (const path of options.disks) candidates.push(await checkCandidate(path, 'data', dryRun));
   for (const path of options.witnesses) candidates.push(await checkCandidate(path, 'witness'));
   refuseTwice(candidates);
+  const directories = candidates.map(({ directory }) => directory);
+  for (const directory of directories) await refuseNested(directory, directories);
   const disks = candidates.filter(({ role }) => role === 'data');
   const zones = await parseZones(options.zones, disks);
   const zoneOf = disks.map(({ directory }) => zones.get(directory));
