@@ -9,6 +9,7 @@ import type { EntrySpace, PathSpace, SpaceSums } from '../../namespace/api/path-
 import type { States } from '../../namespace/transactions/timeline.js';
 import { SPACE_ENTRIES_MAX, SURVEYED_LINKS_MAX } from '../limits.js';
 import type { RestorePath } from '../snapshots/restore-run.js';
+import { SharedData } from './shared-data.js';
 import type { HistoryLink, InodeInStates, TreeHistory, VersionLink } from './tree-history.js';
 
 const noSpace = (): SpaceSums => ({ files: 0, liveBytes: 0, snapshotBytes: 0, versionBytes: 0 });
@@ -22,6 +23,9 @@ function addTo(total: SpaceSums, sums: SpaceSums): void {
 }
 
 export class SpaceCount {
+  /** The saved data that is not counted as history, because it takes no space of its own. */
+  sharedBytes = 0;
+  readonly #shared: SharedData;
   #entries = new Map<string, EntrySpace>();
   readonly #rest = { ...noSpace(), entries: 0 };
   /** What belongs to the path itself, as when it is a file. */
@@ -35,7 +39,9 @@ export class SpaceCount {
   constructor(
     private readonly tree: TreeHistory,
     private readonly marked: ReadonlySet<Ino>,
-  ) {}
+  ) {
+    this.#shared = new SharedData(tree);
+  }
 
   /** @throws OperatingError ENOENT */
   async run(path: RestorePath, entriesMax: number): Promise<Omit<PathSpace, 'unnamed'>> {
@@ -123,10 +129,13 @@ export class SpaceCount {
     const { tree } = this;
     const counted = this.#countedHistory.get(ino) ?? 0n;
     let savedBytes = 0;
-    await tree.eachSavedExtent(ino, ({ bytes }, id) => {
-      if ((tree.timeline.of(id) & states & ~counted) !== 0n) savedBytes += bytes;
+    await tree.eachSavedExtent(ino, async (extent, id) => {
+      if ((tree.timeline.of(id) & states & ~counted) === 0n) return;
+      const sharedBytes = await this.#shared.bytesOf(ino, id, extent);
+      savedBytes += extent.bytes;
+      sums.snapshotBytes += extent.bytes - sharedBytes;
+      this.sharedBytes += sharedBytes;
     });
-    sums.snapshotBytes += savedBytes;
     if (savedBytes === 0 || (counted === 0n && this.#countedHistory.size >= SURVEYED_LINKS_MAX)) return;
     const rows = await tree.inodeRows(ino);
     if (rows.some(({ row }) => row.links > 1)) this.#countedHistory.set(ino, counted | states);

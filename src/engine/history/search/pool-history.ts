@@ -70,11 +70,12 @@ export class PoolHistory implements PathHistory {
     const { metadataStore, snapshots } = this.dependencies;
     const marked = new Set(await snapshots.exclusions.inEffect(metadataStore));
     return withHistory(this.dependencies, path, { onExamined }, async (tree, { usedBytes, savedBytes }) => {
-      const space = await new SpaceCount(tree, marked).run(path, entriesMax);
+      const count = new SpaceCount(tree, marked);
+      const space = await count.run(path, entriesMax);
       const { liveBytes, versionBytes, snapshotBytes } = space.total;
       const unnamed = {
         liveBytes: Math.max(0, usedBytes - liveBytes - versionBytes),
-        snapshotBytes: Math.max(0, savedBytes - snapshotBytes),
+        snapshotBytes: Math.max(0, savedBytes - snapshotBytes - count.sharedBytes),
       };
       return { ...space, unnamed: path.length === 0 ? unnamed : undefined };
     });
